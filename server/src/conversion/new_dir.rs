@@ -11,6 +11,7 @@ use super::log_writer::{self, Writer};
 use corral_engine::disk::files::{Files, RealFiles, real};
 use corral_engine::disk::replace_file::{make_dir, replace_file, sync_dir};
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::snapshot::format::Compression;
@@ -72,6 +73,7 @@ pub struct NewServer {
     /// The tree so far.
     pub tree: Tree,
     log: Writer,
+    identity: Identity,
     has_snapshot: bool,
     /// `dataDir` and, if it is another one, `dataLogDir`.
     dirs: Vec<NewDir>,
@@ -109,7 +111,7 @@ impl NewServer {
         make_dir(&RealFiles, &log)?;
         identity.write(&RealFiles, &log)?;
         let log = Writer::new(&log, segment_bytes, BatchRef::default(), tree.last_applied())?;
-        Ok(NewServer { tree, log, has_snapshot: false, dirs })
+        Ok(NewServer { tree, log, identity, has_snapshot: false, dirs })
     }
 
     /// Applies and logs the next transaction. Returns what it did to the tree.
@@ -170,7 +172,7 @@ impl NewServer {
     pub fn finish(mut self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, ConversionError> {
         self.ensure_snapshot()?;
         // After an error the log is dropped first: its thread may be creating a segment.
-        let NewServer { dirs, tree, log, .. } = self;
+        let NewServer { dirs, tree, log, identity, .. } = self;
         let data = &dirs[0].path;
         if let Some((accepted, current)) = epochs {
             let mut epochs = Epochs::open(real(), data, Zxid::new(current, 0))?;
@@ -180,6 +182,8 @@ impl NewServer {
             replace_file(&RealFiles, data, "myid", id.as_bytes())?;
         }
         log.finish()?;
+        // The log may be empty. Without the mark, a server whose snapshot is then lost would start with an empty tree.
+        HighWaterMark { history: identity, logged: tree.last_applied() }.write(&RealFiles, data)?;
         fuzzy_range::record(&RealFiles, &data.join(SNAPSHOT_DIR), tree.exact_from())?;
         let log_dir = &dirs[dirs.len() - 1].path;
         let final_path = log_dir.join(LOG_DIR);
