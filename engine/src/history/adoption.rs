@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 /// The directory of an adopted snapshot until it moves to its final place.
-fn staging_dir(snapshots: &Path) -> PathBuf {
+pub fn staging_dir(snapshots: &Path) -> PathBuf {
     snapshots.join("adopted")
 }
 

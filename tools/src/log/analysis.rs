@@ -114,7 +114,8 @@ impl Analysis {
         Ok((segments, analysis))
     }
 
-    fn take(segments: &[Segment], snapshot: Zxid) -> Result<Analysis, Failure> {
+    /// Analyzes all of these segments for a server with a snapshot of `snapshot`.
+    pub(super) fn take(segments: &[Segment], snapshot: Zxid) -> Result<Analysis, Failure> {
         let mut analysis = Analysis { begin: LogStart::of(segments)?, ..Analysis::default() };
         let mut extents = Vec::new();
         let mut claims: BTreeMap<u32, Position> = BTreeMap::new();

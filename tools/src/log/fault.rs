@@ -136,7 +136,8 @@ impl fmt::Display for Lost {
             }
             Lost::Between { after, upto, all } => {
                 let first = Zxid(after.0 + 1);
-                if after.epoch() == upto.epoch() && first <= upto {
+                // Without a readable batch before the gap, it is unknown where the log began.
+                if after > Zxid::ZERO && after.epoch() == upto.epoch() && first <= upto {
                     let count = counted((upto.0 - after.0) as u64, "transaction");
                     write!(f, "{count} lost: {}", range(first, upto))?;
                 } else {

@@ -18,6 +18,7 @@ pub mod extent;
 pub mod fault;
 pub mod ls;
 pub mod repair;
+mod repair_plan;
 mod server;
 pub mod source;
 pub mod transaction;

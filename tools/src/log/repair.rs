@@ -1,7 +1,7 @@
 //! `corral-tool log repair`: writes the readable transactions of a log into a new log.
 //!
-//! Without `--salvage` the new log ends where the corruption begins, so it holds a state that the server really had. With
-//! `--salvage` it also has the readable transactions after the corruption. Those in between are then missing, and later ones
+//! Without `--salvage` the new log ends at the first corruption that no snapshot covers, so it holds a state that the server really had.
+//! With `--salvage` it also has the readable transactions after the corruption. Those in between are then missing, and later ones
 //! that depend on them may have no effect. Either way, unacknowledged writes that a crash left behind are not copied; a server
 //! ignores them as well.
 //!
@@ -10,13 +10,14 @@
 
 use super::analysis::Analysis;
 use super::extent::Extent;
-use super::source::{Segment, log_dir};
+use super::repair_plan::{Plan, snapshots_ahead};
+use super::source::Segment;
 use super::verify;
-use super::walk::{FoundBatch, Scan, Walk};
+use super::walk::{Walk, find_batch};
 use super::writer::{self, SEGMENT_BYTES, Writer};
 use super::{counted, range, server};
 use crate::failure::Failure;
-use corral_engine::txnlog::Position;
+
 use corral_proto::{Jute, Zxid};
 use std::fs;
 use std::io::Write;
@@ -76,10 +77,15 @@ impl Ranges {
 /// # Errors
 /// See [`Failure`]. Dropped transactions are not an error.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let dir = log_dir(&options.dir)?;
+    let (dir, server) = server::find(&options.dir)?;
     refuse_inside(&options.to, &dir)?;
-    let (segments, analysis, _) =
-        server::analysis(&dir, options.after, server::find(&options.dir, &dir).as_ref(), out)?;
+    let (segments, analysis, after) = server::analysis(&dir, options.after, server.as_ref(), out)?;
+    let mut plan = Plan::new(segments, analysis, after);
+    let is_corrupt = !plan.analysis.faults.is_empty();
+    if let Some(server) = server.as_ref().filter(|_| is_corrupt && options.after.is_none() && !options.salvage) {
+        plan = plan.or_after_snapshot(server)?;
+    }
+    let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
     let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
     let mut repair = Repair {
@@ -95,10 +101,11 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         rewritten: 0,
         dropped: Dropped::default(),
     };
-    let cut = repair.copy(&analysis, options.salvage)?;
+    repair.copy(&analysis, options.salvage, is_empty)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
 
+    analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
     for fault in &analysis.faults {
         writeln!(out, "{fault}")?;
     }
@@ -120,17 +127,22 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         let rewritten = counted(rewritten, "transaction");
         writeln!(out, "changed: {rewritten} had extra bytes at the end, which are not copied")?;
     }
-    if analysis.faults.is_empty() {
+    if !is_corrupt && analysis.covered.is_empty() {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
-    if cut && first.is_none() {
-        writeln!(
-            out,
-            "the new log is empty: keep the snapshots, and check them against it with `corral-tool log verify`"
-        )?;
-    } else if cut {
-        let last = written.last.max(analysis.begin.after);
-        writeln!(out, "snapshots that hold transactions after {last} do not match the new log: move them away, too")?;
+    let (from, last) = (analysis.begin.after, written.last.max(analysis.begin.after));
+    match server.filter(|_| is_corrupt).map(|server| snapshots_ahead(&server, from, last)).transpose()? {
+        Some(Some(ahead)) => {
+            for path in ahead {
+                writeln!(out, "move away: {}, which needs transactions after {last}", path.display())?;
+            }
+        }
+        Some(None) => writeln!(out, "no snapshot fits the new log: keep all files, and restore a backup")?,
+        None if is_corrupt => {
+            writeln!(out, "snapshots that hold transactions after {last} do not match the new log")?;
+            writeln!(out, "{}", server::NOT_FOUND)?;
+        }
+        None => {}
     }
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
     let (count, to) = (counted(written.records, "transaction"), options.to.display());
@@ -174,10 +186,9 @@ struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Copies the history: with `salvage` all of it, else up to the damage. Returns true if it stopped at
-    /// damage.
-    fn copy(&mut self, analysis: &Analysis, salvage: bool) -> Result<bool, Failure> {
-        let (mut end, mut cut) = (analysis.begin.prev, false);
+    /// Copies the history: with `salvage` all of it, else up to the damage. With `cut`, it only counts what is readable.
+    fn copy(&mut self, analysis: &Analysis, salvage: bool, mut cut: bool) -> Result<(), Failure> {
+        let mut end = analysis.begin.prev;
         for extent in &analysis.history {
             cut |= !salvage && extent.prev != end;
             end = extent.end;
@@ -193,7 +204,7 @@ impl Repair<'_> {
                 }
             }
         }
-        Ok(cut)
+        Ok(())
     }
 
     fn whole(&mut self, extent: &Extent) -> Result<(), Failure> {
@@ -219,7 +230,7 @@ impl Repair<'_> {
     /// Copies the readable records of one broken batch: those before the fault and, with `salvage`, those
     /// after it.
     fn broken(&mut self, extent: &Extent, salvage: bool) -> Result<(), Failure> {
-        let Some(found) = find(self.segments, extent.at)? else { return Ok(()) };
+        let Some(found) = find_batch(self.segments, extent.at)? else { return Ok(()) };
         let contents = found.contents();
         let kept = if salvage { contents.records.len() } else { contents.before_flaw() };
         let mut lost = Ranges::default();
@@ -255,16 +266,4 @@ impl Repair<'_> {
         self.last = zxid;
         Ok(self.writer.append(&record.entry)?)
     }
-}
-
-fn find(segments: &[Segment], at: Position) -> Result<Option<FoundBatch>, Failure> {
-    for segment in segments.iter().filter(|segment| segment.number() == at.segment) {
-        let mut scan = Scan::from(segment, at.offset);
-        if let Some(found) = scan.next_batch()?
-            && found.at == at
-        {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
 }

@@ -6,22 +6,62 @@
 
 use super::analysis::Analysis;
 use super::fault::{Fault, Lost};
-use super::source::Segment;
+use super::source::{Segment, log_dir};
 use crate::backup::base;
 use crate::failure::Failure;
 use corral_engine::StorageError;
+use corral_engine::history::layout::SNAPSHOT_DIR;
 use corral_engine::history::restore::is_before;
-use corral_engine::history::{History, StoredHistory};
+use corral_engine::history::{History, StoredHistory, adoption, high_water_mark, log_location};
 use corral_engine::snapshot;
 use corral_proto::Zxid;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// The files of the server that writes the log in `dir`, if the user has `named` its `dataDir` or the log is in that directory.
-pub(super) fn find(named: &Path, dir: &Path) -> Option<StoredHistory> {
-    let dir = dir.canonicalize().ok()?;
-    let mut histories = [named, dir.parent()?].into_iter().filter_map(|data| History::read(data, None).ok());
-    histories.find(|history| history.log.canonicalize().is_ok_and(|log| log == dir))
+/// What the commands print about a log whose server they have not found.
+pub(super) const NOT_FOUND: &str =
+    "only the log was read; specify the server's dataDir to take its snapshots into account";
+
+/// The directory of the segments, and the files of their server if the user has `named` its `dataDir` or the log is in that directory.
+///
+/// # Errors
+/// When there is no log, or `named` is a `dataDir` that lacks its snapshots or its own log.
+pub(super) fn find(named: &Path) -> Result<(PathBuf, Option<StoredHistory>), Failure> {
+    let alone = "to read a log by itself, specify the directory with its segments";
+    let snapshots = named.join(SNAPSHOT_DIR);
+    if snapshots.is_dir() {
+        if let Err(error) = History::read(named, None) {
+            // The advice after the semicolon names an option that these commands do not have.
+            let text = error.to_string();
+            let Some((what, _)) = text.split_once("; specify") else { return Err(error.into()) };
+            return Err(Failure::Usage(format!("{what}; {alone}")));
+        }
+    } else if named.join(high_water_mark::FILE).exists() || matches!(log_location::read(named), Ok(Some(_))) {
+        return Err(Failure::Failed(format!("{} is missing; {alone}", snapshots.display())));
+    }
+    let dir = log_dir(named)?;
+    let real = dir.canonicalize().map_err(StorageError::io("find", &dir))?;
+    let mut histories = [named].into_iter().chain(real.parent()).filter_map(|data| History::read(data, None).ok());
+    Ok((dir, histories.find(|history| history.log.canonicalize().is_ok_and(|log| log == real))))
+}
+
+/// The zxid of a leader's snapshot that `server` has stored, and that replaces its whole history at the next start.
+///
+/// # Errors
+/// When that snapshot is corrupt or cannot be read.
+pub(super) fn adopted_snapshot(server: &StoredHistory) -> Result<Option<Zxid>, Failure> {
+    if !adoption::is_unfinished(&server.snapshots) {
+        return Ok(None);
+    }
+    let Some((zxid, path)) = snapshot::list(&adoption::staging_dir(&server.snapshots))?.into_iter().next() else {
+        return Ok(None);
+    };
+    match base::check(&path) {
+        Ok(_) => Ok(Some(zxid)),
+        // A running server has moved it meanwhile.
+        Err(_) if !path.exists() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and

@@ -1,12 +1,12 @@
 //! `corral-tool log verify`: checks whether a log is intact. The verdict comes from recovery itself, the
 //! details from the [`Analysis`].
 //!
-//! **Invariants**: the exit code is 0 if and only if a server would start with this log.
+//! **Invariants**: for a `dataDir`, the exit code is 0 only if its server recovers everything that it is known to have logged.
 
 use super::analysis::Analysis;
 use super::extent::Extent;
 use super::server::StartSnapshot;
-use super::source::{Segment, file_name, log_dir};
+use super::source::{Segment, file_name};
 use super::{counted, range, server};
 use crate::failure::Failure;
 use corral_engine::StorageError;
@@ -37,8 +37,12 @@ pub struct Options {
 /// # Errors
 /// [`Failure::Failed`] when the log is damaged; see [`Failure`] for the others.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let dir = log_dir(&options.dir)?;
-    let server = server::find(&options.dir, &dir);
+    let (dir, server) = server::find(&options.dir)?;
+    if let Some(server) = server.as_ref().filter(|_| options.after.is_none())
+        && let Some(zxid) = server::adopted_snapshot(server)?
+    {
+        return Ok(writeln!(out, "ok: a server replaces this log with its leader's snapshot, up to {zxid}")?);
+    }
     let (mut after, mut last_refusal) = (options.after, None);
     let start_snapshot = || server.as_ref().filter(|_| options.after.is_none()).map(StartSnapshot::of).transpose();
     for _ in 0..ATTEMPTS_MAX {
@@ -53,7 +57,10 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                 let Some((server, shortfall)) =
                     server.as_ref().zip(snapshot.and_then(|it| it.shortfall(from, recovered.last)))
                 else {
-                    return fine(&dir, &segments, &analysis, &recovered, snapshot.map_or(from, |it| it.start), out);
+                    head(&dir, &segments, &analysis, server.as_ref(), out)?;
+                    // A server also refuses to start if its epochs are corrupt.
+                    server.as_ref().map(StoredHistory::promised).transpose()?;
+                    return fine(&segments, &analysis, &recovered, snapshot.map_or(from, |it| it.start), out);
                 };
                 if start_snapshot()? == snapshot {
                     let dir = server.snapshots.display();
@@ -61,12 +68,15 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                 }
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
-                damaged(&dir, &segments, &analysis, out)?;
-                let covers = |it: &StartSnapshot| {
-                    recover_after(&dir, it.start, |_| ()).is_ok_and(|log| it.shortfall(it.start, log.last).is_none())
-                };
-                let remedy = match snapshot.filter(covers) {
-                    Some(it) => format!("this server starts from its snapshot of {}, so do not repair it", it.start),
+                head(&dir, &segments, &analysis, server.as_ref(), out)?;
+                analysis.faults.iter().try_for_each(|fault| writeln!(out, "{fault}"))?;
+                leftovers(&analysis, out)?;
+                let covered = snapshot.and_then(|it| Some((it, recover_after(&dir, it.start, |_| ()).ok()?)));
+                let remedy = match covered.filter(|(it, log)| it.shortfall(it.start, log.last).is_none()) {
+                    Some((it, log)) => {
+                        check_end(&dir, log.log_last, it.start, server.as_ref())?;
+                        format!("this server starts from its snapshot of {}, so do not repair it", it.start)
+                    }
                     None => "`corral-tool log repair` writes the readable transactions into a new log".to_owned(),
                 };
                 return Err(Failure::Failed(format!(
@@ -112,14 +122,12 @@ fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>)
 }
 
 fn fine(
-    dir: &Path,
     segments: &[Segment],
     analysis: &Analysis,
     recovered: &Recovered,
     snapshot: Zxid,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    head(dir, segments, analysis, out)?;
     analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
     leftovers(analysis, out)?;
     if let Some((file, offset)) = &recovered.torn
@@ -139,16 +147,13 @@ fn fine(
     Ok(())
 }
 
-fn damaged(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
-    head(dir, segments, analysis, out)?;
-    for fault in &analysis.faults {
-        writeln!(out, "{fault}")?;
-    }
-    leftovers(analysis, out)?;
-    Ok(())
-}
-
-fn head(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
+fn head(
+    dir: &Path,
+    segments: &[Segment],
+    analysis: &Analysis,
+    server: Option<&StoredHistory>,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let records = counted(analysis.records(), "transaction");
     let range = match (analysis.history.first(), analysis.history.last()) {
         (Some(first), Some(last)) => format!(", {}, up to {}", range(first.first, last.last), last.end.at),
@@ -159,6 +164,9 @@ fn head(dir: &Path, segments: &[Segment], analysis: &Analysis, out: &mut dyn Wri
     if analysis.begin.after > Zxid::ZERO {
         let after = analysis.begin.after;
         writeln!(out, "begins after transaction {after}: a server needs a snapshot that holds everything up to it")?;
+    }
+    if server.is_none() {
+        writeln!(out, "{}", server::NOT_FOUND)?;
     }
     Ok(())
 }

@@ -180,7 +180,7 @@ pub struct LogStart {
     /// The last transaction before the log, or zero. A server needs a snapshot that holds everything up to
     /// it.
     pub after: Zxid,
-    at: Position,
+    pub(super) at: Position,
 }
 
 impl LogStart {
@@ -209,6 +209,19 @@ impl LogStart {
     pub fn is_start(&self) -> bool {
         self.prev == BatchRef::default()
     }
+}
+
+/// The batch that begins at `at`, if its header is valid.
+pub(super) fn find_batch(segments: &[Segment], at: Position) -> Result<Option<FoundBatch>, StorageError> {
+    for segment in segments.iter().filter(|segment| segment.number() == at.segment) {
+        let mut scan = Scan::from(segment, at.offset);
+        if let Some(found) = scan.next_batch()?
+            && found.at == at
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 impl<'a> Walk<'a> {

@@ -5,7 +5,9 @@
 use crate::common::*;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
+use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
+use corral_engine::history::restore::restore;
 use corral_engine::history::{DataLayout, History, adoption};
 use corral_engine::snapshot::{self, format::Compression, writer::SnapshotOptions, writer::take};
 use corral_engine::txnlog::segment;
@@ -65,6 +67,15 @@ impl Rig {
     /// Writes a log of 40 transactions, 15 in each segment.
     fn write_log(&self) {
         write_log(&self.log, &(1..=40).map(|zxid| vec![set(zxid, 3000)]).collect::<Vec<_>>());
+    }
+
+    /// Flips a bit at this offset of the batch with this transaction.
+    fn corrupt(&self, zxid: u32, offset: u64) {
+        flip(&file(&self.log, (zxid - 1) / 15 + 1), 4096 * u64::from((zxid - 1) % 15 + 1) + offset);
+    }
+
+    fn mark(&self, zxid: i64) {
+        HighWaterMark { history: Identity(7), logged: Zxid(zxid) }.write(&*real(), &self.data).unwrap();
     }
 
     fn take_snapshot(&self, zxid: i64) -> PathBuf {
@@ -161,4 +172,82 @@ fn a_log_that_ends_before_the_snapshot_does_not_verify() {
     assert!(run_on_dir("verify", &rig.data, &[]).expect_exit(1).contains("ends with transaction 0x28"));
     let run = corral_tool(&["snapshot", "verify", "--log"], &[&rig.data, &rig.data]);
     assert!(run.code == Some(1) && run.out.contains("ends with transaction 0x28"), "{run:?}");
+}
+
+/// Regression: the repair ended at corruption that a snapshot covered, and advised moving that snapshot away.
+#[test]
+fn a_repair_loses_nothing_that_a_snapshot_covers() {
+    // The offset is in the batch's header or in its record.
+    for offset in [8, 200] {
+        for (corrupt, last) in
+            [(&[5][..], 40), (&[1, 16], 40), (&[5, 38], 37), (&[18, 25], 24), (&[19, 20, 21], 20), (&[25], 24)]
+        {
+            let (rig, into) = (Rig::new(), temp_dir());
+            rig.write_log();
+            rig.take_snapshot(20);
+            corrupt.iter().for_each(|zxid| rig.corrupt(*zxid, offset));
+            let (new, out) = repair(&rig.data, &into, &[]);
+            assert!(!out.contains("move away:") && !out.contains("no snapshot fits"), "{out}");
+            let restored = restore(&rig.snapshots.dir, &new, 1, |_| ()).expect(&out);
+            assert_eq!(restored.tree.last_applied(), Zxid(last), "{out}");
+        }
+    }
+}
+
+#[test]
+fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
+    let (rig, into) = (Rig::new(), temp_dir());
+    rig.write_log();
+    let [_, ahead] = [20, 35].map(|zxid| rig.take_snapshot(zxid));
+    flip(&ahead, 20);
+    rig.corrupt(25, 200);
+    let (new, out) = repair(&rig.data, &into, &[]);
+    assert!(out.matches("move away:").count() == 1 && out.contains(ahead.to_str().unwrap()), "{out}");
+    fs::remove_file(ahead).unwrap();
+    assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
+}
+
+/// Regression: in each case, `verify` said that the server starts.
+#[test]
+fn data_that_a_server_refuses_does_not_verify() {
+    let fails = |expected: &str, change: &dyn Fn(&Rig)| {
+        let rig = Rig::new();
+        rig.write_log();
+        rig.take_snapshot(20);
+        fs::remove_file(file(&rig.log, 1)).unwrap();
+        rig.mark(40);
+        run_on_dir("verify", &rig.data, &[]).expect_success();
+        change(&rig);
+        let run = run_on_dir("verify", &rig.data, &[]);
+        assert!(run.expect_exit(1).contains(expected), "{run:?}");
+    };
+    fails("corral-snapshots is missing", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
+    fails("belongs to other data", &|rig| Identity(8).write(&*real(), &rig.log).unwrap());
+    fails("epochs", &|rig| fs::write(rig.data.join("epochs"), "corrupt").unwrap());
+    fails("has logged 0x29", &|rig| {
+        rig.corrupt(18, 200);
+        rig.mark(41);
+    });
+}
+
+/// Regression: an operator who compared members by this zxid could discard the newest one.
+#[test]
+fn a_snapshot_that_is_about_to_replace_the_history_counts() {
+    let rig = Rig::new();
+    let snapshot = rig.adopt(9);
+    fs::rename(&snapshot, adoption::staging_dir(&rig.snapshots.dir).join(snapshot.file_name().unwrap())).unwrap();
+    assert!(run_on_dir("verify", &rig.data, &[]).expect_success().ends_with(" up to 0x9\n"));
+}
+
+/// Regression: the server started with an empty tree.
+#[test]
+fn restored_data_that_has_lost_its_snapshot_is_refused() {
+    let rig = Rig::new();
+    rig.adopt(9);
+    rig.back_up().expect_success();
+    rig.restore().expect_success();
+    fs::remove_file(rig.new.join("corral-snapshots").join(snapshot::file_name(Zxid(9)))).unwrap();
+    run_on_dir("verify", &rig.new, &[]).expect_exit(1);
+    let server = run(&mut corral_testkit::command(&rig.new, &[]));
+    assert!(server.err.contains("previously reached 0x9"), "{server:?}");
 }

@@ -44,7 +44,8 @@ fn a_sound_log_verifies_and_repairs_to_a_copy() {
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
     assert!(out.contains("3 segments, 120 transactions can be read, 0x1..0x78, up to segment 2 offset 40960"), "{out}");
     assert!(out.ends_with("ok: a server recovers 120 transactions up to 0x78\n"), "{out}");
-    assert_eq!(out.lines().count(), 2, "{out}");
+    assert_eq!(out.lines().count(), 3, "{out}");
+    assert!(out.contains("only the log was read"), "{out}");
     let (new, out) = repair(dir.path(), &into, &[]);
     assert!(
         out.contains("no corruption was found; the new log is a copy\nwrote 120 transactions 0x1..0x78 to "),
@@ -238,6 +239,11 @@ fn a_log_may_begin_after_a_snapshot() {
     let into = temp_dir();
     let (new, _) = repair(dir.path(), &into, &["--after", "99"]);
     assert_eq!(read_back(&new, 99), records[records.len() - 1..]);
+
+    // Only the header of the first batch says where the log begins.
+    flip(&first, 4096 + 8);
+    let out = run_on_dir("verify", dir.path(), &[]).out;
+    assert!(out.contains(&format!("all transactions from there up to {:#x} lost", after + 1)), "{out}");
 }
 
 /// Regression: `verify` blamed a running server, and `repair` wrote a log that claimed to need no snapshot.
