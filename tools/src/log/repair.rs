@@ -75,15 +75,25 @@ impl Ranges {
 /// Writes the new log, and reports what it holds and what it lacks.
 ///
 /// # Errors
-/// See [`Failure`]. Dropped transactions are not an error.
+/// See [`Failure`]. Dropped transactions are not an error, but a new log with which the server cannot start is one.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let (dir, server) = server::find(&options.dir)?;
     refuse_inside(&options.to, &dir)?;
     let (segments, analysis, after) = server::analysis(&dir, options.after, server.as_ref(), out)?;
-    let mut plan = Plan::new(segments, analysis, after);
-    let is_corrupt = !plan.analysis.faults.is_empty();
-    if let Some(server) = server.as_ref().filter(|_| is_corrupt && options.after.is_none() && !options.salvage) {
-        plan = plan.or_after_snapshot(server)?;
+    let mut plan = Plan::new(segments, analysis, after)?;
+    let mut is_corrupt = !plan.analysis.faults.is_empty();
+    if let Some(server) = server.as_ref().filter(|_| options.after.is_none()) {
+        if !is_corrupt && plan.misses_snapshot(server)? {
+            is_corrupt = true;
+            writeln!(
+                out,
+                "the log ends with {} and does not fit the snapshots; later writes may be lost",
+                plan.analysis.end().1
+            )?;
+        }
+        if is_corrupt && !options.salvage {
+            plan = plan.or_after_snapshot(server)?;
+        }
     }
     let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
@@ -137,7 +147,12 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                 writeln!(out, "move away: {}, which needs transactions after {last}", path.display())?;
             }
         }
-        Some(None) => writeln!(out, "no snapshot fits the new log: keep all files, and restore a backup")?,
+        Some(None) => {
+            let to = options.to.display();
+            return Err(Failure::Failed(format!(
+                "no snapshot fits the new log in {to}; keep all files, and restore a backup"
+            )));
+        }
         None if is_corrupt => {
             writeln!(out, "snapshots that hold transactions after {last} do not match the new log")?;
             writeln!(out, "{}", server::NOT_FOUND)?;

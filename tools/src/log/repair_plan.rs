@@ -6,6 +6,7 @@
 //! **Not here**: copying the transactions ([`super::repair`]).
 
 use super::analysis::Analysis;
+use super::server::StartSnapshot;
 use super::source::{Segment, open_all};
 use super::walk::{LogStart, find_batch};
 use crate::backup::base;
@@ -26,14 +27,30 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Begins behind the last corruption that a snapshot of `after` covers.
-    pub(super) fn new(segments: Vec<Segment>, mut analysis: Analysis, after: Option<Zxid>) -> Plan {
-        let first = analysis.history.iter().rposition(|it| it.broken.is_none() && Some(it.prev_last) <= after);
-        if let Some(first) = first.filter(|_| !analysis.covered.is_empty()) {
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub(super) fn new(segments: Vec<Segment>, analysis: Analysis, after: Option<Zxid>) -> Result<Plan, Failure> {
+        let mut plan = Plan { segments, analysis, is_empty: false };
+        let (last, analysis) = (plan.last_before_corruption()?, &mut plan.analysis);
+        if let Some(first) = analysis.history.iter().rposition(|extent| Some(extent.prev_last) <= after)
+            && (last < analysis.history[first].prev_last || !analysis.covered.is_empty())
+        {
             analysis.history.drain(..first);
             let extent = &analysis.history[0];
             analysis.begin = LogStart { prev: extent.prev, after: extent.prev_last, at: extent.at };
         }
-        Plan { segments, analysis, is_empty: false }
+        Ok(plan)
+    }
+
+    /// Returns true if the log, although it may be intact, does not fit the snapshot that `server` would start from.
+    ///
+    /// # Errors
+    /// When a snapshot cannot be read.
+    pub(super) fn misses_snapshot(&self, server: &StoredHistory) -> Result<bool, Failure> {
+        let (snapshot, (_, last)) = (StartSnapshot::of(server)?, self.analysis.end());
+        let ends_before = last > Zxid::ZERO && is_before(last, snapshot.start);
+        Ok(ends_before || snapshot.shortfall(self.analysis.begin.after, last).is_some())
     }
 
     /// Begins at the newest usable snapshot of `server` instead, if that recovers more.
@@ -46,7 +63,7 @@ impl Plan {
             let Some(end) = fuzzy_end(&path)? else { continue };
             // The corruption may be in the first batch of a segment, which says where the segment begins. So all are analyzed.
             let analysis = Analysis::take(&self.segments, start)?;
-            let mut plan = Plan::new(open_all(&server.log)?, analysis, Some(start));
+            let mut plan = Plan::new(open_all(&server.log)?, analysis, Some(start))?;
             let last = plan.last_before_corruption()?;
             if last < start {
                 // A server refuses a log that ends before its snapshot, but accepts an empty one.

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use corral_engine::StorageError;
 use corral_engine::history::layout::SNAPSHOT_DIR;
 use corral_engine::history::restore::is_before;
-use corral_engine::history::{History, StoredHistory, adoption, high_water_mark, log_location};
+use corral_engine::history::{History, StoredHistory, adoption, high_water_mark};
 use corral_engine::snapshot;
 use corral_proto::Zxid;
 use std::io::Write;
@@ -36,7 +36,7 @@ pub(super) fn find(named: &Path) -> Result<(PathBuf, Option<StoredHistory>), Fai
             let Some((what, _)) = text.split_once("; specify") else { return Err(error.into()) };
             return Err(Failure::Usage(format!("{what}; {alone}")));
         }
-    } else if named.join(high_water_mark::FILE).exists() || matches!(log_location::read(named), Ok(Some(_))) {
+    } else if named.join(high_water_mark::FILE).exists() {
         return Err(Failure::Failed(format!("{} is missing; {alone}", snapshots.display())));
     }
     let dir = log_dir(named)?;

@@ -69,9 +69,9 @@ impl Rig {
         write_log(&self.log, &(1..=40).map(|zxid| vec![set(zxid, 3000)]).collect::<Vec<_>>());
     }
 
-    /// Flips a bit at this offset of the batch with this transaction.
-    fn corrupt(&self, zxid: u32, offset: u64) {
-        flip(&file(&self.log, (zxid - 1) / 15 + 1), 4096 * u64::from((zxid - 1) % 15 + 1) + offset);
+    /// Flips a bit at this offset of the batch with this number, from 1.
+    fn corrupt(&self, batch: u32, offset: u64) {
+        flip(&file(&self.log, (batch - 1) / 15 + 1), 4096 * u64::from((batch - 1) % 15 + 1) + offset);
     }
 
     fn mark(&self, zxid: i64) {
@@ -191,6 +191,38 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
             let restored = restore(&rig.snapshots.dir, &new, 1, |_| ()).expect(&out);
             assert_eq!(restored.tree.last_applied(), Zxid(last), "{out}");
         }
+    }
+}
+
+#[test]
+fn a_repair_keeps_the_intact_records_between_two_corrupt_batches() {
+    let (rig, into) = (Rig::new(), temp_dir());
+    write_log(&rig.log, &[1, 4, 7, 10].map(|first| (first..first + 3).map(|zxid| set(zxid, 1000)).collect()));
+    rig.take_snapshot(3);
+    [1, 2].into_iter().for_each(|batch| rig.corrupt(batch, 2800));
+    assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 3), [set(4, 1000), set(5, 1000)]);
+}
+
+/// Regression: the server recommended a repair, which only copied the log.
+#[test]
+fn a_repair_drops_a_log_that_ends_before_the_snapshot_and_fails_without_a_snapshot() {
+    let (rig, into) = (Rig::new(), temp_dir());
+    rig.write_log();
+    let snapshot = rig.take_snapshot(45);
+    let (new, _) = repair(&rig.data, &into, &[]);
+    assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(45));
+    flip(&snapshot, 20);
+    fs::remove_file(file(&rig.log, 1)).unwrap();
+    let run = run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]);
+    assert!(run.expect_exit(1).contains("no snapshot fits"), "{run:?}");
+}
+
+#[test]
+fn a_log_on_its_own_disk_verifies_through_either_directory() {
+    let (data, log) = (temp_dir(), temp_dir());
+    let _server = corral_testkit::Server::start(data.path(), &[&format!("dataLogDir={}", log.path().display())]);
+    for (dir, is_alone) in [(&data, false), (&log, true)] {
+        assert_eq!(run_on_dir("verify", dir.path(), &[]).expect_success().contains("only the log was read"), is_alone);
     }
 }
 
