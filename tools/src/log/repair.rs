@@ -17,7 +17,6 @@ use super::walk::{Walk, find_batch};
 use super::writer::{self, SEGMENT_BYTES, Writer};
 use super::{counted, range, server};
 use crate::failure::Failure;
-
 use corral_proto::{Jute, Zxid};
 use std::fs;
 use std::io::Write;
@@ -81,18 +80,15 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     refuse_inside(&options.to, &dir)?;
     let (segments, analysis, after) = server::analysis(&dir, options.after, server.as_ref(), out)?;
     let mut plan = Plan::new(segments, analysis, after)?;
-    let mut is_corrupt = !plan.analysis.faults.is_empty();
-    if let Some(server) = server.as_ref().filter(|_| options.after.is_none()) {
-        if !is_corrupt && plan.misses_snapshot(server)? {
-            is_corrupt = true;
-            writeln!(
-                out,
-                "the log ends with {} and does not fit the snapshots; later writes may be lost",
-                plan.analysis.end().1
-            )?;
+    let (mut is_corrupt, mut missing_end) = (!plan.analysis.faults.is_empty(), None);
+    if let Some(server) = &server {
+        if server::adopted_snapshot(server)?.is_some() {
+            return Err(Failure::Failed(format!("the leader's snapshot replaces {}; start the server", dir.display())));
         }
-        if is_corrupt && !options.salvage {
-            plan = plan.or_after_snapshot(server)?;
+        missing_end = server::missing_end(server, plan.analysis.end().1)?;
+        is_corrupt = is_corrupt || missing_end.is_some() || plan.misses_snapshot(server)?;
+        if is_corrupt {
+            plan = plan.or_after_snapshot(server, options.salvage)?;
         }
     }
     let Plan { segments, analysis, is_empty } = plan;
@@ -119,8 +115,10 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     for fault in &analysis.faults {
         writeln!(out, "{fault}")?;
     }
-    for extent in &analysis.leftovers {
-        writeln!(out, "skipped: {}", verify::left_over(extent))?;
+    match missing_end {
+        // What looks like a torn tail was acknowledged.
+        Some(why) => writeln!(out, "{why}")?,
+        None => analysis.leftovers.iter().try_for_each(|it| writeln!(out, "skipped: {}", verify::left_over(it)))?,
     }
     for line in &dropped.lines {
         writeln!(out, "dropped: {line}")?;

@@ -53,12 +53,13 @@ impl Plan {
         Ok(ends_before || snapshot.shortfall(self.analysis.begin.after, last).is_some())
     }
 
-    /// Begins at the newest usable snapshot of `server` instead, if that recovers more.
+    /// Begins at the newest usable snapshot of `server` instead, if that recovers more. A `salvage` also counts the batches after corruption.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub(super) fn or_after_snapshot(self, server: &StoredHistory) -> Result<Plan, Failure> {
-        let whole = self.last_before_corruption()?;
+    pub(super) fn or_after_snapshot(self, server: &StoredHistory, salvage: bool) -> Result<Plan, Failure> {
+        let last_intact = self.analysis.history.iter().rfind(|extent| salvage && extent.broken.is_none());
+        let whole = self.last_before_corruption()?.max(last_intact.map_or(Zxid::ZERO, |extent| extent.last));
         for (start, path) in snapshot::list(&server.snapshots)?.into_iter().take_while(|(start, _)| *start > whole) {
             let Some(end) = fuzzy_end(&path)? else { continue };
             // The corruption may be in the first batch of a segment, which says where the segment begins. So all are analyzed.

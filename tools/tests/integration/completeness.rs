@@ -206,11 +206,15 @@ fn a_repair_keeps_the_intact_records_between_two_corrupt_batches() {
 /// Regression: the server recommended a repair, which only copied the log.
 #[test]
 fn a_repair_drops_a_log_that_ends_before_the_snapshot_and_fails_without_a_snapshot() {
-    let (rig, into) = (Rig::new(), temp_dir());
+    let rig = Rig::new();
     rig.write_log();
     let snapshot = rig.take_snapshot(45);
-    let (new, _) = repair(&rig.data, &into, &[]);
-    assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(45));
+    for options in [&[][..], &["--salvage"], &["--after", "45"]] {
+        let into = temp_dir();
+        let (new, out) = repair(&rig.data, &into, options);
+        assert!(out.contains("but the server has logged 0x2d"), "{out}");
+        assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(45));
+    }
     flip(&snapshot, 20);
     fs::remove_file(file(&rig.log, 1)).unwrap();
     let run = run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]);
@@ -269,6 +273,8 @@ fn a_snapshot_that_is_about_to_replace_the_history_counts() {
     let snapshot = rig.adopt(9);
     fs::rename(&snapshot, adoption::staging_dir(&rig.snapshots.dir).join(snapshot.file_name().unwrap())).unwrap();
     assert!(run_on_dir("verify", &rig.data, &[]).expect_success().ends_with(" up to 0x9\n"));
+    let run = run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]);
+    assert!(run.expect_exit(1).contains("start the server"), "{run:?}");
 }
 
 /// Regression: the server started with an empty tree.
