@@ -44,6 +44,7 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
 
 /// Runs the README's command at its full length, and checks what the README says about it and about the server's latency.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "it measures time")]
 fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {
     let (dir, started) = (temp_dir(), Instant::now());
     let (code, report, text) = outcome(&bench("disks --json -").current_dir(dir.path()).output().unwrap());
