@@ -90,10 +90,7 @@ impl LocalMember {
     pub(super) fn pid(&self) -> Option<Pid> {
         let pid: i32 = std::fs::read_to_string(self.dir.join("pid")).ok()?.trim().parse().ok()?;
         // Another process may have this id now. Ours has the member's configuration file on its command line.
-        let command = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let config = self.config();
-        let is_ours = command.split(|byte| *byte == 0).any(|word| word == config.as_os_str().as_encoded_bytes());
-        Pid::from_raw(pid).filter(|_| is_ours)
+        Pid::from_raw(pid).filter(|_| has_argument(pid, &self.config()))
     }
 
     /// Its client address, if it is running. Otherwise another program may have its port.
@@ -361,5 +358,46 @@ impl Target for Local {
             (Some(_), false) => Ok(None),
             (None, false) => Err(self.member.why_stopped()),
         }
+    }
+}
+
+/// Returns true if this process is alive and has `argument` on its command line.
+///
+/// While a wrapper script executes the server, the command line reads as empty or truncated. A mismatch therefore counts only if it is
+/// stable. Unlike such a process, a zombie or a kernel thread has no executable.
+fn has_argument(pid: i32, argument: &Path) -> bool {
+    const READS_MAX: usize = 1_000;
+    let mut previous = Vec::new();
+    for _ in 0..READS_MAX {
+        let Ok(command) = std::fs::read(format!("/proc/{pid}/cmdline")) else { break };
+        if command.split(|byte| *byte == 0).any(|word| word == argument.as_os_str().as_encoded_bytes()) {
+            return true;
+        }
+        let is_stable = command.ends_with(&[0]) && command == previous;
+        if is_stable || std::fs::read_link(format!("/proc/{pid}/exe")).is_err() {
+            break;
+        }
+        previous = command;
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: a member was reported as stopped while its wrapper script executed the server.
+    #[test]
+    fn a_process_is_recognized_while_it_executes_another_program() {
+        let script = r#"exec sh -c "$0" "$0" zoo.cfg"#;
+        let mut child = Command::new("sh").args(["-c", script, script, "zoo.cfg"]).spawn().unwrap();
+        let pid = i32::try_from(child.id()).unwrap();
+        let has = |argument| has_argument(pid, Path::new(argument));
+        corral_testkit::eventually("the shell has started", || has("zoo.cfg").then_some(()));
+        let (misses, has_other) = ((0..5_000).filter(|_| !has("zoo.cfg")).count(), has("other.cfg"));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!((misses, has_other, has("zoo.cfg")), (0, false, false));
     }
 }
