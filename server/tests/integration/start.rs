@@ -66,7 +66,7 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     let text = format!(
         "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort=0\n\
          clientPortAddress=127.0.0.1\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=1\nensembleAuthName=blue\n\
-         emulate353TTLNodes=true\n",
+         emulate353TTLNodes=true\nadmin.serverPort=0\n",
         dir.path().join("data").display()
     );
     fs::write(&config, text).unwrap();
