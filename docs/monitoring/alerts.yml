@@ -71,6 +71,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees two servers with one id; its log has both addresses"
           runbook: docs/troubleshooting.md#duplicate-server-id
+      - alert: CorralForeignServer
+        expr: increase(foreign_server_count[10m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} refuses a server with foreign data; its log has the address"
+          runbook: docs/troubleshooting.md#foreign-server
       - alert: CorralMemberListMismatch
         expr: member_list_mismatch > 0
         for: 15m

@@ -83,6 +83,8 @@ mutations! {
         EarlyCommitsIgnoreChanges,
         EarlyCommitsOvertakeSyncs,
         EarlyCommitsAreTruncated,
+        ClusterIdsAreIgnored,
+        LeadersResignForForeignHistories,
     ]
     engine: [
         TruncationNeedsNoProof,

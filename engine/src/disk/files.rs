@@ -60,6 +60,11 @@ pub trait Files: fmt::Debug + Send + Sync {
     /// Creates a directory.
     fn make_dir(&self, path: &Path) -> io::Result<()>;
 
+    /// Deletes an empty directory.
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        std::fs::remove_dir(path)
+    }
+
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 

@@ -607,9 +607,17 @@ impl Files for SimulatedDisk {
         state.step()?;
         let removed = inode(path).ok_or(io::ErrorKind::NotFound)?;
         let name = entry(path);
-        fs::remove_file(path)?;
+        if path.is_dir() {
+            fs::remove_dir(path)?
+        } else {
+            fs::remove_file(path)?
+        }
         state.change(removed, |names| _ = names.remove(&name));
         Ok(())
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.remove(path)
     }
 
     fn make_dir(&self, path: &Path) -> io::Result<()> {
@@ -673,28 +681,5 @@ impl Disk for SimulatedDisk {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Tests many power losses during a write of 512 bytes. Returns true if the durable 512 bytes before it
-    /// always survive.
-    fn survives(physical: BlockSize) -> bool {
-        let dir = tempfile::tempdir_in(".").unwrap();
-        (0..20).all(|seed| {
-            let path = dir.path().join("file");
-            fs::write(&path, [1; 4096]).unwrap();
-            let sim_disk = SimulatedDisk::new(dir.path(), seed);
-            sim_disk.set_physical(physical);
-            let file = Files::open(&sim_disk, &path, None).unwrap();
-            Files::write(&sim_disk, &file, &[2; 512], 512).unwrap();
-            sim_disk.lose_power();
-            fs::read(&path).unwrap()[..512] == [1; 512]
-        })
-    }
-
-    #[test]
-    fn a_write_of_a_part_of_a_block_may_tear_the_rest() {
-        assert!(survives(BlockSize::MIN));
-        assert!(!survives(BlockSize::MAX));
-    }
-}
+#[path = "simulated_tests.rs"]
+mod tests;

@@ -22,6 +22,8 @@
 //!
 //! **Not here**: when an epoch is promised or taken over.
 
+use super::cluster_id::Origin;
+use super::from_backup;
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
@@ -49,6 +51,7 @@ struct Record {
     member: Option<ServerId>,
     /// See [`Epochs::credentials`].
     credentials: Option<String>,
+    origin: Origin,
     /// How often the file has changed.
     change: u64,
 }
@@ -108,7 +111,12 @@ impl Epochs {
         let copy_dir = (copy_dir != dir).then(|| copy_dir.to_owned());
         let both = Both::read(dir, copy_dir.as_deref())?;
         let first = if last > Zxid::ZERO { last.epoch().max(FIRST_AS_MEMBER) } else { 0 };
-        let mut record = both.newest().unwrap_or(Record { accepted: first, current: first, ..Record::default() });
+        let mut record = both.newest().unwrap_or_else(|| Record {
+            accepted: first,
+            current: first,
+            origin: from_backup::origin(dir),
+            ..Record::default()
+        });
         // Only the copy is left, and no transactions: the data directory was emptied.
         record.is_lost |= both.own.is_none() && last == Zxid::ZERO && record.current > 0;
         // The log may hold transactions of an accepted epoch that is not `current` yet: taking over the epoch
@@ -224,8 +232,29 @@ impl Epochs {
     /// # Errors
     /// As for [`Epochs::promise`].
     pub fn set_credentials(&mut self, line: &str) -> Result<(), StorageError> {
-        assert!(!line.contains('\n'), "the credentials are one line");
-        self.replace(Record { credentials: Some(line.to_owned()), ..self.record })
+        self.set_identity(line, self.record.origin.clone())
+    }
+
+    /// The cluster id and the recent epochs of this member's history.
+    pub fn origin(&self) -> &Origin {
+        &self.record.origin
+    }
+
+    /// The same for the member whose file is in `dir`. Changes nothing.
+    pub(super) fn peek_origin(dir: &Path, copy_dir: &Path) -> Result<Origin, StorageError> {
+        match Both::read(dir, (copy_dir != dir).then_some(copy_dir))?.newest() {
+            Some(record) => Ok(record.origin),
+            None => Ok(from_backup::origin(dir)),
+        }
+    }
+
+    /// Stores the [credentials](Epochs::credentials) and the [origin](Epochs::origin) atomically.
+    ///
+    /// # Errors
+    /// As for [`Epochs::promise`].
+    pub fn set_identity(&mut self, credentials: &str, origin: Origin) -> Result<(), StorageError> {
+        assert!(!credentials.contains('\n'), "the credentials are one line");
+        self.replace(Record { credentials: Some(credentials.to_owned()), origin, ..self.record })
     }
 
     /// Returns true if this member has lost its history.
@@ -363,6 +392,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         is_incomplete: note.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
         member: note.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: note.optional("credentials", |text| Some(text.to_owned()))?,
+        origin: Origin::parse(&note)?,
         change: note.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }
@@ -382,6 +412,7 @@ impl Record {
         if let Some(credentials) = &self.credentials {
             lines += &format!("credentials={credentials}\n");
         }
+        lines += &self.origin.lines();
         if self.change > 0 {
             lines += &format!("change={}\n", self.change);
         }

@@ -1,10 +1,12 @@
 //! A marker file that records that the data was restored from a backup, and its last zxid at that time. If only one
-//! member is restored, it resynchronizes to the current data of the others and logs that.
+//! member is restored, it resynchronizes to the current data of the others and logs that. The marker also has the
+//! cluster id of the backup, which a member copies into its epochs at its first start.
 //!
 //! The marker is advisory: servers ignore a corrupt one.
 //!
 //! **Not here**: restoring (`corral-tool restore`).
 
+use super::cluster_id::Origin;
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::error::StorageError;
@@ -19,7 +21,21 @@ pub const FILE: &str = "corral-restored";
 /// # Errors
 /// [`StorageError::Io`].
 pub fn note(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
-    MetadataFile::write(files, data_dir, FILE, &format!("last={:016x}\n", last.0))
+    write(files, data_dir, last, &Origin::default())
+}
+
+/// Like [`note`], for a backup that may have a cluster id.
+///
+/// # Errors
+/// [`StorageError::Io`].
+pub fn write(files: &dyn Files, data_dir: &Path, last: Zxid, origin: &Origin) -> Result<(), StorageError> {
+    MetadataFile::write(files, data_dir, FILE, &format!("last={:016x}\n{}", last.0, origin.lines()))
+}
+
+/// The origin in the marker in `data_dir`.
+pub(super) fn origin(data_dir: &Path) -> Origin {
+    let Ok(Some(marker)) = MetadataFile::read(data_dir, FILE) else { return Origin::default() };
+    Origin::parse(&marker).unwrap_or_default()
 }
 
 /// Reads the marker in `data_dir`. `None` if there is none.

@@ -26,6 +26,7 @@ mod snapshot_dir;
 mod stored;
 
 pub mod adoption;
+pub mod cluster_id;
 pub mod compaction;
 pub mod epochs;
 pub mod from_backup;

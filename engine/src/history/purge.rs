@@ -3,13 +3,14 @@
 //! The volumes should always have space for the next snapshot and the next segments. If they have less, fewer snapshots are
 //! retained than configured, as far as that helps, down to one. Purging writes nothing, so it works on a full volume.
 //!
-//! **Invariant**: nothing is given up before the newest snapshot has been read back intact.
+//! **Invariant**: no part of the current history is deleted before the newest snapshot has been read back intact.
 //!
 //! **Not here**: when this runs, early snapshots, and the release of the log (the server).
 
 use super::adoption;
 use super::restore::restore;
 use super::retention::retain;
+use super::superseded;
 use crate::disk::removal;
 use crate::error::StorageError;
 use crate::snapshot::writer::SnapshotOptions;
@@ -79,7 +80,7 @@ fn affordable(most: usize, balance: impl Fn(usize) -> [i128; 2]) -> usize {
     (1..=most).max_by_key(|keep| balance(*keep).iter().map(|bytes| bytes.min(&0)).sum::<i128>()).unwrap_or(most)
 }
 
-/// Deletes the snapshots in `options.dir` that are not retained.
+/// Deletes the snapshots in `options.dir` that are not retained, and the [`superseded`] histories that have expired.
 ///
 /// # Errors
 /// [`StorageError::Corrupt`] for the newest snapshot; nothing was deleted then. [`StorageError::Io`].
@@ -90,6 +91,14 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
     let free = Space { snapshots: room(&options.dir)?, log: room(&order.log_dir)?.saturating_add(spare) };
     let failed_with = if order.lacked_space { free.snapshots.saturating_add(1) } else { 0 };
     let needed = Space { snapshots: order.snapshot_bytes.max(failed_with), log: order.log_bytes };
+    let is_short = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared).iter().any(|bytes| *bytes < 0);
+
+    // Superseded histories go first. They may share files with this one, so the free space is measured again.
+    let copies_kept = if is_short { 0 } else { order.keep };
+    if superseded::expire(&*options.files, &options.dir, &order.log_dir, copies_kept) {
+        return purge(options, &PurgeOrder { snapshot_bytes: needed.snapshots, lacked_space: false, ..order.clone() });
+    }
+
     let mut snapshots = snapshot::list(&options.dir)?;
     snapshots.retain(|(start, path)| *start <= order.newest && !order.damaged.contains(path));
     let sizes: Vec<u64> = snapshots.iter().map(|(_, path)| fs::metadata(path).map_or(0, |file| file.len())).collect();
@@ -114,10 +123,9 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
             if free.log < needed.log { free.log } else { free.snapshots } >> 20
         );
     }
-    let [for_snapshots, for_log] = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared);
     for (_, path) in old.iter().rev() {
         // An unlink needs no space, while the rename of an incremental deletion may.
-        let deleted = match for_snapshots.min(for_log) < 0 {
+        let deleted = match is_short {
             true => options.files.remove(path),
             false => removal::remove(&*options.files, path),
         };

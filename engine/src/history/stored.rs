@@ -11,6 +11,7 @@
 //!
 //! **Not here**: reading the log and the snapshots themselves.
 
+use super::cluster_id::Origin;
 use super::epochs::{Epochs, Promised};
 use super::high_water_mark::HighWaterMark;
 use super::identity::Identity;
@@ -109,6 +110,14 @@ impl StoredHistory {
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error)),
         }
+    }
+
+    /// The cluster id and the recent epochs of the server's history.
+    ///
+    /// # Errors
+    /// As for [`Epochs::peek`].
+    pub fn origin(&self) -> Result<Origin, StorageError> {
+        Epochs::peek_origin(&self.data, self.log.parent().unwrap_or(&self.data))
     }
 
     /// What the server has promised, if it is a member of an ensemble.

@@ -1,12 +1,14 @@
-//! Preserves a history that a leader's snapshot or a truncation is about to delete, for a server that purges nothing.
+//! Preserves a history that a leader's snapshot or a truncation is about to delete.
 //!
 //! Its files get hard links in `corral-log.superseded-N` and `corral-snapshots.superseded-N`. Tools can read these directories, and
 //! no server does. If the original directory is a mount point, the new one is inside it.
+//! If the server purges, a copy stays as long as its files would have stayed in the history.
 //!
 //! **Invariant**: the history itself is not changed, so a crash leaves at most a redundant copy.
 
 use super::layout::DataLayout;
-use crate::disk::files::Files;
+use crate::disk::files::{Files, RealFiles};
+use crate::disk::removal;
 use crate::disk::replace_file::{make_dir, sync_dir};
 use crate::error::StorageError;
 use crate::snapshot::{self, fuzzy_range};
@@ -19,15 +21,20 @@ fn prefix(dir: &Path) -> String {
     format!("{}.superseded-", dir.file_name().unwrap_or_default().display())
 }
 
-/// All copies, each with its number.
-fn list(layout: &DataLayout) -> Vec<(u32, PathBuf)> {
-    let mut copies = Vec::new();
-    for (home, dir) in [(&layout.data_dir, layout.snapshot_dir()), (&layout.log_home, layout.log_dir())] {
-        let (entries, prefix) = ([home, &dir].into_iter().flat_map(fs::read_dir).flatten().flatten(), prefix(&dir));
-        let number = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok();
-        copies.extend(entries.filter_map(|entry| Some((number(&entry)?, entry.path()))));
-    }
+/// The copies of `dir`, each with its number.
+fn copies_of(dir: &Path) -> Vec<(u32, PathBuf)> {
+    let prefix = prefix(dir);
+    let number = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok();
+    let entries = dir.ancestors().take(2).flat_map(fs::read_dir).flatten().flatten();
+
+    let mut copies: Vec<_> = entries.filter_map(|entry| Some((number(&entry)?, entry.path()))).collect();
+    copies.sort();
     copies
+}
+
+/// The copies of the snapshots and of the log.
+fn list(layout: &DataLayout) -> Vec<(u32, PathBuf)> {
+    [copies_of(&layout.snapshot_dir()), copies_of(&layout.log_dir())].concat()
 }
 
 /// Preserves all snapshots and these segments. Returns the directory that has the segments.
@@ -39,14 +46,14 @@ pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Res
     let dir = layout.snapshot_dir();
     let snapshots = snapshot::list(&dir)?.into_iter().map(|(_, path)| path).chain([dir.join(fuzzy_range::FILE)]);
     let first = copy(files, &dir, &Vec::from_iter(snapshots), number)?;
-    copy(files, &layout.log_dir(), segments, number).inspect_err(|_| _ = fs::remove_dir_all(first))
+    copy(files, &layout.log_dir(), segments, number).inspect_err(|_| _ = remove(files, &first))
 }
 
 fn copy(files: &dyn Files, dir: &Path, paths: &[PathBuf], number: u32) -> Result<PathBuf, StorageError> {
     let fill = |to: PathBuf| {
         make_dir(files, &to)?;
         let linked = paths.iter().try_for_each(|path| link(files, path, &to).map_err(StorageError::io("keep", path)));
-        linked.and_then(|()| sync_dir(files, &to)).inspect_err(|_| _ = fs::remove_dir_all(&to)).map(|()| to)
+        linked.and_then(|()| sync_dir(files, &to)).inspect_err(|_| _ = remove(files, &to)).map(|()| to)
     };
     let name = format!("{}{number}", prefix(dir));
     match fill(dir.with_file_name(&name)) {
@@ -67,12 +74,45 @@ fn link(files: &dyn Files, path: &Path, dir: &Path) -> io::Result<()> {
     })
 }
 
-/// Deletes all copies, because purging has been turned on. The server must have restored its own history.
+/// Deletes all copies.
 pub fn purge(layout: &DataLayout) {
-    for (_, dir) in list(layout) {
-        match fs::remove_dir_all(&dir) {
-            Ok(()) => tracing::info!("purged {}", dir.display()),
-            Err(error) => tracing::warn!("cannot purge {}: {error}; delete it", dir.display()),
+    expire(&RealFiles, &layout.snapshot_dir(), &layout.log_dir(), 0);
+}
+
+/// Deletes each copy that is older than `keep` snapshots or `keep` other copies. Returns true if it has deleted any.
+pub(super) fn expire(files: &dyn Files, snapshot_dir: &Path, log_dir: &Path, keep: usize) -> bool {
+    let snapshots = snapshot::list(snapshot_dir).unwrap_or_default();
+    let snapshot_copies = copies_of(snapshot_dir);
+    let mut retained = Vec::new();
+    for (number, copy) in snapshot_copies.iter().rev().take(keep) {
+        let later = snapshots.iter().filter(|(zxid, _)| !copy.join(snapshot::file_name(*zxid)).exists());
+        if later.count() < keep {
+            retained.push(*number);
         }
     }
+
+    let mut has_deleted = false;
+    for (number, copy) in copies_of(log_dir).iter().chain(&snapshot_copies) {
+        if retained.contains(number) {
+            continue;
+        }
+        match remove(files, copy) {
+            Ok(()) => {
+                tracing::info!("purged {}", copy.display());
+                has_deleted = true;
+            }
+            Err(error) => tracing::warn!("cannot purge {}: {error}; delete it", copy.display()),
+        }
+    }
+    has_deleted
+}
+
+fn remove(files: &dyn Files, copy: &Path) -> io::Result<()> {
+    let mut paths = fs::read_dir(copy)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    for path in paths {
+        // An incremental deletion begins with a rename, which can fail on a full disk.
+        removal::remove(files, &path).or_else(|_| files.remove(&path))?;
+    }
+    files.remove_dir(copy)
 }

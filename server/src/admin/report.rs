@@ -157,6 +157,8 @@ pub struct ReplicaReport {
     pub digest_mismatches: u64,
     /// Reports of two live processes with one server id.
     pub duplicate_ids: u64,
+    /// Reports of a server with the data of another ensemble or of a forked clone.
+    pub foreign_servers: u64,
     /// The memory of the cached names of listed directories.
     pub name_cache_bytes: usize,
     /// The handshakes of clients that are ahead of this leader.

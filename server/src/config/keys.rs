@@ -349,9 +349,9 @@ pub const KEYS: &[Key] = &[
     supported("syncLimit", Kind::Int(1, 1 << 20), "5",
         "ticks without a message after which a member is considered failed"),
     supported("leaderServes", Kind::YesNo, "yes", "whether a leader serves clients too"),
-    supported("replica.earlyCommit", Kind::Bool, "true",
+    supported("replica.earlyCommit", Kind::Bool, "false",
         "a follower that forms a quorum with the leader answers a write as soon as both have logged it, which saves a round trip; \
-         both must have this setting"),
+         both must have this setting. Use it for distant members; a read without `sync` at the leader is then often stale"),
     supported("readonlymode.enabled", Kind::Bool, "false",
         "a member without a quorum serves reads to clients that accept a read-only server"),
     supported("quorumListenOnAllIPs", Kind::Bool, "false",

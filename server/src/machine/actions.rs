@@ -135,6 +135,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.execute_actions(now, environment)?;
         }
         loop {
+            if self.must_disconnect_readers(link) {
+                // The next turn continues here.
+                self.peers().links.event(link, true, false);
+                return Ok(());
+            }
+
             let peers = self.peers();
             let came = match &mut peers.arrival {
                 Some(Arrival { link: from, decoder, .. }) if *from == link => match peers.links.raw(link) {
@@ -190,6 +196,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
+    /// Ends the read-only service if the next packet on `link` begins a synchronization. Returns true if that packet
+    /// must wait, because the cores have yet to be told.
+    fn must_disconnect_readers(&mut self, link: LinkId) -> bool {
+        let Some(peers) = &self.peers else { return false };
+        if self.replica.peer().serves() || peers.arrival.is_some() {
+            return false;
+        }
+
+        let Some(packet) = peers.links.peek(link) else { return false };
+        self.replica.prepare_for_packet(link, packet.kind, packet.data.unwrap_or_default());
+        self.replica.is_ending_read_only()
+    }
+
     /// Returns true if a learner's packet must wait for admission. A `REVALIDATE` writes nothing, but it must not
     /// overtake the session's requests.
     fn must_wait(&mut self, link: LinkId, message: &Message) -> bool {
@@ -233,7 +252,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
         loop {
             if let Some(credentials) = self.replica.take_credentials() {
-                retry_while_full(environment, |_| Ok(self.peers().epochs.set_credentials(&credentials.stored())))?;
+                retry_while_full(environment, |_| Ok(credentials.store(&mut self.peers().epochs)))?;
                 environment.show_credentials(&credentials);
             }
             let actions = self.replica.take_actions();

@@ -391,6 +391,15 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
+    /// The next packet on a link, if it is complete. It stays there.
+    pub(super) fn peek(&self, id: LinkId) -> Option<Packet<'_>> {
+        let link = self.links.get(&id)?;
+        match Packet::parse(&link.inbound, link.data_max) {
+            Ok(Parsed::Complete(packet, _)) => Some(packet),
+            _ => None,
+        }
+    }
+
     /// The end of the link, if everything before it was taken.
     pub(super) fn end(&mut self, id: LinkId) -> Option<LinkEvent> {
         let why = self.links.get(&id)?.ended.clone()?;

@@ -161,7 +161,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Gives a member of an ensemble its stored credentials, or new ones. `random` must differ in every process.
     pub fn identify(&mut self, random: u64) {
         if let Some(peers) = &self.peers {
-            let credentials = Credentials::new(random, peers.epochs.credentials());
+            let credentials = Credentials::load(random, &peers.epochs);
             self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
         }
     }

@@ -5,7 +5,7 @@
 
 use super::links::{FlushProgress, Links};
 use crate::replica::{Now, Replica};
-use crate::transfer::{SnapshotDecoder, TreeSample};
+use crate::transfer::SnapshotDecoder;
 use corral_engine::history::epochs::Epochs;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
@@ -14,8 +14,8 @@ use std::io::{Read, Write};
 pub(super) struct Arrival {
     pub(super) link: LinkId,
     pub(super) decoder: SnapshotDecoder,
-    /// What is left of the tree that the snapshot replaces.
-    pub(super) replaced: TreeSample,
+    /// The tree that the snapshot replaces was that of a standalone server, and clients had created nodes in it.
+    pub(super) replaces_standalone_nodes: bool,
 }
 
 /// The links to other members, and the state that belongs to them.

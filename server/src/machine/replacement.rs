@@ -1,8 +1,10 @@
 //! Truncates this member's log, or replaces its log and snapshots with the leader's snapshot, when the leader orders it.
 //!
-//! **Invariants**: the log is closed and no job runs while the files change; data that other members may need is kept under
-//! another name; a full disk blocks the member but is not fatal; the old tree is freed before a new one is built, so recovery
-//! needs no more memory than one tree.
+//! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
+//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
+//!
+//! **Invariants**: the log is closed and no job runs while the files change; a full disk blocks the member but is not
+//! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree.
 //!
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
 
@@ -11,20 +13,20 @@ use super::{CoreEnvironment, Member, MemberOptions, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
-use crate::transfer::{SnapshotDecoder, TreeSample};
+use crate::transfer::SnapshotDecoder;
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
-use corral_engine::history::{DataLayout, adoption, superseded, truncation};
+use corral_engine::history::{adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
-use corral_engine::txnlog::{LogOptions, Recovered, recover_after, segment};
+use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
-use corral_zab::LinkId;
 use corral_zab::message::MemberEpochs;
+use corral_zab::{LinkId, Loss};
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -62,11 +64,14 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
     }
 }
 
-/// Preserves the history under another name. Returns the new paths of the segments.
-fn preserve(log: &LogOptions, layout: &DataLayout, segments: &[PathBuf]) -> Result<Vec<PathBuf>, StorageError> {
-    let dir = superseded::keep(&*log.files, layout, segments)?;
-    tracing::info!("the log so far is kept as {}, because autopurge.purgeInterval is 0", dir.display());
-    Ok(segment::list(&dir)?.into_iter().map(|(_, path)| path).collect())
+/// Returns true if `tree` has a node that a standalone server has created.
+fn has_standalone_nodes(tree: &Tree) -> bool {
+    let mut is_found = false;
+    tree.walk(0, usize::MAX, |_, node| {
+        is_found |= node.stat.czxid > Zxid::ZERO && node.stat.czxid.epoch() == 0;
+        !is_found
+    });
+    is_found
 }
 
 /// An error as a line for the operator.
@@ -84,27 +89,28 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
-        if upto < self.replica.epochs().last {
-            self.keep_standalone_data()?;
+        let discards = upto < self.replica.epochs().last;
+        if discards && self.was_standalone() {
+            return Err(self.standalone_data_refusal());
         }
-        let preserved = self.segments_to_preserve(environment);
+
+        let segments = self.segment_paths();
         self.close_log(environment)?;
-        let snapshots = self.options.snapshots.dir.clone();
-        let newest = snapshot::list(&snapshots).map_err(error_message)?.first().map_or(Zxid::ZERO, |(start, _)| *start);
-        // A leader's snapshot is known to be committed only when this member has served with it.
-        let committed = if self.peers().epochs.is_incomplete() { self.served } else { self.served.max(newest) };
-        if snapshot::holds_more(committed, upto) {
+        let committed = self.known_committed()?;
+        if self.replica.peer().loss(committed, upto) == Loss::Committed {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let aside = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
-                "the leader wants the log truncated to {upto}, but {committed} was committed: the other members have \
-                 lost it. A copy of the log and snapshots is kept as {}; read it with `corral-tool log`",
+                "the leader wants the log truncated to {upto}, but more was committed: the other members have lost \
+                 it. A copy of the log and snapshots is kept as {}; read it with `corral-tool log`",
                 aside.display()
             );
+        } else if discards {
+            self.supersede(&segments, environment)?;
         }
-        let (options, layout) = (&self.options.log, self.history.layout());
-        let preserve = || preserved.iter().try_for_each(|segments| preserve(options, layout, segments).map(drop));
-        let cut = aside(environment, || match truncation::truncate_preserving(&snapshots, options, upto, preserve) {
+
+        let MemberOptions { snapshots, log, .. } = &self.options;
+        let cut = aside(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
             Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
             cut => cut.map(Ok),
         })?;
@@ -163,11 +169,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
-        let replaced = TreeSample::of(&self.exchange.tree.read());
+        let replaces_standalone_nodes = self.was_standalone() && has_standalone_nodes(&self.exchange.tree.read());
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        self.peers().arrival = Some(Arrival { link, decoder, replaced });
+        self.peers().arrival = Some(Arrival { link, decoder, replaces_standalone_nodes });
         Ok(())
     }
 
@@ -195,19 +201,21 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    /// Refuses to give up the data of a standalone server that has just become a member. Its new ensemble should
-    /// have begun with this data.
-    fn keep_standalone_data(&self) -> Result<(), String> {
+    /// Returns true if this is a standalone server that has just become a member. Its new ensemble should begin with
+    /// its data, so it never gives that up.
+    fn was_standalone(&self) -> bool {
         let MemberEpochs { current, last, .. } = self.replica.epochs();
-        if current != FIRST_AS_MEMBER || last.epoch() > 0 || last == Zxid::ZERO {
-            return Ok(());
-        }
+        current == FIRST_AS_MEMBER && last.epoch() == 0 && last > Zxid::ZERO
+    }
+
+    fn standalone_data_refusal(&self) -> String {
+        let last = self.replica.epochs().last;
         let log = self.options.log.dir.display();
-        Err(format!(
+        format!(
             "{log}: this server had its own data before it became a member, up to {last}, but the leader does not \
              have it. Nothing was changed. To keep this data, stop the other servers, empty their directories, and \
              start this server first. To discard it, move it out of the data directories"
-        ))
+        )
     }
 
     /// Replaces the history by the snapshot that has just arrived completely.
@@ -216,48 +224,26 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
-        let Arrival { link, decoder, replaced } =
+        let Arrival { link, decoder, replaces_standalone_nodes } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let tree = decoder.finish();
-        let (zxid, last) = (tree.last_applied(), self.replica.epochs().last);
+        let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
-        let knows = replaced.is_continued_by(&tree);
-        if !knows {
-            self.keep_standalone_data()?;
+        if replaces_standalone_nodes && !has_standalone_nodes(&tree) {
+            return Err(self.standalone_data_refusal());
         }
+
         self.replica.snapshot_arrived(now, &tree);
         self.store_membership(now, environment)?;
-        let preserved = self.segments_to_preserve(environment);
+        let segments = self.segment_paths();
         let order = environment.retained_snapshots().map(|keep| PurgeOrder {
             lacked_space: true,
             segments: Vec::new(),
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        if !knows || self.replica.peer().has_diverged() {
-            let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
-            Probe::HistoryGivenUp.hit();
-            environment.observe(TurnEvent::GivesUpHistory);
-            let history = &mut self.history;
-            let aside = retry_while_full(environment, |_| Ok(history.give_up(epochs)))?;
-            let why = match knows {
-                true => "this server's tree had diverged from the leader's",
-                false => {
-                    "the leader does not have this server's data: it belongs to another ensemble, or the other \
-                     members have lost it"
-                }
-            };
-            tracing::error!(
-                "{why}. The local data, which ends at {last}, is replaced, and a copy is kept as {}; read it with \
-                 `corral-tool log`",
-                aside.display()
-            );
-        } else if let Some(segments) = preserved {
-            let (options, layout) = (&self.options.log, self.history.layout());
-            self.maintenance.superseded.extend(aside(environment, || preserve(options, layout, &segments))?);
-        } else if last.counter() > 0 {
-            tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");
-        }
+        self.keep_replaced_history(zxid, &segments, environment)?;
+
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
@@ -303,11 +289,85 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    /// The segments that must outlive a replacement of the history. `None` if this server purges, or has no history.
-    fn segments_to_preserve(&self, environment: &dyn CoreEnvironment<D, S>) -> Option<Vec<PathBuf>> {
-        let segments = Vec::from_iter(self.log().durable_parts().into_iter().map(|part| part.path));
-        let has_history = !segments.is_empty() || self.maintenance.newest.is_some();
-        (has_history && environment.retained_snapshots().is_none()).then_some(segments)
+    /// The newest transaction that this member knows to be committed.
+    fn known_committed(&mut self) -> Result<Zxid, String> {
+        // A leader's snapshot is known to be committed only when this member has served with it.
+        if self.peers().epochs.is_incomplete() {
+            return Ok(self.served);
+        }
+        let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(error_message)?;
+        Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))
+    }
+
+    /// Keeps a copy of the closed history, unless the leader's snapshot of `zxid` makes that unnecessary.
+    fn keep_replaced_history(
+        &mut self,
+        zxid: Zxid,
+        segments: &[PathBuf],
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), String> {
+        let last = self.replica.epochs().last;
+        if last == Zxid::ZERO {
+            return Ok(());
+        }
+
+        let committed = self.known_committed()?;
+        let why = match self.replica.peer().loss(committed, zxid) {
+            _ if self.replica.peer().has_diverged() => "this server's tree had diverged from the leader's",
+            Loss::Committed => {
+                environment.observe(TurnEvent::LosesCommitted(zxid));
+                "the leader does not have this server's data: it lacks committed transactions, so one of the two has \
+                 the data of a clone, of a backup or of another ensemble"
+            }
+            Loss::Nothing if environment.retained_snapshots().is_some() => {
+                tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");
+                return Ok(());
+            }
+            Loss::Nothing => return self.supersede(segments, environment),
+            Loss::Unknown => {
+                tracing::warn!(
+                    "the leader's snapshot may lack a part of this server's log, which ends at {last}. That is normal \
+                     after a failover or with a ZooKeeper leader; if writes are missing, save the superseded copy"
+                );
+                return self.supersede(segments, environment);
+            }
+        };
+
+        Probe::HistoryGivenUp.hit();
+        environment.observe(TurnEvent::GivesUpHistory);
+        let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
+        let aside = retry_while_full(environment, |_| Ok(self.history.give_up(epochs)))?;
+        tracing::error!(
+            "{why}. The local data, which ends at {last}, is replaced, and a copy is kept as {}; read it with \
+             `corral-tool log`",
+            aside.display()
+        );
+        Ok(())
+    }
+
+    /// Keeps hard links to the closed history until they are purged.
+    fn supersede(&mut self, segments: &[PathBuf], environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        let purges = environment.retained_snapshots().is_some();
+        let files = &*self.options.log.files;
+        let layout = self.history.layout();
+        let copy = aside(environment, || match superseded::keep(files, layout, segments) {
+            // The next purge would delete the copy anyway.
+            Err(StorageError::Full { .. }) if purges => Ok(None),
+            copy => copy.map(Some),
+        })?;
+        let Some(copy) = copy else { return Ok(()) };
+
+        let last = self.replica.epochs().last;
+        tracing::info!("the log so far, up to {last}, is kept as {} until it is purged", copy.display());
+        if !purges {
+            let kept = segment::list(&copy).map_err(error_message)?;
+            self.maintenance.superseded.extend(kept.into_iter().map(|(_, path)| path));
+        }
+        Ok(())
+    }
+
+    fn segment_paths(&self) -> Vec<PathBuf> {
+        self.log().durable_parts().into_iter().map(|part| part.path).collect()
     }
 
     /// Closes the log before the history on the disk is truncated or replaced.

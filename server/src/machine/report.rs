@@ -66,6 +66,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             synchronized: stats.synchronized,
             pending_syncs: self.replica.pending_syncs(),
             duplicate_ids: self.replica.peer().duplicates(),
+            foreign_servers: self.replica.peer().foreign_servers(),
             name_cache_bytes: tree.name_cache_bytes(),
             handshakes_awaiting_commit: self.replica.handshakes_awaiting_commit(),
             digest_mismatches: tree.differences(),

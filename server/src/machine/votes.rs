@@ -595,11 +595,12 @@ impl<S: PeerStream> VoteConns<S> {
                     let incarnation = annex.credentials.as_ref().map_or(Incarnation::NONE, Credentials::incarnation);
                     conn.sender = Some((notification.state, incarnation));
                     let from = (sid, conn.remote);
-                    annex
-                        .credentials
-                        .iter()
-                        .filter(|_| self.addresses.is_member(sid))
-                        .for_each(|theirs| self.roster.merge(theirs.roster()));
+                    if let Some(theirs) = &annex.credentials
+                        && self.addresses.is_member(sid)
+                        && !self.annex.credentials.as_ref().is_some_and(|own| own.is_foreign_to(theirs))
+                    {
+                        self.roster.merge(theirs.roster());
+                    }
                     let is_outranked =
                         self.roster.excludes(sid, incarnation) && self.conns_of(sid).any(|it| self.is_holder(sid, it));
                     if !(self.is_looking && is_outranked) {

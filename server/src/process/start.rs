@@ -27,8 +27,8 @@ use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::from_backup;
 use corral_engine::history::restore::{Progress, Restored};
-use corral_engine::history::{from_backup, superseded};
 use corral_net::tls::TlsError;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
@@ -137,8 +137,6 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
         );
     }
     if config.snapshots.retain.is_some() {
-        // A member that has lost its history may need its earlier ones.
-        snapshot.iter().for_each(|_| superseded::purge(store.history.layout()));
         volume_size::check(store.history.layout(), store.segment_bytes);
     }
     let described = Described::new(&config, &store);

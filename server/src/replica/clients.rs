@@ -211,10 +211,9 @@ impl Replica {
         }
         let session = self.session_ids.next(|id| tree.sessions().contains_key(&id));
         let asker = PendingClient { conn, xid: Xid(0), op: OpCode::CreateSession, is_refused: false };
+        let is_local = self.options.local_sessions != LocalSessions::Off || self.is_read_only();
         match &mut self.role {
-            _ if self.options.local_sessions != LocalSessions::Off => {
-                self.open_local(now.uptime, conn, session, timeout_ms)
-            }
+            _ if is_local => self.open_local(now.uptime, conn, session, timeout_ms),
             Role::Leading(_) => self.create_session(
                 tree,
                 log,
@@ -258,8 +257,9 @@ impl Replica {
         }
         self.counters.resumed += 1;
         let known = password == session::password(id);
+        let is_global = self.local_sessions.timeout(id).is_none() && !self.is_read_only();
         match &mut self.role {
-            Role::Following(following) if known && self.local_sessions.timeout(id).is_none() => {
+            Role::Following(following) if known && is_global => {
                 // Requests that still arrive on the client's earlier connection must not be forwarded after
                 // this packet. The leader would order them after requests that the client has sent through
                 // other servers in the meantime.
@@ -277,7 +277,7 @@ impl Replica {
             }
             role if known => {
                 let sessions = match role {
-                    Role::Leading(leading) if self.local_sessions.timeout(id).is_none() => &mut leading.sessions,
+                    Role::Leading(leading) if is_global => &mut leading.sessions,
                     _ => &mut self.local_sessions,
                 };
                 let renewed = sessions.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime);

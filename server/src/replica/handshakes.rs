@@ -18,7 +18,7 @@ impl Replica {
     /// Resumes the handshake of a connection when the logged transaction `seen` is applied. A learner that lacks it closes the
     /// connection instead, because another member has it.
     pub fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) {
-        let may_wait = self.takes_clients() && seen <= self.durable_upto();
+        let may_wait = self.serving && self.takes_clients() && seen <= self.durable_upto();
         match &mut self.role {
             _ if seen <= tree.last_applied() => self.enqueue(conn, Item::CaughtUp { conn }),
             Role::Leading(leading) if may_wait && leading.handshakes.len() < WAITING_MAX => {

@@ -23,6 +23,7 @@ impl Replica {
     /// The write extensions that work in the current role.
     fn write_features(&self) -> Features {
         match &self.role {
+            _ if self.is_read_only() => Features::NONE,
             Role::Leading(_) => WRITE_FEATURES,
             Role::Following(following) => following.leaders_features.intersection(WRITE_FEATURES),
             Role::Idle => Features::NONE,

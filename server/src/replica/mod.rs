@@ -371,7 +371,10 @@ impl Replica {
 
     /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is none.
     pub fn lags(&self) -> Option<Zxid> {
-        let front = self.proposals.front().filter(|_| !self.serving && self.follows())?;
+        if self.serving || self.is_read_only() || !self.follows() {
+            return None;
+        }
+        let front = self.proposals.front()?;
         Some(self.peer.catch_up_limit()).filter(|limit| front.zxid <= *limit)
     }
 

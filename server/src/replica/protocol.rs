@@ -67,6 +67,11 @@ impl Replica {
             (Action::Send(link, message), _) if message.kind == PacketKind::NewLeader => {
                 self.actions.push(Action::Send(link, self.with_features(self.with_digest(message))));
             }
+            (Action::Serve, _) => {
+                // A leader that is a quorum by itself gets here without any packet.
+                self.end_read_only();
+                self.actions.push(Action::Serve);
+            }
             (action, _) => {
                 self.has_unstored_membership |= matches!(action, Action::StoreMembership(_));
                 self.actions.push(action);
@@ -87,6 +92,8 @@ impl Replica {
                     self.local_sessions = Sessions::new(self.tick_time());
                     self.counters.unavailable_since = Some(now);
                     self.plan_read_only(now);
+                } else {
+                    self.resume_read_only(now);
                 }
             }
             Transition::Abandons => self.counters.leaderships_abandoned += 1,
@@ -111,7 +118,6 @@ impl Replica {
         // Alerts look for these words in the logs of Apache's servers.
         let how = took
             .map_or("without an election".to_owned(), |took| format!("LEADER ELECTION TOOK - {} MS", took.as_millis()));
-        self.end_read_only(now);
         self.elections.leads_since = (state == PeerState::Leading).then_some(now);
         match state {
             PeerState::Leading => {
@@ -125,6 +131,7 @@ impl Replica {
 
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
+        self.prepare_for_packet(link, message.kind, message.bytes());
         match (message.kind, &mut self.role) {
             (PacketKind::Ack, _) => self.record_acknowledged(link, message.zxid, now),
             (PacketKind::LeaderInfo, Role::Following(following)) if following.link == link => {

@@ -1,12 +1,13 @@
 //! Read-only service: a member without a quorum serves reads from its last tree (`readonlymode.enabled`).
 //!
-//! The service begins when the member has been without a quorum for some time, and ends when a leader is
-//! elected. It is for clients that accept a read-only server. They get sessions that only this member knows,
-//! and that end with the service. Writes and `sync` are refused, and nothing is logged.
+//! The service begins when the member has been without a quorum for some time, and ends when a synchronization
+//! begins. An election does not end it, because the winner may never get a quorum. It is for clients that accept a
+//! read-only server. They get sessions that only this member knows, and that end with the service. Writes and `sync`
+//! are refused, and nothing is logged.
 //!
 //! **Invariants**: the tree does not change during the service. All connections are closed at the beginning and
-//! at the end. The workers hear of the end in the turn in which a leader is elected, and the leader's history
-//! comes in a later one. So no session sees the tree go back (R2).
+//! at the end. The packet that begins a synchronization waits until the workers have been told of the end. So no
+//! session sees the tree go back (R2).
 //!
 //! A tree that is known to be wrong or incomplete is not served. But a restart forgets whether the end of the log was
 //! committed.
@@ -19,18 +20,23 @@ use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::session::Sessions;
 use corral_engine::Tree;
+use corral_proto::peer::PacketKind;
 use corral_proto::{ErrorCode, OpCode, Zxid};
-use corral_zab::Phase;
+use corral_zab::LinkId;
 use std::time::Duration;
 
 /// The state of the read-only service.
 pub(super) enum ReadOnly {
     /// It does not begin: it is not enabled, or clients must not see this tree.
     Off,
-    /// It begins at this time, unless a leader is elected before.
+    /// It begins at this time, unless a synchronization begins before.
     From(Duration),
     /// It has begun. Its clients have local sessions.
     On,
+    /// A synchronization has ended it. It begins again if that fails.
+    Ended,
+    /// A synchronization has begun first. If that fails, it begins at this time.
+    Postponed(Duration),
 }
 
 impl Replica {
@@ -49,10 +55,10 @@ impl Replica {
         self.read_only = ReadOnly::Off;
     }
 
-    /// The time at which the service begins. `None` if this member has a leader, or if it does not begin.
+    /// The time at which the service begins. `None` if this member is synchronizing or serves, or if it does not begin.
     pub(super) fn read_only_from(&self) -> Option<Duration> {
         match self.read_only {
-            ReadOnly::From(at) if self.peer.phase() == Phase::Election => Some(at),
+            ReadOnly::From(at) if !self.peer.serves() => Some(at),
             _ => None,
         }
     }
@@ -67,15 +73,40 @@ impl Replica {
         }
     }
 
-    /// Ends the service, because a leader was elected. It begins again as soon as this member looks for another
-    /// one.
-    pub(super) fn end_read_only(&mut self, now: Duration) {
-        if self.is_read_only() {
-            self.read_only = ReadOnly::From(now);
-            self.local_sessions = Sessions::new(self.tick_time());
-            if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                self.disconnect_clients(false);
+    /// Ends the service if this packet, which is the next one on `link`, begins a synchronization.
+    pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
+        if self.peer.begins_synchronization(link, kind, data) {
+            self.end_read_only();
+        }
+    }
+
+    /// Returns true if the workers have yet to be told that the service has ended.
+    pub fn is_ending_read_only(&self) -> bool {
+        let is_end = |item: &Item| matches!(item, Item::CloseAll { .. });
+        matches!(self.read_only, ReadOnly::Ended) && self.outbox.iter().any(|outbox| outbox.items.iter().any(is_end))
+    }
+
+    /// Ends the service, because the tree is about to change.
+    pub(super) fn end_read_only(&mut self) {
+        match self.read_only {
+            ReadOnly::From(at) => self.read_only = ReadOnly::Postponed(at),
+            ReadOnly::On => {
+                self.read_only = ReadOnly::Ended;
+                self.local_sessions = Sessions::new(self.tick_time());
+                if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
+                    self.disconnect_clients(false);
+                }
             }
+            ReadOnly::Off | ReadOnly::Ended | ReadOnly::Postponed(_) => {}
+        }
+    }
+
+    /// This member has left its role before it has served.
+    pub(super) fn resume_read_only(&mut self, now: Duration) {
+        match self.read_only {
+            ReadOnly::Ended => self.read_only = ReadOnly::From(now),
+            ReadOnly::Postponed(at) => self.read_only = ReadOnly::From(at),
+            ReadOnly::Off | ReadOnly::From(_) | ReadOnly::On => {}
         }
     }
 

@@ -41,7 +41,7 @@ fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
 
 /// Regression: a member that received a snapshot deleted all its snapshots and segments.
 #[test]
-fn a_history_that_a_snapshot_replaces_is_kept_until_purging_is_turned_on() {
+fn a_history_that_a_snapshot_replaces_is_kept_until_it_is_purged() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("autopurge.purgeInterval=0\ncommitLogCount=1\nsnapshotSizeFactor=-1");
     ensemble.start_each(&[&Implementation::Corral; 3]);
@@ -52,9 +52,15 @@ fn a_history_that_a_snapshot_replaces_is_kept_until_purging_is_turned_on() {
     create(&mut connect(&[ensemble.address(1)]), "/late", b"").unwrap();
     let kept = ensemble.dir(1).join("corral-log.superseded-1");
     assert_eq!(recover_after(&kept, Zxid::new(1, 0), |_| ()).unwrap().records, 2);
-    ensemble.set("autopurge.purgeInterval=1");
+    ensemble.set("autopurge.purgeInterval=1\nsnapCount=10");
     ensemble.restart(1, &Implementation::Corral);
-    assert!(!kept.exists());
+    assert!(kept.exists(), "only one snapshot is newer");
+
+    let mut client = connect(&[ensemble.address(1)]);
+    eventually("further snapshots displace the copy", || {
+        set(&mut client, "/late", b"").unwrap();
+        (!kept.exists()).then_some(())
+    });
 }
 
 /// Regression: each start began to count at zero.

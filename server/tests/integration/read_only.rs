@@ -125,3 +125,15 @@ fn a_read_only_session_ends_with_its_timeout_or_when_its_client_closes_it() {
     assert!(silent.wait_event().is_err(), "the server closes the connection");
     assert!(matches!(reader(&ensemble, session), Err(ClientError::SessionExpired { .. })));
 }
+
+/// Regression: the two held one election after another, and each closed the reader's connection.
+#[test]
+fn reads_continue_beside_an_empty_replacement() {
+    let (mut ensemble, _) = without_quorum("");
+    let mut client = reader(&ensemble, Session::new(SESSION)).unwrap();
+
+    ensemble.wipe(2);
+    ensemble.start(2, &CORRAL);
+    ensemble.await_log(1, "create a file named initialize in the dataDir of server 2");
+    assert_eq!(get(&mut client, "/a").unwrap(), b"data");
+}

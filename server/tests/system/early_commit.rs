@@ -25,6 +25,7 @@ fn propose_unheard(ensemble: &Ensemble, leader: usize, followers: [usize; 2]) ->
 
 fn started() -> (Ensemble, usize, [usize; 2]) {
     let mut ensemble = Ensemble::with_cuttable_network(3);
+    ensemble.set("replica.earlyCommit=true");
     ensemble.start_all(&Implementation::Corral);
     let leader = ensemble.leader();
     (ensemble, leader, [leader % 3 + 1, (leader + 1) % 3 + 1])

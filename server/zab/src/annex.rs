@@ -5,6 +5,7 @@
 
 use crate::membership::Membership;
 use crate::roster::Credentials;
+use corral_engine::history::cluster_id::ClusterId;
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
 
@@ -30,7 +31,12 @@ impl VoteAnnex {
             let (version, needs_all) = edit.split_once(' ')?;
             Some((Zxid(i64::from_str_radix(version, 16).ok()?), needs_all == "1"))
         });
-        VoteAnnex { credentials: value("credentials").and_then(Credentials::parse), promoted: ids.collect(), edit }
+
+        let mut credentials = value("credentials").and_then(Credentials::parse);
+        if let Some(credentials) = &mut credentials {
+            credentials.lineage.cluster_id = value("cluster").and_then(ClusterId::parse);
+        }
+        VoteAnnex { credentials, promoted: ids.collect(), edit }
     }
 
     /// Takes what votes must say about the sender's membership.
@@ -48,6 +54,9 @@ impl fmt::Display for VoteAnnex {
         }
         if let Some((version, needs_all)) = self.edit {
             writeln!(f, "edit={:x} {}", version.0, u8::from(needs_all))?;
+        }
+        if let Some(cluster_id) = self.credentials.as_ref().and_then(Credentials::cluster_id) {
+            writeln!(f, "cluster={cluster_id}")?;
         }
         self.credentials.iter().try_for_each(|credentials| writeln!(f, "credentials={credentials}"))
     }

@@ -31,10 +31,10 @@ pub(crate) struct Candidates {
 }
 
 impl Candidates {
-    /// The leadership of `leader` has ended before this member served. If it `was_unreachable`, many attempts have failed already.
-    pub(crate) fn failed(&mut self, leader: ServerId, was_unreachable: bool) {
+    /// The leadership of `leader` has ended before this member served. If the failure `is_lasting`, one is enough.
+    pub(crate) fn failed(&mut self, leader: ServerId, is_lasting: bool) {
         let failures = self.failures.entry(leader).or_default();
-        *failures = if was_unreachable { FAILURES_MAX } else { FAILURES_MAX.min(*failures + 1) };
+        *failures = if is_lasting { FAILURES_MAX } else { FAILURES_MAX.min(*failures + 1) };
     }
 
     fn is_passed_over(&self, id: ServerId) -> bool {

@@ -81,4 +81,6 @@ corral_engine::probes! {
     CommittedEarly,
     /// A synchronization has waited, because the learner may have committed more than the leader.
     SyncDeferred,
+    /// A server was refused because of its cluster id, or because its history is later than the leader's.
+    ForeignServerRefused,
 }

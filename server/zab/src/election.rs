@@ -86,7 +86,8 @@ pub enum BootstrapPolicy {
     /// if all voters take part.
     #[default]
     Unknown,
-    /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new.
+    /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new. The file also
+    /// lets a restored or copied server take its id without the other voters.
     IsNew,
     /// `db.autocreate=false` means that the member may have lost its data, so it does not vote.
     MayHaveLostData,
@@ -380,6 +381,10 @@ impl Election {
         let is_joining = is_looking && !self.membership.ensemble().is_voter(from);
         let names_voter = self.membership.ensemble().is_voter(notification.vote.leader);
         let counts = self.membership.is_voter(from) && (names_voter || is_joining);
+        if !counts && from != self.me {
+            // During a rolling edit, the sender may have changed its vote to a server that this member does not know.
+            self.ballots.remove(&from);
+        }
         if self.state != PeerState::Looking || !counts || from == self.me {
             return None;
         }
@@ -631,7 +636,8 @@ impl Election {
         out.extend(voters.map(|voter| (voter, self.notification())));
     }
 
-    fn answer(&mut self, now: Duration, to: ServerId, out: &mut Outbox) {
+    /// Tells `to` this member's vote, unless it has just done so.
+    pub(crate) fn answer(&mut self, now: Duration, to: ServerId, out: &mut Outbox) {
         let answer = self.notification();
         let is_duplicate = |(at, before): &(Duration, Notification<'_>)| *before == answer && now < *at + ANSWER_AGAIN;
         if !self.answered.get(&to).is_some_and(is_duplicate) {

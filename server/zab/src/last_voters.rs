@@ -61,9 +61,8 @@ impl LastVoters {
         self.generation / GENERATIONS_PER_EPOCH > u64::from(epoch)
     }
 
-    /// The voters of all lists.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = ServerId> {
-        self.lists.iter().flatten().map(|(id, _)| *id)
+    pub(crate) fn is_recorded(&self) -> bool {
+        !self.lists.is_empty()
     }
 
     pub(crate) fn contains(&self, ensemble: &Ensemble) -> bool {

@@ -333,6 +333,11 @@ impl Leadership {
         self.phase == Phase::Promising && self.membership.voters().all(has_promised)
     }
 
+    /// Returns true if a quorum has promised the epoch once the learner on `link` has.
+    pub(crate) fn completes_promises(&self, link: LinkId) -> bool {
+        self.membership.is_quorum(|voter| self.followers.contains_key(&voter) || self.learner(link) == Some(voter))
+    }
+
     /// The links to learners that get new proposals. The leader pings them.
     pub fn served(&self) -> impl Iterator<Item = LinkId> + '_ {
         self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent).map(|(link, _)| *link)
@@ -501,7 +506,7 @@ impl Leadership {
                 match self.phase {
                     Phase::Discovery => self.discover(out),
                     // It promised a later epoch to another leader that was never established. It can never
-                    // follow this one.
+                    // follow this one. `admission` has checked that its history would not replace this leader's.
                     _ if Probe::LaterEpochPromised.hit_if(epoch > self.epochs.accepted && learner.votes) => {
                         out.push(LeaderAction::GiveUp(format!(
                             "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
@@ -514,7 +519,7 @@ impl Leadership {
             (Stage::Known, PacketKind::AckEpoch) if self.phase != Phase::Discovery => {
                 (learner.have, learner.have_crc, learner.stage) = (message.zxid, crc_in(&message), Stage::Promised);
                 let (sid, votes) = (learner.sid, learner.votes);
-                match (epoch_in(&message)?, self.phase) {
+                match (epoch_in(message.bytes())?, self.phase) {
                     (Some(current), Phase::Promising) => {
                         // The learner has a newer history. The members that elected this leader did not know
                         // of it.
@@ -540,7 +545,7 @@ impl Leadership {
                     (_, Phase::Relaying) if message.zxid > self.committed => {
                         return Err(format!("server {sid} is ahead of this observer master"));
                     }
-                    _ => self.send_or_defer_history(link, out),
+                    _ => self.send_or_defer_history(link, &message, out),
                 }
             }
             (Stage::Sent, PacketKind::Ack) if message.zxid == Zxid::new(self.epochs.accepted, 0) => {

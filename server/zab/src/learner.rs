@@ -25,7 +25,7 @@
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
-use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, SERVE_FROM};
+use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, SERVE_FROM};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
@@ -429,9 +429,13 @@ impl Learner {
         // Apache's leaders read only the first four bytes.
         let mut answer = answer.to_be_bytes().to_vec();
         answer.extend(self.last_crc.into_iter().flat_map(u32::to_be_bytes));
+        let resumes_early_commits = self.leaders_ack.is_some() && self.has_history && current == epoch;
         out.push(LearnerAction::Send(match self.wants_all {
             true => {
                 Message::with(PacketKind::AckEpoch, Zxid::ZERO, answer).with_extension(Extension::LogEnd, last.0 as u64)
+            }
+            false if resumes_early_commits => {
+                Message::with(PacketKind::AckEpoch, last, answer).with_field(INTACT_LOG, "1")
             }
             false => Message::with(PacketKind::AckEpoch, last, answer),
         }));
@@ -620,10 +624,10 @@ fn split_activation(message: Message) -> Result<(ServerId, Message), String> {
     Ok((ServerId(i64::from_be_bytes(*designated)), commit))
 }
 
-/// The epoch in an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost its
+/// The epoch in the data of an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost its
 /// history.
-pub(super) fn epoch_in(message: &Message) -> Result<Option<u32>, String> {
-    let number = Decoder::new(message.bytes()).int().map_err(|why| format!("ACKEPOCH: {why}"))?;
+pub(super) fn epoch_in(data: &[u8]) -> Result<Option<u32>, String> {
+    let number = Decoder::new(data).int().map_err(|why| format!("ACKEPOCH: {why}"))?;
     Ok(u32::try_from(number).ok())
 }
 

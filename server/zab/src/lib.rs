@@ -30,6 +30,7 @@ pub mod election;
 mod last_voters;
 pub mod leadership;
 pub mod learner;
+mod lineage;
 pub mod log_range;
 pub mod message;
 mod quorum;
@@ -45,6 +46,7 @@ pub use annex::VoteAnnex;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
 pub use leadership::LinkId;
+pub use lineage::Loss;
 pub use membership::Membership;
 pub use peer::{LogState, Peer, PeerOptions, Phase, half_tick};
 

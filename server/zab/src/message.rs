@@ -46,6 +46,10 @@ pub enum Extension {
 /// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements ([`crate::Peer::enable_early_commit`]).
 pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
 
+/// The field in the `ACKEPOCH` of a follower that commits early, if its log has all that it has acknowledged in this
+/// epoch.
+pub(crate) const INTACT_LOG: &str = "corral-intact-log";
+
 /// The field with a proposal that a follower may have committed early. After `UPTODATE`, the learner serves only once it has applied that.
 pub(crate) const SERVE_FROM: &str = "corral-serve-from";
 

@@ -51,6 +51,8 @@ pub enum Mutation {
     EarlyCommitsIgnoreChanges,
     EarlyCommitsOvertakeSyncs,
     EarlyCommitsAreTruncated,
+    ClusterIdsAreIgnored,
+    LeadersResignForForeignHistories,
 }
 
 /// Returns true if `mutation` is on in this thread.

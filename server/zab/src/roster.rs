@@ -17,6 +17,10 @@
 
 use crate::ensemble::Ensemble;
 use crate::last_voters::{GENERATIONS_PER_EPOCH, LastVoters};
+use crate::lineage::Lineage;
+use corral_engine::StorageError;
+use corral_engine::history::cluster_id::{ClusterId, Origin};
+use corral_engine::history::epochs::Epochs;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -97,7 +101,7 @@ impl Roster {
 
     /// The voters of the last leaders, if they have other quorums than `voters`. `None` if no leader has recorded its voters.
     pub fn former_voters(&self, voters: &Ensemble) -> Option<Vec<Ensemble>> {
-        self.voters.ids().next().map(|_| self.voters.other_than(voters))
+        self.voters.is_recorded().then(|| self.voters.other_than(voters))
     }
 
     /// The incarnation that was last appointed for `id`.
@@ -181,6 +185,8 @@ pub struct Credentials {
     /// It has been the confirmed holder of its id at some time.
     pub(crate) was_holder: bool,
     pub(crate) roster: Roster,
+    /// It is stored and sent beside the text of the other fields, whose format earlier releases must understand.
+    pub(crate) lineage: Lineage,
 }
 
 impl Credentials {
@@ -188,11 +194,35 @@ impl Credentials {
     /// that text it gets a new incarnation.
     pub fn new(random: u64, stored: Option<&str>) -> Credentials {
         let incarnation = Incarnation { random: random.max(1), renewal: 0 };
-        let new = Credentials { process: random, incarnation, was_holder: false, roster: Roster::default() };
+        let new = Credentials {
+            process: random,
+            incarnation,
+            was_holder: false,
+            roster: Roster::default(),
+            lineage: Lineage::default(),
+        };
         stored.and_then(|stored| Credentials::parse(&format!("{random:x} {stored}"))).unwrap_or(new)
     }
 
-    /// The part that outlives the process, as one line.
+    /// The stored credentials of a member whose process has drawn the number `random`, or else new ones.
+    pub fn load(random: u64, epochs: &Epochs) -> Credentials {
+        let origin = epochs.origin();
+        let mut lineage = Lineage::parse(origin.cluster_id, &origin.lineage);
+        // A backup may have been restored to an earlier point.
+        lineage.truncate(epochs.accepted());
+
+        Credentials { lineage, ..Credentials::new(random, epochs.credentials()) }
+    }
+
+    /// Makes these credentials durable.
+    ///
+    /// # Errors
+    /// As for [`Epochs::set_identity`].
+    pub fn store(&self, epochs: &mut Epochs) -> Result<(), StorageError> {
+        epochs.set_identity(&self.stored(), Origin { cluster_id: self.cluster_id(), lineage: self.lineage.to_string() })
+    }
+
+    /// The incarnation and the roster, as one line.
     pub fn stored(&self) -> String {
         let entry = |(id, Holder { generation, incarnation, is_confirmed, replaced_at }): (&ServerId, &Holder)| {
             let (epoch, Zxid(last)) = replaced_at;
@@ -217,6 +247,7 @@ impl Credentials {
             process: hex(words.next()?)?,
             incarnation: Incarnation::parse(words.next()?)?,
             was_holder: words.next()? == "1",
+            lineage: Lineage::default(),
             roster: Roster {
                 voters: words
                     .next_if(|word| word.starts_with("voters:"))
@@ -242,29 +273,20 @@ impl Credentials {
         self.was_holder && self.roster.excludes(id, self.incarnation)
     }
 
-    /// Returns true if these two servers have the data of different ensembles: their rosters have no server in common, and each has
-    /// another holder for the other's id, or has voted only with ids that the other does not know. One side alone proves nothing, because
-    /// a restore or a downgrade begins a new roster. A server that was recovered in that way may since have gained some of the `members`.
-    pub(crate) fn are_unrelated(
-        one: (ServerId, &Credentials),
-        other: (ServerId, &Credentials),
-        members: &Ensemble,
-    ) -> bool {
-        let holder =
-            |of: &Credentials, id| of.roster.appointed(id).filter(|it| *it != Incarnation::NONE).map(|it| it.random);
-        let is_taken = |by: &Credentials, (id, it): (ServerId, &Credentials)| {
-            holder(by, id).is_some_and(|random| random != it.incarnation.random)
-        };
-        let has_unknown_voters = |(id, by): (ServerId, &Credentials), it: &Credentials| {
-            let voters = || by.roster.voters.ids().filter(|voter| ![one.0, other.0].contains(voter));
-            let has_regrown = is_taken(it, (id, by)) && voters().any(|voter| members.is_member(voter));
-            !has_regrown && voters().next().is_some() && voters().all(|voter| it.roster.appointed(voter).is_none())
-        };
-        let is_shared = |id: &ServerId| holder(one.1, *id).is_some_and(|random| holder(other.1, *id) == Some(random));
-        [(one, other), (other, one)]
-            .into_iter()
-            .all(|(by, it)| by.1.was_holder && (is_taken(by.1, it) || has_unknown_voters(by, it.1)))
-            && !one.1.roster.holders.keys().any(is_shared)
+    /// Returns true if this server came new, restored or as a copy, and has yet to be synchronized as the holder of
+    /// `id`. `history` is its `currentEpoch` and the end of its log.
+    pub fn is_joining(&self, id: ServerId, history: (u32, Zxid)) -> bool {
+        !self.was_holder || !self.is_displaced(id) && !self.roster.covers_predecessors(id, history)
+    }
+
+    /// The id of this server's ensemble, once all of its voters have stored one.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.lineage.cluster_id
+    }
+
+    /// Returns true if the two servers have different cluster ids. A missing id matches any.
+    pub fn is_foreign_to(&self, other: &Credentials) -> bool {
+        self.lineage.conflict_with(&other.lineage).is_some()
     }
 
     /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
@@ -342,35 +364,6 @@ mod tests {
     fn the_transactions_of_an_interrupted_synchronization_do_not_cover_the_predecessor() {
         let covers = |(epoch, counter)| holder(9).roster.covers_predecessors(ID, (epoch, Zxid::new(2, counter)));
         assert_eq!([(1, 5), (2, 4), (2, 5), (3, 4)].map(covers), [false, false, true, true]);
-    }
-
-    #[test]
-    fn only_servers_that_exclude_each_other_are_unrelated() {
-        // The first holder is the server itself. Its id is the last digit of its incarnation.
-        let server = |holders: &[u64], voters: [i64; 3]| {
-            let (mut it, id) = (Credentials::new(holders[0], None), |random| ServerId(random as i64 % 10));
-            holders
-                .iter()
-                .for_each(|random| it.roster.appoint(id(*random), Incarnation { random: *random, renewal: 0 }, 1));
-            it.roster.voters.establish(&Ensemble::of_equals(voters.map(ServerId)), 1);
-            (id(holders[0]), Credentials { was_holder: true, ..it })
-        };
-        let (voter, observer) = (server(&[11, 12, 13], [1, 2, 3]), server(&[14, 11, 12, 13], [1, 2, 3]));
-        let members = Ensemble::of_equals([1, 2, 3, 6, 7].map(ServerId));
-        for (case, one, other, expected) in [
-            ("the same ids", &voter, server(&[23, 21, 22], [1, 2, 3]), true),
-            ("other ids", &voter, server(&[23, 24, 25], [3, 4, 5]), true),
-            ("a new id", &voter, server(&[26, 24, 25], [4, 5, 6]), true),
-            ("a new id that votes already", &server(&[11, 12], [1, 2, 6]), server(&[26, 24, 25], [4, 5, 6]), true),
-            ("two were replaced", &voter, server(&[23, 21, 12], [1, 2, 3]), false),
-            ("two were restored", &voter, server(&[23, 22], [1, 2, 3]), false),
-            ("two were restored and removed it", &voter, server(&[23, 22, 24], [2, 3, 4]), false),
-            ("one was recovered alone", &voter, server(&[23], [3; 3]), false),
-            ("one was recovered, and has grown by a member", &voter, server(&[23, 26, 28], [3, 6, 8]), false),
-            ("all voters were restored", &observer, server(&[23, 21, 22], [1, 2, 3]), false),
-        ] {
-            assert_eq!(Credentials::are_unrelated((one.0, &one.1), (other.0, &other.1), &members), expected, "{case}");
-        }
     }
 
     #[test]

@@ -365,6 +365,11 @@ impl Plan {
         settings.drill = hosts
             .random_ratio(1, 3)
             .then(|| pick(hosts, &[Drill::Outage, Drill::Outage, Drill::Predecessor, Drill::Clone, rare]));
+        settings.drill = settings.drill.or(match seed % 16 {
+            3 => Some(Drill::Foreign),
+            12 => Some(Drill::Fork),
+            _ => None,
+        });
         let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
         let mut at = ms(pick(random, &[0, 100, 200, 400]));
         let faults = (0..FAULTS).map(|number| {

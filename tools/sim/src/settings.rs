@@ -75,6 +75,10 @@ pub enum Drill {
     Clone,
     /// The operator edits the voters in the files, and restarts all servers.
     Edit,
+    /// A follower returns with a later epoch, and with the cluster id of another ensemble.
+    Foreign,
+    /// A follower returns with a later epoch, from a clone of this ensemble.
+    Fork,
 }
 
 /// The settings of a run in which an operator changes the members.

@@ -28,6 +28,7 @@ use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::History;
+use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
@@ -65,6 +66,13 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     refuse_inside(to, &files.log)?;
     let source = Source { files };
     let _lock = claim(to, identity)?;
+    // The cluster id is only a safeguard, so a corrupt file must not prevent the backup.
+    match source.files.origin() {
+        Ok(origin) if Origin::read(to).is_ok_and(|copied| copied == origin) => {}
+        Ok(origin) => origin.write(&RealFiles, to)?,
+        Err(error) => notes(&format!("{error}; the cluster id is not copied")),
+    }
+
     // A killed run may have renamed its base backup without syncing the directory.
     sync_dir(&RealFiles, to)?;
     let newest = Base::list(to)?.into_iter().next();

@@ -13,6 +13,7 @@ use crate::new_dir::NewServer;
 use crate::time::{format_ms, parse_ms};
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
+use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::{from_backup, identity};
 use corral_engine::txnlog::recover_after;
 use corral_proto::Zxid;
@@ -40,6 +41,10 @@ pub struct Options {
     /// or ms since 1970)
     #[arg(long, value_name = "TIME", value_parser = parse_ms, conflicts_with = "zxid")]
     time: Option<i64>,
+    /// Leave out the backup's cluster id, so that the restored members form a separate ensemble, such as a staging
+    /// copy; specify this for all of them
+    #[arg(long)]
+    new_cluster_id: bool,
 }
 
 /// Restores, and reports what the new server has.
@@ -47,7 +52,7 @@ pub struct Options {
 /// # Errors
 /// See [`Failure`]. Nothing new is left then.
 pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir, zxid, time } = options;
+    let Options { from, to, log_dir, zxid, time, new_cluster_id } = options;
     [to].into_iter().chain(log_dir).try_for_each(|new| refuse_inside(new, from))?;
     let _lock = share(from, notes)?;
     let wanted = time.map(Wanted::At).or(zxid.map(Wanted::Upto)).unwrap_or(Wanted::Newest);
@@ -60,6 +65,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
             others.collect::<Vec<_>>().join(", ")
         ));
     }
+    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from)? };
     let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
     let (mut done, mut time_ms) = (Ok(()), None);
     recover_after(&base.log(), server.tree.last_applied(), |record| {
@@ -78,7 +84,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         server.tree.set_config_at("", Zxid::ZERO);
     }
     // Without the note, a server could take a reconfiguration in this history for a pending one of its own ensemble.
-    from_backup::note(&RealFiles, to, server.tree.last_applied())?;
+    from_backup::write(&RealFiles, to, server.tree.last_applied(), &origin)?;
     let tree = server.finish(None, None)?;
     let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
@@ -87,11 +93,21 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         notes(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
-             `corral-tool restore {} NEW_DIR --zxid {last}`",
-            from.display()
+             `corral-tool restore {} NEW_DIR --zxid {last}{}`",
+            from.display(),
+            if *new_cluster_id { " --new-cluster-id" } else { "" }
         ));
     }
     Ok(())
+}
+
+fn read_origin(backup: &Path) -> Result<Origin, Failure> {
+    Origin::read(backup).map_err(|error| match error {
+        StorageError::Corrupt { file, why, .. } => {
+            Failure::Failed(format!("{}: {why}; restore without this file by adding --new-cluster-id", file.display()))
+        }
+        error => error.into(),
+    })
 }
 
 /// Waits until no backup is running, and keeps others from beginning: they rename files.

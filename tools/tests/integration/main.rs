@@ -11,6 +11,7 @@ mod completeness;
 mod corpus;
 mod docs;
 mod ensemble;
+mod foreign_data;
 mod import;
 mod live;
 mod log;

@@ -257,6 +257,11 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             "Reports of two live processes with one server id.",
             replica.duplicate_ids,
         ),
+        counter(
+            "foreign_server_count",
+            "Reports of a server that is refused because of foreign data.",
+            replica.foreign_servers,
+        ),
         Metric {
             name: "held_bytes",
             help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",

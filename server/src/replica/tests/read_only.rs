@@ -47,7 +47,7 @@ fn ask(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request
 }
 
 #[test]
-fn the_service_lasts_from_some_time_without_a_quorum_until_a_leader_is_elected() {
+fn the_service_lasts_from_some_time_without_a_quorum_until_a_synchronization_begins() {
     let mut member = TestMember::new();
     member.pass(READ_ONLY_AFTER - MS);
     assert_eq!(open(&mut member, 1), ["1: close"], "a quorum may be found at any moment");
@@ -56,10 +56,22 @@ fn the_service_lasts_from_some_time_without_a_quorum_until_a_leader_is_elected()
     assert!(member.replica.is_read_only() && member.replica.state().is_none());
     delivered(&mut member);
     assert_eq!(open(&mut member, 11), ["11: session 0x100 9000ms"]);
-    member.elect(ServerId(3), (1, START));
+    member.follow(2, Message::about(PacketKind::Diff, START));
     assert_eq!(delivered(&mut member), ["all: close"; CORES]);
     assert_eq!(open(&mut member, 1), ["1: close"]);
     assert_eq!(member.log.last(), START, "nothing was logged");
+}
+
+/// Regression: each election ended the service, although its winner never got a quorum.
+#[test]
+fn an_election_does_not_end_the_service() {
+    for winner in [1, 3] {
+        let mut member = read_only();
+        member.elect(ServerId(winner), (1, START));
+
+        assert_eq!(open(&mut member, 1), ["1: session 0x100 9000ms"]);
+        assert_eq!(member.log.last(), START, "nothing was logged");
+    }
 }
 
 #[test]

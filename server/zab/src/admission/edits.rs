@@ -1,13 +1,14 @@
 //! What a leader needs if its voters come from an edited configuration file, and are not those of the [last leader](crate::last_voters).
 //!
-//! A quorum of the former voters proves that the leader has every committed write and every transfer of an id. The leader then announces
-//! its own voters, and waits until that quorum has stored them, so that the former voters cannot elect a second leader. Without such
-//! a quorum it needs all of its own voters, as in a recovery from the loss of the others.
+//! It needs one voter from every quorum of the former voters. These prove that the leader has every committed write.
+//! The leader then announces its own voters, and waits until they have stored them, so that the former voters cannot
+//! elect a second leader. If the edit removes a single voter, any quorum of the new voters is enough for that. Without
+//! them it needs all of its own voters, as in a recovery from the loss of the others.
 //!
 //! **Invariant**: a leader that was deposed does not replace the record of its successor.
 
-use super::{Admission, Claim, Context};
-use crate::ensemble::Ensemble;
+use super::{Admission, Claim, Context, Decision};
+use crate::ensemble::{Ensemble, list};
 use crate::leadership::LinkId;
 use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
@@ -59,7 +60,25 @@ impl Admission {
         context.former_voters().into_iter().find(|former| !self.may_take_over(context, incumbents, former, knows))
     }
 
-    /// Returns true if a quorum of the `former` voters, or all of its own, are connected, not ahead of this leader, and `agree`.
+    /// A server that has yet to be restarted with the edit cannot follow a leader that the edit adds. So if such a
+    /// leader lacks the former voters, one of those should lead.
+    pub(super) fn yield_to_former_voters(&self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
+        let is_blocking = |former: &Ensemble| {
+            !former.is_voter(context.me)
+                && former.is_quorum(|id| context.membership.is_voter(id))
+                && !self.may_take_over(context, incumbents, former, |_| true)
+        };
+        if let Some(former) = context.former_voters().into_iter().find(is_blocking) {
+            context.decisions.push(Decision::Yield(format!(
+                "the participants were edited, so the first leader needs a quorum of {}, which may not know this \
+                 server yet. One of them should lead; start those that are down",
+                list(former.voters(), ", ")
+            )));
+        }
+    }
+
+    /// Returns true if a voter of every `former` quorum, or else all of its own, are connected, not ahead of this
+    /// leader, and `agree`.
     fn may_take_over(
         &self,
         context: &Context<'_>,
@@ -72,7 +91,7 @@ impl Admission {
         let supports = |id| self.is_connected_with(context, incumbents, id, is_ready);
         // A voter whose weight was edited to 0 may be the only one with a committed write.
         let is_needed = |id: &ServerId| voters.may_lead(*id) || former.may_lead(*id);
-        former.is_quorum(|id| voters.is_voter(id) && supports(id) && self.may_witness(context, incumbents, id))
-            || voters.voters().filter(is_needed).all(supports)
+        let is_witness = |id| voters.is_voter(id) && supports(id) && self.may_witness(context, incumbents, id);
+        !former.is_quorum(|id| !is_witness(id)) || voters.voters().filter(is_needed).all(supports)
     }
 }

@@ -10,11 +10,14 @@
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
 //! member that knows of a transfer never completes a quorum with the old server.
 //!
-//! **Not here**: the packets (`packets`), edited voters (`edits`), and the learner's side (`crate::peer`).
+//! **Not here**: the packets (`packets`), edited voters (`edits`), servers with foreign data (`foreign`), and the
+//! learner's side (`crate::peer`).
 
 mod edits;
+mod foreign;
 mod packets;
 
+pub(crate) use foreign::Foreign;
 pub(crate) use packets::{Claim, Notice, Sighting};
 
 use crate::coverage::Probe;
@@ -23,7 +26,7 @@ use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::{Extension, Message};
 use crate::mutation::{self, Mutation};
-use crate::roster::{Credentials, IDS_MAX, Incarnation, Renewal, Roster};
+use crate::roster::{Credentials, History, IDS_MAX, Incarnation, Renewal, Roster};
 use corral_proto::{ServerId, Zxid};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -44,12 +47,16 @@ pub(crate) enum Decision {
     Send(LinkId, Notice),
     /// Send this to the leader of this observer master.
     Report(Notice),
-    /// Close a link, because its process has opened a newer one.
-    Close(LinkId, ServerId),
+    /// Close a link, for this reason.
+    Close(LinkId, String),
     /// What the previous holder of this id has promised and acknowledged no longer counts.
     Forget(ServerId),
     /// Report that this process and the one at this address use one id. Without an address, the other one is this server.
     Duplicate(Sighting, Option<SocketAddr>),
+    /// Report that this process is refused.
+    Foreign(Sighting, Foreign),
+    /// Let one of the former voters lead instead, for this reason.
+    Yield(String),
 }
 
 /// What the decisions depend on, and the credentials that they change.
@@ -106,7 +113,7 @@ enum State {
     /// Its first packet is held back. A warning is due at this time.
     Waiting(Message, Option<Duration>),
     Admitted,
-    /// It has no credentials, and its history shows that it was replaced. The link times out, which slows its retries.
+    /// It has foreign data, or that of a replaced server. The link times out, which slows its retries.
     Refused,
 }
 
@@ -117,13 +124,17 @@ struct Applicant {
     address: SocketAddr,
     /// `None` for ZooKeeper and earlier releases.
     claim: Option<Claim>,
+    /// The history in its claim, or else in its last vote.
+    history: Option<History>,
+    /// Why it is refused, until that is reported. A quorum must have been heard after this time.
+    unreported: Option<(Foreign, Duration)>,
     state: State,
     /// It has waited for another process with its id, which may only be frozen.
     was_rival: bool,
     /// An observer master does not report it before this time.
     next_report: Duration,
-    /// The roster that it was sent last.
-    sent: Option<Roster>,
+    /// The credentials that it was sent last.
+    sent: Option<Credentials>,
     /// Without a claim, until it is recorded: the end of its history, and that of the leader's when it connected.
     unrecorded: Option<(Zxid, Option<Zxid>)>,
     /// Another process has used its id. That is a duplicate if both are alive after this time.
@@ -143,6 +154,8 @@ pub(crate) struct Admission {
     applicants: BTreeMap<LinkId, Applicant>,
     /// The observers that masters have reported, until they hold their ids.
     reported: BTreeMap<ServerId, Claim>,
+    /// See [`Admission::record_vote`].
+    voted_histories: BTreeMap<ServerId, History>,
     has_recorded_voters: bool,
     /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
     counted: BTreeMap<ServerId, Incarnation>,
@@ -182,12 +195,14 @@ impl Admission {
     pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
         let Some(address) = self.addresses.remove(&link) else { return };
         let claim = Claim::of(&first);
-        claim.iter().for_each(|claim| context.merge(id, &claim.credentials));
+        let history = claim.as_ref().map(|claim| claim.history).or(self.voted_histories.remove(&id));
         let state = State::Waiting(first, Some(context.now + context.tick));
-        let new = Applicant {
+        let mut new = Applicant {
             id,
             address,
             claim,
+            history,
+            unreported: None,
             state,
             was_rival: false,
             next_report: Duration::ZERO,
@@ -195,11 +210,25 @@ impl Admission {
             unrecorded: None,
             contested_from: None,
         };
+
+        if history.is_none() && context.membership.is_voter(id) && new.has_promised_later_epoch(context) {
+            let why = format!("server {id} has promised a later epoch, and must vote again to show its history");
+            return context.decisions.push(Decision::Close(link, why));
+        }
+        new.refuse_if_foreign(context);
+        if let Some(claim) = &new.claim
+            && new.state != State::Refused
+        {
+            context.merge(id, &claim.credentials);
+        }
+
         self.applicants.retain(|older, old| {
             // A clone of a running VM has the same process number, and servers behind NAT have the same address.
             let is_same = old.sighting().process == new.sighting().process && old.address.ip() == address.ip();
             let is_superseded = old.id == id && (is_same || mutation::is_on(Mutation::DuplicatesEvictEachOther));
-            context.decisions.extend(is_superseded.then_some(Decision::Close(*older, id)));
+            context
+                .decisions
+                .extend(is_superseded.then_some(Decision::Close(*older, format!("server {id} has reconnected"))));
             !is_superseded
         });
         self.applicants.insert(link, new);
@@ -207,7 +236,9 @@ impl Admission {
 
     /// The learner on `link` has stored these credentials.
     pub(crate) fn update(&mut self, context: &mut Context<'_>, link: LinkId, credentials: Credentials) {
-        if let Some(Applicant { id, claim: Some(claim), .. }) = self.applicants.get_mut(&link) {
+        if let Some(Applicant { id, claim: Some(claim), state, .. }) = self.applicants.get_mut(&link)
+            && *state != State::Refused
+        {
             context.merge(*id, &credentials);
             claim.credentials = credentials;
         }
@@ -299,6 +330,7 @@ impl Admission {
 
     /// Makes all decisions that are due. Call this after every change, and with every round of pings.
     pub(crate) fn review(&mut self, context: &mut Context<'_>) {
+        self.refuse_foreign(context);
         let incumbents = self.incumbents(context);
         let rivals = self.applicants.iter_mut().filter(|(link, it)| incumbents.get(&it.id) != Some(link));
         let rivals = rivals.map(|(_, it)| {
@@ -316,6 +348,7 @@ impl Admission {
         let has_quorum = context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id));
         if context.is_leader && has_quorum {
             self.record_voters(context, &incumbents);
+            self.yield_to_former_voters(context, &incumbents);
         }
         if context.is_leader && has_quorum && self.awaited_voters(context, &incumbents).is_none() {
             self.record_servers_without_credentials(context);
@@ -326,9 +359,11 @@ impl Admission {
             self.reported.iter().for_each(|(id, claim)| self.transfer(context, &incumbents, *id, claim));
         }
         self.forget_former_holders(context);
-        for (link, applicant) in self.applicants.iter_mut().filter(|(_, it)| it.claim.is_some()) {
-            if applicant.sent.as_ref() != Some(context.roster()) {
-                applicant.sent = Some(context.roster().clone());
+        self.agree_on_cluster_id(context, &incumbents);
+        for (link, applicant) in &mut self.applicants {
+            let takes_credentials = applicant.claim.is_some() && applicant.state != State::Refused;
+            if takes_credentials && applicant.sent.as_ref() != Some(&context.own.credentials) {
+                applicant.sent = Some(context.own.credentials.clone());
                 context.decisions.push(Decision::Send(*link, Notice::Credentials(context.own.credentials.clone())));
             }
         }
@@ -545,7 +580,8 @@ impl Admission {
             tracing::warn!(
                 "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, or \
                  has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, and stop any host \
-                 that was replaced"
+                 that was replaced. If they are lost for good, create a file named initialize in the dataDir of server \
+                 {unconfirmed} and restart it; writes that only they had are then lost"
             );
             State::Waiting(first.clone(), None)
         } else {

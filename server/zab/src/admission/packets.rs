@@ -3,17 +3,37 @@
 //! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would take it for a
 //! heartbeat.
 
+use crate::lineage::Lineage;
 use crate::message::Message;
 use crate::roster::{Credentials, Incarnation, Renewal, Roster, hex};
+use corral_engine::history::cluster_id::ClusterId;
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 
+const CLUSTER_ID: &str = "corral-cluster-id";
 const CREDENTIALS: &str = "corral-credentials";
 const HISTORY: &str = "corral-history";
+const LINEAGE: &str = "corral-lineage";
 const OBSERVER: &str = "corral-observer";
 const RENEW: &str = "corral-renew";
 const SIGHTING: &str = "corral-sighting";
+
+fn with_credentials(message: Message, credentials: &Credentials) -> Message {
+    let message =
+        message.with_field(CREDENTIALS, &credentials.to_string()).with_field(LINEAGE, &credentials.lineage.to_string());
+    match credentials.cluster_id() {
+        Some(cluster_id) => message.with_field(CLUSTER_ID, &cluster_id.to_string()),
+        None => message,
+    }
+}
+
+fn credentials_in(message: &Message) -> Option<Credentials> {
+    let credentials = Credentials::parse(message.field(CREDENTIALS)?)?;
+    let cluster_id = message.field(CLUSTER_ID).and_then(ClusterId::parse);
+    let lineage = Lineage::parse(cluster_id, message.field(LINEAGE).unwrap_or_default());
+    Some(Credentials { lineage, ..credentials })
+}
 
 /// What a learner adds to its first packet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -21,7 +41,8 @@ pub(crate) struct Claim {
     pub(crate) credentials: Credentials,
     /// Its `currentEpoch`, and the end of its log.
     pub(crate) history: (u32, Zxid),
-    /// It has no data, and the operator has said that it counts all the same ([`crate::election::BootstrapPolicy::IsNew`]).
+    /// It is empty or restored, and the operator has said that it counts all the same
+    /// ([`crate::election::BootstrapPolicy::IsNew`]).
     pub(crate) is_declared_new: bool,
 }
 
@@ -34,13 +55,13 @@ impl Claim {
 
     pub(crate) fn attach(&self, message: Message) -> Message {
         let history = format!("{:x} {:x} {}", self.history.0, self.history.1.0, u8::from(self.is_declared_new));
-        message.with_field(CREDENTIALS, &self.credentials.to_string()).with_field(HISTORY, &history)
+        with_credentials(message, &self.credentials).with_field(HISTORY, &history)
     }
 
     pub(super) fn of(message: &Message) -> Option<Claim> {
         let mut numbers = message.field(HISTORY)?.split(' ').map(hex);
         Some(Claim {
-            credentials: Credentials::parse(message.field(CREDENTIALS)?)?,
+            credentials: credentials_in(message)?,
             history: (numbers.next()??.try_into().ok()?, Zxid(numbers.next()?? as i64)),
             is_declared_new: numbers.next()?? == 1,
         })
@@ -91,7 +112,7 @@ impl Notice {
     pub(crate) fn to_message(&self) -> Message {
         let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
         match self {
-            Notice::Credentials(credentials) => ping.with_field(CREDENTIALS, &credentials.to_string()),
+            Notice::Credentials(credentials) => with_credentials(ping, credentials),
             Notice::Observer(id, claim) => claim.attach(ping).with_field(OBSERVER, &id.to_string()),
             Notice::Renew(Renewal::Incumbent) => ping.with_field(RENEW, "incumbent"),
             Notice::Renew(Renewal::Takeover) => ping.with_field(RENEW, "takeover"),
@@ -108,7 +129,7 @@ impl Notice {
         if let Some(id) = message.field(OBSERVER) {
             return Some(Notice::Observer(ServerId(id.parse().ok()?), Claim::of(message)?));
         }
-        let credentials = message.field(CREDENTIALS).and_then(Credentials::parse).map(Notice::Credentials);
+        let credentials = credentials_in(message).map(Notice::Credentials);
         let sighting = message.field(SIGHTING).and_then(Sighting::parse).map(Notice::Sighting);
         let renewal =
             message.field(RENEW).map(|it| if it == "takeover" { Renewal::Takeover } else { Renewal::Incumbent });

@@ -3,6 +3,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
+mod foreign;
+
+use crate::election::BootstrapPolicy;
 use crate::ensemble::Voter;
 use crate::harness::{Cluster, RECONFIG, Run, Step, TICK, configuration};
 use crate::roster::Credentials;
@@ -450,19 +453,81 @@ fn an_edit_that_could_not_elect_a_leader_can_be_undone() {
     }
 }
 
+/// Starts a stopped host with these voters in its configuration file, and leaves time for two elections.
+fn restart_with(cluster: &mut Cluster, host: i64, voters: &[i64]) {
+    cluster.member(ServerId(host)).disk.membership = Membership::new(configuration(voters, &[]).into(), None);
+    start(cluster, &[host]);
+    cluster.stabilize(TICK * 6, |_, _| true, take);
+}
+
+fn leader(cluster: &Cluster) -> Option<i64> {
+    cluster.peers().find(|(_, peer)| peer.accepts_proposals()).map(|(host, _)| host.0)
+}
+
+/// Regression: the new server won each election, and waited `initLimit` for a voter that did not know it.
 #[test]
-fn a_volume_of_another_ensemble_does_not_take_over_with_its_later_epoch() {
-    let other = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
-    (1..=3).for_each(|id| other.member(ServerId(id)).disk.credentials = Some(Credentials::new(20 + id as u64, None)));
-    for _ in 0..3 {
-        start(other, &[1, 2, 3]);
-        assert_eq!(serving(other), 3);
-        crash(other, &[1, 2, 3]);
+fn a_rolling_edit_replaces_a_dead_member_without_waiting_for_a_timeout() {
+    for [first, second] in [[2, 3], [3, 2]] {
+        let options = PeerOptions { init_limit: 100, connect_limit: 100, ..PeerOptions::new(ServerId(0), TICK) };
+        let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[4], options);
+        for id in 1..=4 {
+            cluster.identify(ServerId(id));
+        }
+        start(cluster, &[1, 2, 3]);
+        assert_eq!(serving(cluster), 3);
+        crash(cluster, &[1]);
+        restart_with(cluster, 4, &[2, 3, 4]);
+
+        for host in [first, second] {
+            crash(cluster, &[host]);
+            serving(cluster);
+            restart_with(cluster, host, &[2, 3, 4]);
+            assert!(leader(cluster).is_some(), "after server {host}, beginning with {first}");
+        }
+        assert_eq!(serving(cluster), 3);
     }
-    let cluster = &mut after_a_write(&[1, 2, 3], &[]);
-    cluster.members.insert(ServerId(RESTORED), other.members[&ServerId(1)].clone());
-    start(cluster, &[2, 3, RESTORED]);
-    assert_eq!(serving(cluster), 2);
+}
+
+#[test]
+fn a_list_that_shrinks_by_one_voter_at_a_time_always_has_a_leader() {
+    let mut voters = vec![1, 2, 3, 4, 5];
+    let cluster = &mut after_a_write(&voters, &[]);
+    start(cluster, &voters);
+    serving(cluster);
+
+    for leaving in [5, 4] {
+        if leader(cluster) == Some(leaving) {
+            crash(cluster, &[leaving]);
+            serving(cluster);
+            restart_with(cluster, leaving, &voters);
+        }
+        voters.retain(|id| *id != leaving);
+        voters.sort_by_key(|id| leader(cluster) == Some(*id));
+        for host in &voters {
+            crash(cluster, &[*host]);
+            cluster.stabilize(TICK * 4, |_, _| true, take);
+            assert!(leader(cluster).is_some(), "while server {host} of {voters:?} is down");
+            restart_with(cluster, *host, &voters);
+        }
+        crash(cluster, &[leaving]);
+    }
+    assert_eq!(serving(cluster), 3);
+}
+
+#[test]
+fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
+    for (survivor, seeded) in [(1, 2), (2, 1)] {
+        let cluster = &mut after_a_write(&[1, 2, 3], &[]);
+        cluster.duplicate(ServerId(survivor), ServerId(RESTORED));
+        cluster.member(ServerId(RESTORED)).options.me = ServerId(seeded);
+        start(cluster, &[survivor, RESTORED]);
+        assert_eq!(serving(cluster), 0);
+
+        crash(cluster, &[RESTORED]);
+        cluster.member(ServerId(RESTORED)).options.newcomer = BootstrapPolicy::IsNew;
+        start(cluster, &[RESTORED]);
+        assert_eq!(serving(cluster), 2);
+    }
 }
 
 #[test]

@@ -3,9 +3,10 @@
 //!
 //! This is safe for the same reason as any commit: a quorum has made the proposal durable in this epoch, before either member has
 //! promised a later one. What is new is that the leader does not know of every commit. If the follower's `ACK` is lost and it
-//! reconnects, a synchronization would truncate a write that a client has seen. So a learner's synchronization is *deferred* until
-//! the leader has committed everything that the learner may have committed. If no synchronized quorum is left for that, the leader steps down, and
-//! the next epoch begins with those proposals.
+//! reconnects, a synchronization would truncate a write that a client has seen. So the end of its log counts as
+//! its acknowledgement. If it has lost its log, its synchronization is *deferred* until the leader has committed
+//! everything that it may have committed. If no synchronized quorum is left for that, the leader steps down, and the
+//! next epoch begins with those proposals.
 //!
 //! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it, and nothing while a
 //! reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on its link.
@@ -15,7 +16,7 @@
 
 use super::{LeaderAction, Leadership, LinkId, Phase, Stage, UP_TO_DATE};
 use crate::coverage::Probe;
-use crate::message::{Message, SERVE_FROM};
+use crate::message::{INTACT_LOG, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -72,8 +73,12 @@ impl Leadership {
     }
 
     /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.
-    pub(super) fn send_or_defer_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+    pub(super) fn send_or_defer_history(&mut self, link: LinkId, promise: &Message, out: &mut Vec<LeaderAction>) {
         let (sid, have) = (self.learners[&link].sid, self.learners[&link].have);
+        if promise.field(INTACT_LOG).is_some() && !mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
+            self.acknowledge_log(sid, have, out);
+        }
+
         // An observer may have got an early commit from its observer master.
         let relayed = self.possibly_committed().map(|newest| have.min(newest));
         let barrier = self.possibly_committed_by(sid).max(relayed).unwrap_or_default();
@@ -90,6 +95,20 @@ impl Leadership {
                 "server {sid} has reconnected and may have committed {barrier}, which no other follower can acknowledge"
             )));
         }
+    }
+
+    /// Counts the log of a returning voter, which is durable up to `end`, as its acknowledgement.
+    fn acknowledge_log(&mut self, voter: ServerId, end: Zxid, out: &mut Vec<LeaderAction>) {
+        // A server that has taken the id since does not know what its predecessor has committed.
+        if self.phase != Phase::Broadcast || !self.synchronized.contains(&voter) || end > self.proposed() {
+            return;
+        }
+
+        if let Some(possibly_committed) = self.acknowledged_to.get_mut(&voter) {
+            *possibly_committed = end.min(*possibly_committed);
+        }
+        self.quorum.ack(voter, end);
+        self.commit(out);
     }
 
     /// The commit point has moved. Synchronizes the learners that have waited for that.

@@ -29,8 +29,8 @@ pub(super) const NEWCOMER_HINT: &str = ". This server has no data. If its disk w
     Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
     server";
 
-/// Appended to the log message when the leader has answered, but has not named its epoch.
-const NOT_ADMITTED_HINT: &str = ". It has no quorum, or another server is using this server's id; see the leader's log";
+/// Appended to the log message when the leader has not named its epoch.
+const NOT_ADMITTED_HINT: &str = ". It has no quorum, or does not accept this server's id or data; see the leader's log";
 
 /// The state of a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -143,7 +143,7 @@ impl Peer {
             LearnerAction::AdoptEpoch(epoch) => {
                 following.lease.acknowledged(now);
                 self.adopt_leaders_membership(out);
-                self.record_own_admission(out);
+                self.record_synchronization(out);
                 self.adopt_epoch(epoch, out);
             }
             LearnerAction::Truncate(upto) => out.push(Action::Truncate(upto)),
@@ -203,13 +203,7 @@ impl Peer {
         if now >= following.silent_until {
             let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
             let hint = match self.serving {
-                false
-                    if following.exchange.is_mutual
-                        && following.learner.is_in_discovery()
-                        && self.epochs.current > 0 =>
-                {
-                    NOT_ADMITTED_HINT
-                }
+                false if following.learner.is_in_discovery() && self.epochs.current > 0 => NOT_ADMITTED_HINT,
                 false if !self.election.may_count() => NEWCOMER_HINT,
                 _ => "",
             };

@@ -7,15 +7,16 @@
 use super::leading::Leading;
 use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
-use crate::admission::{Admission, Claim, Context, Decision, Notice, REPORT_TICKS, Sighting};
+use crate::admission::{Admission, Claim, Context, Decision, Foreign, Notice, REPORT_TICKS, Sighting};
 use crate::coverage::Probe;
 use crate::election::BootstrapPolicy;
 use crate::leadership::LinkId;
+use crate::lineage::{Lineage, Loss};
 use crate::message::Message;
 use crate::roster::Credentials;
-use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::LearnerInfo;
+use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -28,12 +29,20 @@ pub(super) struct Exchange {
     pub(super) sent: Option<Credentials>,
     /// No further sighting is forwarded before this time.
     next_sighting: Duration,
+    /// The newest lineage that the leader has sent.
+    leaders_lineage: Lineage,
+    /// This learner has adopted the leader's epoch.
+    has_leaders_history: bool,
 }
 
 impl Peer {
     /// Gives a new peer its credentials. Without them it trusts every server id, as ZooKeeper does.
     pub fn identify(&mut self, credentials: Credentials) {
-        (self.credentials, self.has_new_credentials) = (Some(credentials), true);
+        if let Some(cluster_id) = credentials.cluster_id() {
+            tracing::info!("the cluster id is {cluster_id}");
+        }
+        self.credentials = Some(credentials);
+        self.has_new_credentials = true;
     }
 
     /// The current credentials.
@@ -50,6 +59,23 @@ impl Peer {
     /// How often this peer has reported two live processes with one id.
     pub fn duplicates(&self) -> u64 {
         self.duplicates
+    }
+
+    /// How often this peer has reported a server with foreign data.
+    pub fn foreign_servers(&self) -> u64 {
+        self.foreign_servers
+    }
+
+    /// What this learner would lose to its leader's snapshot of `end`, or to a truncation there. The driver knows that
+    /// its history is `committed` up to that zxid.
+    pub fn loss(&self, committed: Zxid, end: Zxid) -> Loss {
+        let unknown = Lineage::default();
+        let own = self.credentials.as_ref().map_or(&unknown, |own| &own.lineage);
+        let leaders = match &self.role {
+            Role::Following(following) => &following.exchange.leaders_lineage,
+            _ => &unknown,
+        };
+        own.loss(committed, self.epochs.last, leaders, end)
     }
 
     /// The election port has found that the process at `rival` uses the id of the one at `incumbent`. It may be a clone.
@@ -80,11 +106,14 @@ impl Peer {
 
     /// What this peer tells a leader about itself.
     pub(super) fn claim(&self) -> Option<Claim> {
+        let credentials = self.credentials.clone()?;
+        let history = (self.epochs.current, self.epochs.last);
+        let is_new = self.epochs.current == 0 || !self.is_lost && credentials.is_joining(self.options.me, history);
         Some(Claim {
-            credentials: self.credentials.clone()?,
+            credentials,
             // A member that has lost its history votes without one.
-            history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
-            is_declared_new: self.options.newcomer == BootstrapPolicy::IsNew && self.epochs.current == 0,
+            history: if self.is_lost { Default::default() } else { history },
+            is_declared_new: self.options.newcomer == BootstrapPolicy::IsNew && is_new,
         })
     }
 
@@ -102,6 +131,9 @@ impl Peer {
                 self.options.me
             );
         }
+        if let (None, Some(cluster_id)) = (before.cluster_id(), own.cluster_id()) {
+            tracing::info!("the cluster id is {cluster_id}");
+        }
         self.has_new_credentials |= *own != before;
         if let Role::Following(following) = &mut self.role
             && following.exchange.is_mutual
@@ -112,21 +144,22 @@ impl Peer {
         }
     }
 
-    /// Returns true, and logs an error, if a vote is from another ensemble. With a later epoch, its history would replace this one.
-    pub(super) fn rejects_as_unrelated(&mut self, now: Duration, seen: Sighting, theirs: &Credentials) -> bool {
-        let (me, Sighting { id, address, .. }) = (self.options.me, seen);
-        let is_unrelated = self
-            .credentials
-            .as_ref()
-            .is_some_and(|own| Credentials::are_unrelated((me, own), (id, theirs), self.membership.ensemble()));
-        if is_unrelated && self.next_rejection_report <= now {
+    /// Returns true, and reports it, if a vote has another cluster id.
+    pub(super) fn rejects_as_foreign(&mut self, now: Duration, seen: Sighting, theirs: &Credentials) -> bool {
+        let Some(evidence) = self.credentials.as_ref().and_then(|own| Foreign::by_cluster_id(own, theirs)) else {
+            return false;
+        };
+        if self.next_rejection_report <= now {
             self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
-            tracing::error!(
-                "server {id} at {address} is ignored: it has the data of another ensemble than this server. Find out which of \
-                 the two has the wrong volume, move its data aside, and start it with the current members in its configuration file"
-            );
+            self.report_foreign(seen, evidence);
         }
-        is_unrelated
+        true
+    }
+
+    fn report_foreign(&mut self, Sighting { id, address, .. }: Sighting, evidence: Foreign) {
+        Probe::ForeignServerRefused.hit();
+        self.foreign_servers += 1;
+        tracing::error!("server {id} at {address} is refused: {evidence}");
     }
 
     /// Takes the roster in a vote.
@@ -148,16 +181,28 @@ impl Peer {
         self.admit(now, out, |admission, context| admission.sight(context, seen));
     }
 
-    /// This learner has adopted its leader's epoch. A leader without credentials has admitted it without a record, so it makes one.
-    pub(super) fn record_own_admission(&mut self, out: &mut Vec<Action>) {
-        let (me, epoch) = (self.options.me, self.epochs.accepted);
-        if matches!(&self.role, Role::Following(it) if it.port == PeerPort::Quorum && !it.exchange.is_mutual) {
-            self.change_credentials(out, |own| {
-                if !own.roster.is_holder(me, own.incarnation) {
-                    own.roster.record_admission(me, own.incarnation, epoch);
-                }
-            });
-        }
+    /// This learner adopts its leader's epoch, and with it its lineage. A leader without credentials has admitted it
+    /// without a record, so it makes one.
+    pub(super) fn record_synchronization(&mut self, out: &mut Vec<Action>) {
+        let Role::Following(following) = &mut self.role else { return };
+        following.exchange.has_leaders_history = true;
+        let lineage = following.exchange.leaders_lineage.clone();
+        let is_unrecorded = following.port == PeerPort::Quorum && !following.exchange.is_mutual;
+
+        let me = self.options.me;
+        let epoch = self.epochs.accepted;
+        self.change_credentials(out, |own| {
+            own.lineage.adopt(&lineage);
+            if is_unrecorded && !own.roster.is_holder(me, own.incarnation) {
+                own.roster.record_admission(me, own.incarnation, epoch);
+            }
+        });
+    }
+
+    /// This leader has established `epoch`.
+    pub(super) fn record_established(&mut self, epoch: u32, out: &mut Vec<Action>) {
+        let previous = self.epochs.last;
+        self.change_credentials(out, |own| own.lineage.establish(epoch, own.process, previous));
     }
 
     /// Handles the packets that concern server ids, and returns any other.
@@ -198,8 +243,18 @@ impl Peer {
         match &mut self.role {
             Role::Following(following) if following.link == link => {
                 following.exchange.is_mutual = true;
+                if let Notice::Credentials(leaders) = &notice {
+                    following.exchange.leaders_lineage.clone_from(&leaders.lineage);
+                }
+
+                let has_leaders_history = following.exchange.has_leaders_history;
                 self.change_credentials(out, |own| match notice {
-                    Notice::Credentials(leaders) => own.roster.merge(&leaders.roster),
+                    Notice::Credentials(leaders) => {
+                        own.roster.merge(&leaders.roster);
+                        if has_leaders_history {
+                            own.lineage.adopt(&leaders.lineage);
+                        }
+                    }
                     Notice::Renew(renewal) => own.renew(me, renewal),
                     Notice::Sighting(_) | Notice::Observer(..) => {}
                 });
@@ -260,7 +315,15 @@ impl Peer {
                         out.push(Action::Send(following.link, notice.to_message()));
                     }
                 }
-                Decision::Close(link, id) => self.drop_learner(now, link, format!("server {id} has reconnected"), out),
+                Decision::Close(link, why) => self.drop_learner(now, link, why, out),
+                Decision::Foreign(seen, evidence) => self.report_foreign(seen, evidence),
+                Decision::Yield(why) => {
+                    if self.leading().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
+                        self.candidates.failed(me, true);
+                        self.start_election(now, &why, out);
+                        break;
+                    }
+                }
                 Decision::Forget(id) => self.lead(now, out, |leading, _| leading.leadership.forget(id)),
                 Decision::Duplicate(rival, incumbent) => self.report_duplicate(rival.id, incumbent, rival.address),
             }

@@ -88,6 +88,7 @@ impl Peer {
                 LeaderAction::HandOver(zxid, successor) => self.plan_handover(successor, zxid, zxid),
                 LeaderAction::Serve(epoch) => {
                     self.election.established(epoch.into());
+                    self.record_established(epoch, out);
                     (self.committed, self.serving) = (self.epochs.last, true);
                     self.leading().into_iter().for_each(|leading| leading.timeouts.established(now));
                     out.push(Action::Serve);

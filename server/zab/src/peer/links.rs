@@ -8,6 +8,7 @@ use super::following::NEWCOMER_HINT;
 use crate::action::Action;
 use crate::admission::UNKNOWN_ADDRESS;
 use crate::leadership::{LeaderAction, LinkId};
+use crate::learner::epoch_in;
 use crate::message::Message;
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
@@ -29,6 +30,17 @@ impl Peer {
         match self.leading() {
             Some(leading) => leading.connected(link, address, now),
             None => out.push(Action::Drop(link, "this member does not lead".to_owned())),
+        }
+    }
+
+    /// Returns true if this packet, which has yet to be handled, ends discovery. The tree may change from then on.
+    pub fn begins_synchronization(&self, link: LinkId, kind: PacketKind, data: &[u8]) -> bool {
+        match kind {
+            PacketKind::Diff | PacketKind::Trunc | PacketKind::Snap => self.is_link_to_leader(link),
+            PacketKind::AckEpoch if matches!(epoch_in(data), Ok(Some(_))) => {
+                self.leadership().is_some_and(|leadership| leadership.completes_promises(link))
+            }
+            _ => false,
         }
     }
 

@@ -144,6 +144,7 @@ pub struct Peer {
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
     duplicates: u64,
+    foreign_servers: u64,
     /// A rejected vote is not reported before this time.
     next_rejection_report: Duration,
     election: Election,
@@ -193,6 +194,7 @@ impl Peer {
             credentials: None,
             has_new_credentials: false,
             duplicates: 0,
+            foreign_servers: 0,
             next_rejection_report: Duration::ZERO,
             election,
             candidates: Candidates::default(),
@@ -413,6 +415,7 @@ impl Peer {
         self.epochs.current = epoch;
         self.needs_snapshot_from = None;
         self.is_lost = false;
+        self.options.newcomer = BootstrapPolicy::Unknown;
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             out.push(Action::AdoptEpoch(epoch));
         }

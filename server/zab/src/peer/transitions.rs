@@ -103,8 +103,8 @@ impl Peer {
         let passed_over = self.candidates.begin(&self.membership, now + tick, now + tick * limit + tick * 2);
         if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty()) {
             tracing::warn!(
-                "this server does not vote for server {} now, which was elected but has not established itself; check that its \
-                 quorum port can be reached",
+                "this server does not vote for server {} now, which was elected but has not established itself; unless its \
+                 log has another reason, check that its quorum port can be reached",
                 list(passed_over.iter().copied(), " or ")
             );
         }
@@ -177,7 +177,13 @@ impl Peer {
         out: &mut Vec<Action>,
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
-        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_unrelated(now, seen, theirs)) {
+        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs)) {
+            // The reply lets that server report the mismatch in its own log.
+            if self.serving && notification.state == PeerState::Looking {
+                let mut votes = Outbox::new();
+                self.election.answer(now, from, &mut votes);
+                notify(votes, out);
+            }
             return;
         }
         let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
@@ -186,12 +192,17 @@ impl Peer {
         }
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
-            if is_voter || self.membership.version() > version {
+            if is_voter && !self.may_be_refused(notification) || self.membership.version() > version {
                 self.learn_roster(now, credentials, out);
             }
             if notification.state == PeerState::Looking {
                 self.sight(now, seen, out);
             }
+        } else if let Role::Leading(leading) = &mut self.role
+            && is_voter
+            && notification.state == PeerState::Looking
+        {
+            leading.admission.record_vote(from, notification.vote);
         }
         let is_outsider = annex.credentials.is_some()
             && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));
@@ -224,6 +235,16 @@ impl Peer {
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         notify(votes, out);
         elected.into_iter().for_each(|elected| self.elected(now, elected, out));
+    }
+
+    /// Returns true if the sender of a vote may have a later history than its leader, as a forked clone does. Its
+    /// roster could displace the members, so it only counts once a leader has accepted it.
+    fn may_be_refused(&self, notification: &Notification<'_>) -> bool {
+        match notification.state {
+            PeerState::Leading => false,
+            PeerState::Looking => notification.vote.epoch > i64::from(self.epochs.current),
+            PeerState::Following | PeerState::Observing => true,
+        }
     }
 
     /// The process of another member has ended.

@@ -6,6 +6,9 @@
 
 use super::super::start::{FINE, copy};
 use super::SimulatedMember;
+use corral_engine::disk::files;
+use corral_engine::history::cluster_id::{ClusterId, Origin};
+use corral_proto::Zxid;
 use corral_zab::election::BootstrapPolicy;
 use std::fs;
 
@@ -40,5 +43,17 @@ impl SimulatedMember {
         if let (Some(rules), Some(stored)) = (self.settings.reconfig, &original.config.stored) {
             self.install(rules, stored.committed());
         }
+    }
+
+    /// Makes this clone's history that of another ensemble, which has had more elections and no further writes.
+    pub(in super::super) fn move_to_epoch(&mut self, epoch: u32, cluster_id: ClusterId) {
+        let mut epochs = self.layout(false).epochs(&files::real(), Zxid::ZERO).expect(FINE);
+        let credentials = epochs.credentials().expect("it has served").to_owned();
+        epochs.promise(epoch).expect(FINE);
+        epochs.take_over(epoch).expect(FINE);
+        epochs.set_identity(&credentials, Origin { cluster_id: Some(cluster_id), ..Origin::default() }).expect(FINE);
+
+        self.sim_disk.settle();
+        self.epochs = (epoch, epoch);
     }
 }

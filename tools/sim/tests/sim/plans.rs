@@ -275,6 +275,8 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 vec![(Kind::Aimed(vec![crash(step, restart)]), 60)]
             })
         }
+        Mutation::ClusterIdsAreIgnored => with_drill(seed, Drill::Foreign),
+        Mutation::LeadersResignForForeignHistories => with_drill(seed, Drill::Fork),
         Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),
         Mutation::DuplicatesEvictEachOther | Mutation::ClonesKeepTheIncarnation => with_drill(seed, Drill::Clone),
         Mutation::FailedCandidatesKeepWinning

@@ -1,0 +1,134 @@
+//! Keeps out the servers whose history is not this ensemble's, and gives the ensemble the [cluster id](crate::lineage)
+//! by which most of them are recognized.
+//!
+//! A leader resigns for a voter that has promised a later epoch, because that voter could not rejoin otherwise. But if
+//! the voter also has a later *history*, it would win the election. No member has one while a quorum follows this
+//! leader, so that server is foreign, or else this leader is about to find that it was deposed.
+//!
+//! **Invariant**: a refused server gets no id, no epoch and no data, and its roster is not merged.
+
+use super::{Admission, Applicant, Claim, Context, Decision, State};
+use crate::leadership::LinkId;
+use crate::mutation::{self, Mutation};
+use crate::roster::{Credentials, History, IDS_MAX};
+use corral_engine::history::cluster_id::ClusterId;
+use corral_proto::peer::Vote;
+use corral_proto::{ServerId, Zxid};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The evidence that a server has foreign data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Foreign {
+    ClusterId { own: ClusterId, theirs: ClusterId },
+    LaterHistory(History),
+}
+
+impl Foreign {
+    pub(crate) fn by_cluster_id(own: &Credentials, theirs: &Credentials) -> Option<Foreign> {
+        if mutation::is_on(Mutation::ClusterIdsAreIgnored) {
+            return None;
+        }
+        own.lineage.conflict_with(&theirs.lineage).map(|(own, theirs)| Foreign::ClusterId { own, theirs })
+    }
+}
+
+impl fmt::Display for Foreign {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Foreign::ClusterId { own, theirs } => write!(
+                f,
+                "it has the data of another ensemble, with the cluster id {theirs} instead of {own}. Stop whichever \
+                 of the two servers has the wrong volume or backup, and give it empty directories"
+            ),
+            Foreign::LaterHistory((epoch, last)) => write!(
+                f,
+                "it has a later history than the leader that a quorum follows (epoch {epoch}, up to {last}), so its \
+                 data is from another ensemble, from a clone, or from before a restore. Stop it now, because it could \
+                 win the next election, and give it empty directories"
+            ),
+        }
+    }
+}
+
+impl Applicant {
+    /// Returns true if it waits for an established leader that it cannot follow.
+    pub(super) fn has_promised_later_epoch(&self, context: &Context<'_>) -> bool {
+        let State::Waiting(first, _) = &self.state else { return false };
+        context.is_leader && context.leadership.is_established() && first.zxid.epoch() > context.own.history.0
+    }
+
+    /// Refuses this server if it waits and has foreign data.
+    pub(super) fn refuse_if_foreign(&mut self, context: &Context<'_>) {
+        if matches!(self.state, State::Waiting(..))
+            && let Some(evidence) = self.evidence(context)
+        {
+            self.state = State::Refused;
+            self.unreported = Some((evidence, context.now + context.tick));
+        }
+    }
+
+    fn evidence(&self, context: &Context<'_>) -> Option<Foreign> {
+        if let Some(claim) = &self.claim
+            && let Some(evidence) = Foreign::by_cluster_id(&context.own.credentials, &claim.credentials)
+        {
+            return Some(evidence);
+        }
+        if !self.has_promised_later_epoch(context) || mutation::is_on(Mutation::LeadersResignForForeignHistories) {
+            return None;
+        }
+
+        // A learner's history ends with the start of this epoch if it was sent a snapshot before the first write.
+        let (epoch, last) = context.own.history;
+        let newest = (epoch, last.max(Zxid::new(epoch, 0)));
+        self.history.filter(|history| *history > newest).map(Foreign::LaterHistory)
+    }
+}
+
+impl Admission {
+    /// A voter without credentials looks for a leader. Its first packet will not show its history, but it votes for
+    /// none that is older than its own.
+    pub(crate) fn record_vote(&mut self, voter: ServerId, vote: Vote) {
+        if self.voted_histories.len() < IDS_MAX {
+            self.voted_histories.insert(voter, (vote.epoch.try_into().unwrap_or(0), vote.zxid));
+        }
+    }
+
+    /// Refuses the foreign servers. Each is reported when a quorum has shown since that it still follows this leader.
+    pub(super) fn refuse_foreign(&mut self, context: &mut Context<'_>) {
+        for applicant in self.applicants.values_mut() {
+            applicant.refuse_if_foreign(context);
+
+            if let Some((evidence, since)) = applicant.unreported
+                && (matches!(evidence, Foreign::ClusterId { .. })
+                    || context.leadership.has_quorum_on(|link| (context.last_seen)(link) >= since))
+            {
+                applicant.unreported = None;
+                context.decisions.push(Decision::Foreign(applicant.sighting(), evidence));
+            }
+        }
+    }
+
+    /// Proposes a cluster id if this established leader has none, and confirms it when all voters have stored it.
+    pub(super) fn agree_on_cluster_id(&self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
+        let own = &mut context.own.credentials;
+        if !context.is_leader || !context.leadership.is_established() || own.cluster_id().is_some() {
+            return;
+        }
+
+        let claim_of = |id| self.applicants[incumbents.get(&id)?].claim.as_ref();
+        let learners = || context.membership.voters().chain(incumbents.keys().copied()).filter_map(claim_of);
+        let proposal = learners()
+            .find_map(|claim| claim.credentials.cluster_id())
+            .or(own.lineage.proposed_id)
+            .or_else(|| learners().find_map(|claim| claim.credentials.lineage.proposed_id))
+            .unwrap_or(ClusterId(own.process));
+        own.lineage.proposed_id = Some(proposal);
+
+        let has_stored =
+            |claim: &Claim| claim.credentials.cluster_id().or(claim.credentials.lineage.proposed_id) == Some(proposal);
+        if context.membership.voters().all(|id| id == context.me || claim_of(id).is_some_and(has_stored)) {
+            own.lineage.cluster_id = Some(proposal);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Servers with foreign data, and the cluster id. The harness fails if an epoch begins without a committed write.
+
+use super::*;
+use corral_engine::history::cluster_id::ClusterId;
+
+fn cluster_id(cluster: &Cluster, host: i64) -> Option<ClusterId> {
+    cluster.members[&ServerId(host)].disk.credentials.as_ref()?.cluster_id()
+}
+
+/// Stopped voters with one write. The host [`RESTORED`] has a volume of another ensemble, with a later epoch.
+fn with_a_foreign_volume() -> Cluster {
+    let other = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
+    for id in 1..=3 {
+        let disk = &mut other.member(ServerId(id)).disk;
+        disk.credentials = Some(Credentials::new(20 + id as u64, None));
+        disk.accepted = 7;
+        disk.current = 7;
+    }
+    start(other, &[1, 2, 3]);
+    assert_eq!(serving(other), 3);
+    crash(other, &[1, 2, 3]);
+
+    let mut cluster = after_a_write(&[1, 2, 3], &[]);
+    cluster.members.insert(ServerId(RESTORED), other.members[&ServerId(1)].clone());
+    cluster
+}
+
+#[test]
+fn a_server_with_another_cluster_id_wins_no_election() {
+    let cluster = &mut with_a_foreign_volume();
+    start(cluster, &[2, 3, RESTORED]);
+
+    assert_eq!(serving(cluster), 2);
+    assert!(cluster.peers().all(|(_, peer)| peer.foreign_servers() > 0));
+}
+
+/// Regression: the leader resigned, and the foreign history replaced that of the quorum.
+#[test]
+fn a_leader_refuses_a_later_history_and_keeps_its_roster() {
+    for has_credentials in [true, false] {
+        let cluster = &mut with_a_foreign_volume();
+        match &mut cluster.member(ServerId(RESTORED)).disk.credentials {
+            Some(credentials) if has_credentials => credentials.lineage.cluster_id = None,
+            credentials => *credentials = None,
+        }
+        start(cluster, &[2, 3]);
+        assert_eq!(serving(cluster), 2);
+        let disks = |cluster: &Cluster| [2, 3].map(|id| cluster.members[&ServerId(id)].disk.clone());
+        let before = disks(cluster);
+
+        start(cluster, &[RESTORED]);
+        assert_eq!(serving(cluster), 2);
+        assert_eq!(disks(cluster), before);
+        assert!(cluster.peer(ServerId(3)).unwrap().foreign_servers() > 0);
+    }
+}
+
+#[test]
+fn a_member_that_has_only_promised_a_later_epoch_rejoins() {
+    for has_credentials in [true, false] {
+        let cluster = &mut after_a_write(&[1, 2, 3], &[]);
+        let disk = &mut cluster.member(ServerId(1)).disk;
+        disk.accepted = 7;
+        if !has_credentials {
+            disk.credentials = None;
+        }
+        start(cluster, &[2, 3]);
+        assert_eq!(serving(cluster), 2);
+
+        start(cluster, &[1]);
+        assert_eq!(serving(cluster), 3);
+        assert!(cluster.peers().all(|(_, peer)| peer.foreign_servers() == 0));
+    }
+}
+
+#[test]
+fn a_cluster_id_needs_all_voters_and_survives_on_any_of_them() {
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
+    cluster.identify(ServerId(2));
+    cluster.identify(ServerId(3));
+    start(cluster, &[1, 2, 3]);
+    assert_eq!(serving(cluster), 3);
+    assert_eq!(cluster_id(cluster, 3), None, "server 1 cannot store it");
+
+    crash(cluster, &[1]);
+    cluster.identify(ServerId(1));
+    start(cluster, &[1]);
+    assert_eq!(serving(cluster), 3);
+    let confirmed = cluster_id(cluster, 1).expect("all voters have stored it");
+
+    // Two members forget it in a downgrade, and return first.
+    crash(cluster, &[1, 2, 3]);
+    for id in [2, 3] {
+        let credentials = cluster.member(ServerId(id)).disk.credentials.as_mut().unwrap();
+        *credentials = Credentials::new(40 + id as u64, Some(&credentials.stored()));
+    }
+    start(cluster, &[2, 3]);
+    assert_eq!(serving(cluster), 2);
+    start(cluster, &[1]);
+    assert_eq!(serving(cluster), 3);
+    assert_eq!([1, 2, 3].map(|id| cluster_id(cluster, id)), [Some(confirmed); 3]);
+}

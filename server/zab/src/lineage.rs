@@ -1,0 +1,186 @@
+//! Where a history comes from: the cluster id of its ensemble, and how its recent epochs began.
+//!
+//! **The cluster id** keeps the servers of different ensembles apart. A leader proposes one, and confirms it when all
+//! voters have stored it. Only confirmed ids are compared, and a missing id matches any. A quorum would not be enough,
+//! because ZooKeeper servers and downgraded ones forget the id, and could then help to confirm a second one.
+//!
+//! **The epochs** tell a learner whether a leader's snapshot contains its own transactions. Zxids cannot, because a
+//! clone or a restored ensemble reuses them. They only decide whether a copy is kept, so they never stop a member.
+//!
+//! **Invariants**: a confirmed cluster id never changes. Only established epochs are recorded, so what a record says
+//! holds for every later history of the ensemble. A learner takes its leader's lineage only with its history.
+//!
+//! **Not here**: refusing a server (`admission::foreign`), and keeping the copy (the server).
+
+use corral_engine::history::cluster_id::ClusterId;
+use corral_engine::snapshot::holds_more;
+use corral_proto::Zxid;
+use std::fmt;
+
+/// The number of epochs that are remembered.
+const EPOCHS_MAX: usize = 16;
+
+/// What a learner loses when it replaces its history by its leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The leader has all of its transactions.
+    Nothing,
+    /// The leader may lack some, but none that is known to be both committed and missing.
+    Unknown,
+    /// The leader lacks committed history.
+    Committed,
+}
+
+/// The beginning of an established epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct EpochStart {
+    epoch: u32,
+    /// A random number of its leader, which distinguishes it from a clone's epoch with the same number.
+    nonce: u64,
+    /// The end of the history before it.
+    previous: Zxid,
+}
+
+impl EpochStart {
+    fn parse(text: &str) -> Option<EpochStart> {
+        let mut numbers = text.split(':').map(|digits| u64::from_str_radix(digits, 16).ok());
+        Some(EpochStart {
+            epoch: numbers.next()??.try_into().ok()?,
+            nonce: numbers.next()??,
+            previous: Zxid(numbers.next()?? as i64),
+        })
+    }
+}
+
+/// The origin of one member's history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Lineage {
+    /// The confirmed id.
+    pub(crate) cluster_id: Option<ClusterId>,
+    pub(crate) proposed_id: Option<ClusterId>,
+    /// Oldest first, and without a gap. A ZooKeeper leader has none, so the record begins again after it.
+    epochs: Vec<EpochStart>,
+}
+
+impl Lineage {
+    /// Parses what `Display` has written. The confirmed id is stored and sent separately.
+    pub(crate) fn parse(cluster_id: Option<ClusterId>, text: &str) -> Lineage {
+        let mut words = text.split(' ');
+        let proposed_id = words.next().and_then(ClusterId::parse);
+        let epochs = words.take(EPOCHS_MAX).filter_map(EpochStart::parse).collect();
+        Lineage { cluster_id, proposed_id, epochs }
+    }
+
+    /// Both cluster ids, if they differ.
+    pub(crate) fn conflict_with(&self, other: &Lineage) -> Option<(ClusterId, ClusterId)> {
+        self.cluster_id.zip(other.cluster_id).filter(|(own, theirs)| own != theirs)
+    }
+
+    /// Records that this member has established `epoch`, with a history that ends with `previous`.
+    pub(crate) fn establish(&mut self, epoch: u32, nonce: u64, previous: Zxid) {
+        // Epochs without transactions would displace the others during a series of elections.
+        self.truncate(previous.epoch());
+        // Nothing says where the recorded epochs have ended if an unknown one has followed them.
+        if self.start_of(previous.epoch()).is_none() {
+            self.epochs.clear();
+        }
+        if self.epochs.len() == EPOCHS_MAX {
+            self.epochs.remove(0);
+        }
+        self.epochs.push(EpochStart { epoch, nonce, previous });
+    }
+
+    /// Forgets the epochs after `epoch`.
+    pub(crate) fn truncate(&mut self, epoch: u32) {
+        self.epochs.retain(|start| start.epoch <= epoch);
+    }
+
+    /// Takes the lineage of the leader whose history this member has adopted.
+    pub(crate) fn adopt(&mut self, leaders: &Lineage) {
+        self.cluster_id = self.cluster_id.or(leaders.cluster_id);
+        self.proposed_id = leaders.proposed_id.or(self.proposed_id);
+        self.epochs.clone_from(&leaders.epochs);
+    }
+
+    /// Compares this member's history, which is `committed` up to one zxid and `logged` up to another, with a leader's
+    /// that ends with `leaders_end`.
+    pub(crate) fn loss(&self, committed: Zxid, logged: Zxid, leaders: &Lineage, leaders_end: Zxid) -> Loss {
+        let is_missing = |zxid| holds_more(zxid, leaders_end) || leaders.skips(zxid);
+        let has_forked = self.epochs.iter().any(|own| leaders.start_of(own.epoch).is_some_and(|start| start != own));
+        // Establishing an epoch commits everything before it.
+        let mut commit_points = self.epochs.iter().map(|start| start.previous).chain([committed]);
+        if has_forked || commit_points.any(is_missing) {
+            return Loss::Committed;
+        }
+
+        let shares_last_epoch = self.start_of(logged.epoch()).is_some() && leaders.start_of(logged.epoch()).is_some();
+        if logged == Zxid::ZERO || shares_last_epoch && !is_missing(logged) { Loss::Nothing } else { Loss::Unknown }
+    }
+
+    fn start_of(&self, epoch: u32) -> Option<&EpochStart> {
+        self.epochs.iter().find(|start| start.epoch == epoch)
+    }
+
+    /// Returns true if a later epoch has begun without the transaction `zxid`.
+    fn skips(&self, zxid: Zxid) -> bool {
+        zxid.counter() > 0 && self.epochs.iter().any(|start| start.previous < zxid && zxid.epoch() < start.epoch)
+    }
+}
+
+impl fmt::Display for Lineage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.proposed_id {
+            Some(id) => write!(f, "{id}")?,
+            None => write!(f, "-")?,
+        }
+        for EpochStart { epoch, nonce, previous } in &self.epochs {
+            write!(f, " {epoch:x}:{nonce:x}:{:x}", previous.0)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Epoch 1 has ended with its fifth transaction.
+    const PRODUCTION: &str = "- 1:a:0 2:b:100000005";
+
+    #[test]
+    fn a_learner_knows_what_its_leader_lacks() {
+        let own = Lineage::parse(None, PRODUCTION);
+        for (case, leaders, expected) in [
+            ("a later epoch", "- 2:b:100000005 3:c:200000008", Loss::Nothing),
+            ("an uncommitted tail", "- 2:b:100000005 3:c:200000007", Loss::Unknown),
+            ("a ZooKeeper leader", "", Loss::Unknown),
+            ("a clone from this epoch", "- 2:b:100000005 3:c:200000006", Loss::Committed),
+            ("a clone that has reused this epoch", "- 2:f:100000005 3:c:200000009", Loss::Committed),
+            ("a restored backup", "- 3:c:100000002", Loss::Committed),
+        ] {
+            let leaders = Lineage::parse(None, leaders);
+            assert_eq!(own.loss(Zxid::new(2, 7), Zxid::new(2, 8), &leaders, Zxid::new(3, 9)), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_restarted_learner_knows_that_earlier_epochs_were_committed() {
+        let own = Lineage::parse(None, PRODUCTION);
+        let loss = |leaders_end| own.loss(Zxid::ZERO, Zxid::new(2, 8), &Lineage::default(), leaders_end);
+        assert_eq!(loss(Zxid::new(1, 4)), Loss::Committed);
+        assert_eq!(loss(Zxid::new(1, 5)), Loss::Unknown);
+    }
+
+    #[test]
+    fn the_record_is_bounded_and_omits_empty_epochs() {
+        let mut lineage = Lineage::parse(None, PRODUCTION);
+        lineage.establish(3, 0xc, Zxid::new(1, 5));
+        assert_eq!(lineage.to_string(), "- 1:a:0 3:c:100000005");
+
+        for epoch in 4..100 {
+            lineage.establish(epoch, 7, Zxid::new(epoch - 1, 1));
+        }
+        assert_eq!(lineage.epochs.len(), EPOCHS_MAX);
+        assert_eq!(Lineage::parse(None, &lineage.to_string()), lineage);
+    }
+}
