@@ -1,8 +1,9 @@
 //! Opens what earlier versions have stored. Everything is there, new writes work, and it opens again.
 //!
-//! `engine/tests/released` has a directory for the first version of each format and for the last release, named by its commit. It
-//! has the files of a standalone server that was stopped, of one that was killed, of member 1 of three that were killed, and perhaps
-//! of a server with compacted segments. `nodes.json` in each archive has what clients of that server read below `/app`.
+//! `engine/tests/released` has a directory for the first version of each format and for recent releases, named by its
+//! commit. It has the files of a standalone server that was stopped, of one that was killed, of member 1 of three that
+//! were killed, and perhaps of a server with compacted segments. `nodes.json` in each archive has what clients of that
+//! server read below `/app`.
 
 use corral_net::client::BlockingClient;
 use corral_proto::request::PathWatch;
@@ -20,7 +21,7 @@ use std::process::Command;
 fn versions() -> Vec<PathBuf> {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/tests/released");
     let versions: Vec<_> = fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(versions.len() >= 4, "{versions:?}");
+    assert!(versions.len() >= 5, "{versions:?}");
     versions
 }
 

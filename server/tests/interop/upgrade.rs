@@ -36,7 +36,7 @@ fn members_are_upgraded_and_downgraded_under_load() {
     load.finish(&ensemble);
 }
 
-/// The released leader keeps no roster, so nobody but the new server 1 can record that it has taken the id.
+/// The new server 1 must keep its id after the released leader that admitted it has gone.
 #[test]
 #[ignore = "needs the released server; part of `.ci/full upgrade`"]
 fn a_disk_is_replaced_under_a_released_leader() {
