@@ -35,7 +35,8 @@ pub(super) type Found = (Option<Identity>, Option<Identity>);
 /// without it.
 ///
 /// # Errors
-/// A file cannot be read, or is damaged like its copies, or the segments' directory alone is of another history.
+/// A file cannot be read, or is damaged like its copies, or the segments' directory was replaced by that of another
+/// history after its identity had been verified.
 pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Result<Found, StorageError> {
     let sound = |found: Result<Option<Identity>, StorageError>| match found {
         Ok(found) => Ok(Ok(found)),
@@ -71,8 +72,14 @@ pub(super) fn identities(data_dir: &Path, log_home: &Path, log_dir: &Path) -> Re
         error => error,
     };
     let (data, home) = (data.map_err(refused)?, home.map_err(refused)?);
+
     // Without an identity in the data directory, a change of identity was interrupted, and the others may differ.
-    if data == home && data.zip(copy).is_some_and(|(own, copy)| own != copy) {
+    // Earlier releases served a copied log under its old identity, so a mismatch alone is no reason to refuse it.
+    if let Some(own) = data
+        && home == data
+        && copy.is_some_and(|copy| copy != own)
+        && HighWaterMark::is_log_identity_verified(data_dir, own)
+    {
         let why = format!(
             "this log belongs to other data than {}. Nothing was changed. Put the right log back; if you have copied this \
              one here together with its snapshots, delete its file {}",

@@ -4,6 +4,9 @@
 //! The mark is written periodically, not for each transaction: a missed case is better than a slow write. It never
 //! names a transaction that is not durable in the log, so a power loss causes no false alarm.
 //!
+//! The file also records that its writer has verified the identity of the segments' directory. Earlier releases drop
+//! that line when they rewrite the file, so it does not outlive a downgrade.
+//!
 //! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`HighWaterMark::forget`]).
 //!
 //! **Not here**: when the mark is written, and what a server does with a log that is too short.
@@ -51,12 +54,20 @@ impl HighWaterMark {
         }
     }
 
-    /// Writes the mark into `dir` and makes it durable.
+    /// Returns true if the mark in `dir` records that the segments' directory had the identity `history`.
+    pub(super) fn is_log_identity_verified(dir: &Path, history: Identity) -> bool {
+        let Ok(Some(file)) = MetadataFile::read(dir, FILE) else { return false };
+        file.required("segments", Identity::parse).is_ok_and(|verified| verified == history)
+    }
+
+    /// Writes the mark into `dir` and makes it durable. The segments' directory must not have another identity.
     ///
     /// # Errors
     /// [`StorageError::Io`]. The mark is then the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
-        MetadataFile::write(files, dir, FILE, &format!("history={}\nlogged={:016x}\n", self.history, self.logged.0))
+        let HighWaterMark { history, logged } = self;
+        let lines = format!("history={history}\nlogged={:016x}\nsegments={history}\n", logged.0);
+        MetadataFile::write(files, dir, FILE, &lines)
     }
 
     /// Deletes the mark in `dir`, if there is one.

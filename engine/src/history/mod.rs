@@ -226,7 +226,33 @@ impl History {
         restored.damage().iter().for_each(|damage| scrub::keep(&*self.files, damage));
         self.check_whole(&restored)?;
         self.check_end(&restored)?;
+        self.claim_copied_log()?;
         Ok(restored)
+    }
+
+    /// Gives this history's identity to a log that was copied from another server. That must be durable before the next
+    /// high-water mark is written, because a mismatch is refused from then on.
+    fn claim_copied_log(&self) -> Result<(), StorageError> {
+        let log_dir = self.layout.log_dir();
+        match Identity::read(&log_dir) {
+            Ok(Some(found)) if found != self.identity => {}
+            Ok(_) | Err(StorageError::Corrupt { .. }) => return Ok(()),
+            Err(error) => return Err(error),
+        }
+
+        tracing::warn!(
+            "{}: this log was copied from another server, and now belongs to {}; if its snapshots were not copied \
+             with it, stop the server and put its own log back",
+            log_dir.display(),
+            self.layout.data_dir.display()
+        );
+        if self.identity.write(&*self.files, &log_dir).is_err() {
+            // A full disk must not prevent the start. A missing file is recreated when there is space.
+            let file = log_dir.join(identity::FILE);
+            self.files.remove(&file).map_err(StorageError::io("delete", &file))?;
+            sync_dir(&*self.files, &log_dir)?;
+        }
+        Ok(())
     }
 
     /// Checks that the restored tree is a state that existed, or that a leader can still complete it.

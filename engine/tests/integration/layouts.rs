@@ -160,7 +160,10 @@ fn notes_have_the_lines_that_they_always_had() {
     history.write(&*real(), dir.path()).unwrap();
     assert_eq!(read(identity::FILE), "history=0102030405060708\ncrc32c=b4c4f4a2\n");
     HighWaterMark { history, logged: Zxid::new(2, 5) }.write(&*real(), dir.path()).unwrap();
-    assert_eq!(read(high_water_mark::FILE), "history=0102030405060708\nlogged=0000000200000005\ncrc32c=b9ab723f\n");
+    assert_eq!(
+        read(high_water_mark::FILE),
+        "history=0102030405060708\nlogged=0000000200000005\nsegments=0102030405060708\ncrc32c=d91d579e\n"
+    );
     from_backup::note(&*real(), dir.path(), Zxid::new(2, 5)).unwrap();
     assert_eq!(read(from_backup::FILE), "last=0000000200000005\ncrc32c=1ffa02af\n");
     let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 1)).unwrap();

@@ -7,6 +7,7 @@ use crate::common::{LogRun, memory_dir, mode, snapshots_in};
 use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{LogIo, LogSync};
+use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::restore::restore;
@@ -24,6 +25,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
+
+/// The high-water mark of [`member`], and the file in which earlier releases store it.
+const MARK: HighWaterMark = HighWaterMark { history: Identity(7), logged: Zxid(4) };
+const RELEASED_MARK: &str = "history=0000000000000007\nlogged=0000000000000004\ncrc32c=b7d65e03\n";
 
 /// Where server 1 keeps its data, with the log on a disk of its own.
 fn layout(home: &Path) -> DataLayout {
@@ -187,10 +192,62 @@ fn a_member_without_a_history_needs_no_number_beside_its_log() {
 fn a_directory_of_segments_from_another_server_is_refused() {
     let home = member();
     let layout = layout(home.path());
+    MARK.write(&*real(), &layout.data_dir).unwrap();
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
     let error = start(real(), layout.clone()).unwrap_err().to_string();
     assert!(error.contains("this log belongs to other data than"), "{error}");
     assert!(History::read(&layout.data_dir, Some(&layout.log_home)).is_err());
     fs::remove_file(layout.log_dir().join(identity::FILE)).unwrap();
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}
+
+#[test]
+fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
+    let home = member();
+    let layout = layout(home.path());
+    MARK.write(&*real(), &layout.data_dir).unwrap();
+
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+    fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
+    assert_eq!(HighWaterMark::read(&layout.data_dir).unwrap(), Some(MARK));
+
+    History::read(&layout.data_dir, Some(&layout.log_home)).unwrap();
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
+    assert_eq!(Identity::read(&layout.log_dir()).unwrap(), Some(Identity(7)));
+}
+
+#[test]
+fn a_copied_log_opens_after_a_power_loss_at_any_step_of_claiming_it() {
+    for seed in 0..8 {
+        for step in 0.. {
+            let home = member();
+            let layout = layout(home.path());
+            Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+
+            let disk = SimulatedDisk::new(home.path(), seed);
+            disk.cut_power_after(Some(step));
+            let marked =
+                start(Arc::new(disk.clone()), layout.clone()).and_then(|_| MARK.write(&disk, &layout.data_dir));
+            disk.lose_power();
+
+            assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false), "seed {seed}, step {step}");
+            if marked.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_copied_log_opens_on_a_full_disk() {
+    let home = member();
+    let layout = layout(home.path());
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+
+    let disk = SimulatedDisk::new(home.path(), 1);
+    disk.set_room(0);
+    assert_eq!(start(Arc::new(disk), layout.clone()).unwrap(), (Zxid(4), false));
+
+    MARK.write(&*real(), &layout.data_dir).unwrap();
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
 }

@@ -5,6 +5,9 @@
 //! were killed, and perhaps of a server with compacted segments. `nodes.json` in each archive has what clients of that
 //! server read below `/app`.
 
+use corral_engine::disk::files::RealFiles;
+use corral_engine::history::History;
+use corral_engine::history::identity::Identity;
 use corral_net::client::BlockingClient;
 use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
@@ -91,6 +94,25 @@ fn the_files_of_a_server_open_whole() {
                 create(&mut client, &format!("/new-{start}"), b"").unwrap();
                 server.kill();
             }
+        }
+    }
+}
+
+/// Regression: the server and the tools refused a copied log that an earlier release had served.
+#[test]
+fn a_log_that_was_copied_before_the_upgrade_opens() {
+    for version in versions() {
+        let dir = temp_dir();
+        let nodes = unpack(&version, "stopped", dir.path());
+        let data_dir = dir.path().join("data");
+        let log_home = dir.path().join("log");
+        Identity(8).write(&RealFiles, &log_home.join("corral-log")).unwrap();
+
+        for _ in 0..2 {
+            History::read(&data_dir, Some(&log_home)).unwrap();
+            let server = Server::start(&data_dir, &[&format!("dataLogDir={}", log_home.display())]);
+            assert_has(&mut server.client(), &nodes, &version.display().to_string());
+            server.kill();
         }
     }
 }
