@@ -25,7 +25,8 @@ pub(super) enum Source {
     /// The stored list, in which this server is the only voter. It proposes the configuration as a change, because the servers that
     /// already follow it need not have been restarted.
     Growing,
-    /// Neither: this server would lead alone although its configuration lists other voters.
+    /// This server would lead alone although its configuration lists other voters. It uses the stored list, unless the
+    /// configuration was edited: the added servers could then elect a second leader.
     Conflict,
 }
 

@@ -21,7 +21,7 @@
 //! **Not here**: how the stored members become settings at startup (`stored_members`).
 
 use super::file::{self, Setting};
-use super::{ConfigError, Members, text};
+use super::{Config, ConfigError, Members, configured_members, text};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::StorageError;
@@ -44,6 +44,8 @@ pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
 pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
 pub(super) const OWN_LINE: &str = "own";
 pub(super) const EARLIER_LINES: &str = "first";
+/// The configured members with which a sole voter last started, under the version of the committed configuration.
+pub(super) const CONFIGURED: &str = "configured";
 const REPLACED: &str = "replaced";
 /// [`EARLIER_LINES`] keeps so many of the server's later lines in front of its first one.
 const LATER_LINES_MAX: usize = 32;
@@ -128,6 +130,8 @@ pub struct MembershipFiles {
     first_line: Option<String>,
     /// The line with which this server listens.
     own: ServerSpec,
+    /// The members in the configuration at startup, whether or not they are in force.
+    configured: Option<Configuration>,
 }
 
 impl MembershipFiles {
@@ -144,7 +148,13 @@ impl MembershipFiles {
             config_file,
             first_line,
             own: members.own.clone(),
+            configured: None,
         }
+    }
+
+    /// Also stores the members in `config` while this server is the only voter, so that startup can detect an edit.
+    pub fn with_config(self, config: &Config) -> MembershipFiles {
+        MembershipFiles { configured: configured_members(&config.settings), ..self }
     }
 
     /// The version of the members in the configuration file. `None` if it cannot be rewritten.
@@ -208,6 +218,12 @@ impl MembershipFiles {
             if committed.servers().get(&members.me) != Some(&members.own) {
                 let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);
                 self.replace(&self.dir.join(OWN_LINE), own.as_bytes(), None)?;
+            }
+            if let Some(configured) = &self.configured
+                && committed.ensemble().voters().eq([members.me])
+            {
+                let text = configured.clone().with_version(committed.version()).to_string();
+                self.replace(&self.dir.join(CONFIGURED), text.as_bytes(), None)?;
             }
             self.replace(&self.dir.join(COMMITTED), committed.to_string().as_bytes(), None)?;
             self.stored = committed.version();

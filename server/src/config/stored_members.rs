@@ -102,6 +102,7 @@ pub(super) fn with_stored_members(
             _ => Source::Stored,
         };
         let own = own_line.iter().chain(&earlier_lines).filter_map(|line| ServerSpec::parse(&line.value));
+        let is_copy = version == Zxid::ZERO && is_another_ensemble(&settings, kept.committed(), own);
         let advice = "to use the configured ones";
         match source {
             Source::Edited => {}
@@ -109,19 +110,19 @@ pub(super) fn with_stored_members(
             Source::Growing => {
                 stored.own_line = settings.iter().rfind(|it| server_line(it).map(|(id, _)| id) == me).cloned();
             }
-            Source::Conflict => {
-                let wrong = "a reconfiguration has left this server as the only voter, but the configuration lists \
-                             several";
+            Source::Conflict if configured.as_ref().is_some_and(|it| was_edited(it, &kept, &dir, read_own)) => {
+                let wrong = "a reconfiguration has left this server as the only voter, but the configuration was \
+                             edited to list several, which could elect a second leader";
                 return Err(conflict(&dir, wrong, advice));
             }
             // A copy of the data must not join the ensemble that it was taken from. A file with a version was not written for a
             // copy, but is one that has fallen behind.
-            Source::Stored if version == Zxid::ZERO && is_another_ensemble(&settings, kept.committed(), own) => {
+            Source::Stored | Source::Conflict if is_copy => {
                 let wrong = "the data belongs to an ensemble with other members than the configured ones";
                 return Err(conflict(&dir, wrong, advice));
             }
             Source::Stored if configured.is_some_and(|it| is_same_list(&it, kept.committed())) => {}
-            Source::Stored => warnings.push(format!(
+            Source::Stored | Source::Conflict => warnings.push(format!(
                 "the members are those in {}, and not the configured ones; delete {} {advice}, after all members \
                  have stopped",
                 path.display(),
@@ -173,6 +174,18 @@ impl StoredMembers {
         }
         source
     }
+}
+
+/// Returns true if a sole voter is known to have had other `configured` members at its last start. Earlier releases do
+/// not record them, so a record counts only if it has the version of the `kept` list.
+fn was_edited(
+    configured: &Configuration,
+    kept: &Membership,
+    dir: &Path,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> bool {
+    let Ok(Some(recorded)) = read_configuration(&dir.join(membership_files::CONFIGURED), read) else { return false };
+    recorded.version() == kept.version() && !is_same_list(configured, &recorded)
 }
 
 /// The error for a stored list in `dir` that contradicts the configuration.
@@ -270,6 +283,19 @@ mod tests {
         let resolved = resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, read);
         let (config, warnings) = resolved.map_err(|error| error.to_string())?;
         Ok((config.members.map(|members| members.membership), warnings))
+    }
+
+    #[test]
+    fn a_sole_voter_starts_if_an_earlier_release_has_stored_its_list() {
+        let alone = |version| format!("server.1=a:1:2;2181\nversion={version}");
+        let kept = ("/d/membership/zoo.cfg.dynamic", alone("200000005"));
+        let before_downgrade = ("/d/membership/configured", alone("100000003"));
+
+        for files in [vec![kept.clone()], vec![kept, before_downgrade]] {
+            let (membership, warnings) = start(MEMBERS, &files).unwrap();
+            assert_eq!(membership.unwrap().ensemble().voters().len(), 1);
+            assert!(warnings[0].contains("and not the configured ones"), "{warnings:?}");
+        }
     }
 
     /// Regression: a change that the data directory had replaced came back from the copy beside `zoo.cfg`.

@@ -5,7 +5,8 @@
 use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
 use corral_testkit::{connect, create, dump, eventually, metric};
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -114,14 +115,42 @@ fn an_edit_that_is_not_in_force_is_a_metric() {
     }
 }
 
+/// Regression: it refused to start, although nobody had edited the file.
 #[test]
-fn a_server_does_not_lead_alone_if_its_configuration_lists_others() {
+fn a_sole_voter_restarts_with_its_read_only_configuration() {
     let mut ensemble = Ensemble::reconfigurable(2);
+    for id in [1, 2] {
+        generate(&ensemble, id, 2);
+        fs::set_permissions(ensemble.config(id), Permissions::from_mode(0o444)).unwrap();
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_all();
+    ensemble.reconfigure(1, remove("2"));
+    ensemble.kill(2);
+
+    for round in 0..2 {
+        ensemble.kill(1);
+        ensemble.start(1, &CORRAL);
+        ensemble.await_all();
+        create(&mut connect(&[ensemble.address(1)]), &format!("/round-{round}"), b"").unwrap();
+        assert_eq!(metric(ensemble.address(1), MISMATCH), 1.0);
+    }
+}
+
+#[test]
+fn a_server_does_not_lead_alone_if_its_configuration_was_edited_to_list_others() {
+    let mut ensemble = Ensemble::reconfigurable(3);
     restart_all(&mut ensemble, 2);
     ensemble.reconfigure(1, remove("2"));
     ensemble.kill(1);
+    ensemble.kill(2);
+
+    generate(&ensemble, 1, 3);
+    assert_refused(&mut ensemble, 1, "as the only voter, but the configuration was edited to list several");
+
     generate(&ensemble, 1, 2);
-    assert_refused(&mut ensemble, 1, "as the only voter, but the configuration lists several");
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
 }
 
 /// Regression: the server preferred the old list, and ran standalone beside the ensemble's leader.

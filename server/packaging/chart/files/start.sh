@@ -35,7 +35,7 @@ if [ "$2" = managed ] && [ "${CORRAL_REVERT:-}" != true ] && [ -f $data/myid ]; 
     [[ $stored == *\;* ]] || stored+=";$ZOO_PORT_NUMBER"
     [[ "$stored;" == "server.$id=${own%::*}:"*[:\;]"$ZOO_PORT_NUMBER;"* ]] ||
       refuse "$members has $stored; restore that host and those ports, or delete $data/membership on all claims while no pod runs"
-    # The only voter does not start with a list of several. It goes on alone until the hook adds the others.
+    # The only voter does not start with a new list of several. It goes on alone until the hook adds the others.
     if [ "$(grep -c :participant $members)" = 1 ] && [[ $stored == *:participant* ]]; then
       for peer in "${servers[@]}"; do
         [[ $(nc -w 2 "${peer%%:*}" "$ZOO_PORT_NUMBER" <<<srvr 2>&1) != *'Mode: leader'* ]] ||

@@ -50,7 +50,8 @@ impl PeerSockets {
         ports: Ports,
         handshake: PeerHandshake,
     ) -> Result<PeerSockets, String> {
-        let mut files = MembershipFiles::new(files::real(), &members, &shared.config.data_dir);
+        let mut files =
+            MembershipFiles::new(files::real(), &members, &shared.config.data_dir).with_config(&shared.config);
         if shared.config.reconfig.is_some() {
             files.resume(&members).map_err(|error| error.to_string())?;
         }
