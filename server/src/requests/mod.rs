@@ -87,8 +87,9 @@ impl ReadsWithWrite {
 /// does not live much longer than its reads.
 const READS_BLOCK_BYTES: usize = 4 << 10;
 
-/// Upper bound on the bytes of replies to the reads of one write. A connection that exceeds it is closed.
-pub const READS_WITH_WRITE_BYTES_MAX: usize = 16 << 20;
+/// Upper bound on the bytes of replies to the reads of one write. A connection that exceeds it is closed. It
+/// suffices even if other clients enlarge every value that is read to the default `jute.maxbuffer`.
+pub const READS_WITH_WRITE_BYTES_MAX: usize = 64 << 20;
 
 /// Returns true if the operation goes through the log.
 pub const fn is_write(op: corral_proto::OpCode) -> bool {

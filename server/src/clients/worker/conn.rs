@@ -2,7 +2,7 @@
 
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
-use super::piggyback::has_small_reply;
+use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
 use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
 use crate::requests::identity::Identities;
@@ -288,6 +288,8 @@ pub(super) struct Conn {
     /// How many requests in `waiting` were sent, and how many of those are reads.
     pub(super) sent: usize,
     pub(super) reads_sent: usize,
+    /// The sent requests that are not reads.
+    pub(super) writes_in_flight: WritesInFlight,
     /// For the audit log, the client's identities and the body of each sent write.
     pub(super) audited: VecDeque<(Identities, Box<[u8]>)>,
     /// The sent writes whose replies must be translated.
@@ -339,7 +341,8 @@ impl Conn {
         let reads = at - self.sent;
         let goes_along = |(slot, frame): (&PendingRequest, &[u8])| match *slot {
             PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } => {
-                has_small_reply(tree, op, Incoming { xid, op: Some(op), frame }.body())
+                !self.writes_in_flight.may_enlarge_reply(op)
+                    && has_small_reply(tree, op, Incoming { xid, op: Some(op), frame }.body())
             }
             _ => false,
         };
@@ -430,6 +433,7 @@ impl Conn {
             waiting: VecDeque::new(),
             sent: 0,
             reads_sent: 0,
+            writes_in_flight: WritesInFlight::default(),
             audited: VecDeque::new(),
             extended_writes: VecDeque::new(),
             expects_keeper: false,

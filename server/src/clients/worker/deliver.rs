@@ -48,6 +48,8 @@ impl Worker {
                         if let RequestKind::Read { sets_watch } = kind {
                             conn.reads_sent -= 1;
                             self.watching_reads -= usize::from(sets_watch);
+                        } else {
+                            conn.writes_in_flight.remove(bytes);
                         }
                         self.unanswered.remove(bytes);
                         self.sent -= 1;

@@ -468,6 +468,7 @@ impl Worker {
             conn.frames.advance_and_shrink(framed + 4 + len);
             conn.held.release(own + len);
         }
+        conn.writes_in_flight.add(len);
         conn.sent += count + 1;
         self.sent += count + 1;
         self.sent_bytes.hold(own + len);

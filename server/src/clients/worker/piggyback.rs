@@ -4,6 +4,10 @@
 //! Watches belong to the worker. It registers that of a piggybacked read when the reply is delivered, which is after the events of
 //! all changes that the read has seen, and before those of all later ones.
 //!
+//! Backpressure is only possible until the write is sent, because the reads must then be answered before it is applied.
+//! So a read stays with the worker if its reply is large, or if the connection's own writes in flight can make it
+//! large. Other clients' writes cannot be foreseen, and [`READS_WITH_WRITE_BYTES_MAX`] leaves room for their effect.
+//!
 //! **Invariant** (R3): while such a read is in flight, the worker gets all changes, because the watch filter lacks its watch.
 //!
 //! **Not here**: when a write may pass held reads ([`super::conn`]), and the replies ([`super::reads`]).
@@ -20,6 +24,35 @@ use corral_proto::{Decoder, ErrorCode, Jute, OpCode, Request};
 /// Upper bounds for the reply to a piggybacked read when it is sent: the bytes of data or names, and the number of children.
 const BYTES_MAX: usize = 64 << 10;
 const CHILDREN_MAX: i32 = 1000;
+
+/// The sizes of a connection's writes in flight, which bound how much they can enlarge the reply to a later read.
+#[derive(Debug, Default)]
+pub(super) struct WritesInFlight {
+    bytes: usize,
+    /// The number of writes above [`BYTES_MAX`].
+    large: usize,
+}
+
+impl WritesInFlight {
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.large += usize::from(bytes > BYTES_MAX);
+    }
+
+    pub(super) fn remove(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.large -= usize::from(bytes > BYTES_MAX);
+    }
+
+    /// Returns true if the writes can make the reply to a read large. A value is replaced, whereas children accumulate.
+    pub(super) fn may_enlarge_reply(&self, op: OpCode) -> bool {
+        match op {
+            OpCode::Exists => false,
+            OpCode::GetData => self.large > 0,
+            _ => self.bytes > BYTES_MAX,
+        }
+    }
+}
 
 /// For a request that reads a single node, whether it asks for a watch. `None` for all other requests.
 pub(super) fn watch_flag(op: OpCode, body: &[u8]) -> Option<bool> {

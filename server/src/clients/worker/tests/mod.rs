@@ -40,6 +40,7 @@ mod login;
 mod long_lists;
 mod long_reads;
 mod order;
+mod piggyback;
 mod properties;
 mod protocol;
 mod timeouts;
