@@ -264,13 +264,14 @@ impl Launch {
             log: &config.log_dir,
             peers: peers.map(ToString::to_string).collect(),
         };
+        let mut warnings = Vec::new();
         if !self.may_start_empty {
-            directories.check_empty_start(&RealContainer)?;
+            warnings.extend(directories.check_empty_start(&RealContainer)?);
         }
         if matches!(Epochs::are_in(&config.data_dir), Ok(true)) {
             config.check_member_data().map_err(|why| format!("{}: {why}", config.data_dir.display()))?;
         }
-        let mut warnings = directories.warnings(&RealContainer);
+        warnings.extend(directories.warnings(&RealContainer));
         if let Some(port) = config.client_port
             && self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
             && self.generated.is_some()

@@ -55,8 +55,14 @@ struct Mount {
 struct Search {
     /// The directories with data.
     found: Vec<PathBuf>,
-    /// Why a writable volume may have more of them.
-    gap: Option<String>,
+    /// The writable volumes that may have more of them.
+    gaps: Vec<Gap>,
+}
+
+/// A volume that could not be searched completely.
+struct Gap {
+    volume: PathBuf,
+    reason: String,
 }
 
 impl Mount {
@@ -120,17 +126,21 @@ impl dyn Container + '_ {
 
     fn search_volumes(&self) -> Search {
         let mut search = Search::default();
-        for volume in self.mounts().into_iter().filter(|mount| !mount.is_anonymous) {
-            let gap = self.search(&volume.at, &mut search.found);
+        let volumes: Vec<Mount> = self.mounts().into_iter().filter(|mount| !mount.is_anonymous).collect();
+        for volume in &volumes {
+            let gap = self.search(&volume.at, &volumes, &mut search.found);
             // Keys and secrets are often unreadable.
             let may_have_data = volume.is_writable && !["/etc", "/run"].iter().any(|dir| volume.at.starts_with(dir));
-            search.gap = search.gap.or(gap.filter(|_| may_have_data));
+            if may_have_data && let Some(reason) = gap {
+                search.gaps.push(Gap { volume: volume.at.clone(), reason });
+            }
         }
         search
     }
 
-    /// Adds the directories with data on the volume at `root`. Returns why there may be more.
-    fn search(&self, root: &Path, found: &mut Vec<PathBuf>) -> Option<String> {
+    /// Adds the directories with data on the volume at `root`, without entering other `volumes`. Returns why there
+    /// may be more.
+    fn search(&self, root: &Path, volumes: &[Mount], found: &mut Vec<PathBuf>) -> Option<String> {
         let (mut queue, mut gap) = (VecDeque::from([(root.to_owned(), 0)]), None);
         for _ in 0..SEARCHED_MAX {
             let Some((dir, depth)) = queue.pop_front() else { return gap };
@@ -139,8 +149,12 @@ impl dyn Container + '_ {
                 Ok(entries) if entries.iter().any(|entry| self.is_data(entry)) => found.push(dir),
                 Ok(entries) if depth < SEARCH_DEPTH => {
                     // Storage systems show their snapshots in hidden directories.
-                    let is_searched =
-                        |it: &Entry| it.is_dir && !it.name().starts_with('.') && it.name() != "lost+found";
+                    let is_searched = |it: &Entry| {
+                        it.is_dir
+                            && !it.name().starts_with('.')
+                            && it.name() != "lost+found"
+                            && volumes.iter().all(|volume| volume.at != it.path)
+                    };
                     queue.extend(entries.into_iter().filter(is_searched).map(|entry| (entry.path, depth + 1)));
                     queue.truncate(SEARCHED_MAX);
                 }
@@ -160,14 +174,15 @@ pub(super) struct Directories<'a> {
 }
 
 impl Directories<'_> {
-    /// Checks that the server would not hide data by starting empty.
+    /// Checks that the server would not hide data by starting empty. Returns a warning for each unrelated volume that
+    /// could not be searched.
     ///
     /// # Errors
     /// One line for the operator.
-    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<(), String> {
+    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<Vec<String>, String> {
         let (data, remedy) = (self.data.display(), format!("or set {START_EMPTY}=true to start with an empty tree"));
         if container.has_data(self.data) || container.has_data(self.log) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         if let [above @ .., Mount { at, is_anonymous: true, .. }] = &container.mounts_above(self.data)[..]
             && let Some(hidden) = above.iter().find(|mount| !mount.is_anonymous)
@@ -178,23 +193,33 @@ impl Directories<'_> {
                  part at {at}, too, {remedy}"
             ));
         }
-        let Search { found, gap } = container.search_volumes();
+        let Search { found, gaps } = container.search_volumes();
         let is_of_peer = |dir: &PathBuf| {
             container.read(&dir.join("myid")).ok().map(|id| self.peers.iter().any(|peer| peer == id.trim()))
         };
         // A log directory has no `myid`.
         let is_shared = container.is_on_volume(self.data) && found.iter().any(|dir| is_of_peer(dir) == Some(true));
-        match (found.iter().find(|dir| !is_shared || is_of_peer(dir) == Some(false)), gap) {
-            (Some(other), _) => Err(format!(
+        if let Some(other) = found.iter().find(|dir| !is_shared || is_of_peer(dir) == Some(false)) {
+            return Err(format!(
                 "{data}: dataDir is empty, but a mounted volume has data in {}; correct dataDir, the mount or \
                  CORRAL_IMAGE, {remedy}",
                 other.display()
-            )),
-            (None, Some(gap)) => {
-                Err(format!("{data}: dataDir has no readable data, and {gap}; correct the user or the mount, {remedy}"))
-            }
-            (None, None) => Ok(()),
+            ));
         }
+
+        let own_volumes = [self.data, self.log].map(|dir| container.mounts_above(dir).pop());
+        let mut warnings = Vec::new();
+        for Gap { volume, reason } in gaps {
+            if own_volumes.iter().flatten().any(|own| own.at == volume) {
+                return Err(format!(
+                    "{data}: dataDir has no readable data, and {reason}; correct the user or the mount, {remedy}"
+                ));
+            }
+            warnings.push(format!(
+                "{data}: dataDir is empty, and {reason}; if this server's data is there, correct dataDir or the mount"
+            ));
+        }
+        Ok(warnings)
     }
 
     /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may hide.
@@ -226,6 +251,9 @@ impl Directories<'_> {
 pub(super) mod tests {
     use super::*;
 
+    /// The contents that make a path a directory that cannot be listed.
+    const UNREADABLE: &str = "unreadable directory";
+
     /// Paths and their contents.
     pub(crate) struct Files<'a>(pub(crate) &'a [(&'a str, &'a str)]);
 
@@ -240,8 +268,13 @@ pub(super) mod tests {
         }
 
         fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+            if self.read(dir).is_ok_and(|text| text == UNREADABLE) {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+
+            let is_file = |path: &Path| self.read(path).is_ok_and(|text| text != UNREADABLE);
             let paths = self.0.iter().flat_map(|(name, _)| Path::new(name).ancestors());
-            let entry = |path: &Path| Entry { path: path.to_owned(), is_dir: self.read(path).is_err() };
+            let entry = |path: &Path| Entry { path: path.to_owned(), is_dir: !is_file(path) };
             Ok(paths.filter(|path| path.parent() == Some(dir)).map(entry).collect())
         }
 
@@ -263,6 +296,25 @@ pub(super) mod tests {
         ] {
             let line = format!("1 2 0:3 {} /data rw", root.replace("ID", &"0f".repeat(32)));
             assert_eq!(Mount::parse(&line).unwrap().is_anonymous, expected, "{root}");
+        }
+    }
+
+    /// Regression: an unreadable directory on any writable volume prevented the first start.
+    #[test]
+    fn an_unreadable_directory_prevents_an_empty_start_only_on_the_servers_own_volumes() {
+        let mounts = ["/data", "/log", "/backup", "/data/keys"].map(|at| format!("1 2 0:3 /srv {at} rw\n")).concat();
+        let directories = Directories { data: Path::new("/data/zk"), log: Path::new("/log"), peers: Vec::new() };
+        let check =
+            |dir| directories.check_empty_start(&Files(&[("/proc/self/mountinfo", &mounts), (dir, UNREADABLE)]));
+
+        for dir in ["/backup", "/backup/private", "/data/keys/private"] {
+            let warnings = check(dir).unwrap();
+            assert_eq!(warnings.len(), 1, "{warnings:?}");
+            assert!(warnings[0].contains(&format!("{dir} cannot be searched")), "{warnings:?}");
+        }
+        for dir in ["/data/zk", "/data/old", "/log"] {
+            let error = check(dir).unwrap_err();
+            assert!(error.contains(&format!("{dir} cannot be searched")), "{error}");
         }
     }
 

@@ -104,10 +104,14 @@ fn data_is_not_overlooked_behind_permissions_or_among_many_files() {
     std::fs::create_dir_all(claim.join("zk/version-2")).unwrap();
     std::fs::write(claim.join("zk/version-2/snapshot.0"), "").unwrap();
     (0..5000).for_each(|name| std::fs::write(claim.join(name.to_string()), "").unwrap());
-    for (dir, reason) in [("zk/version-2", "has data in /claim/zk"), ("zk", "/claim/zk cannot be searched")] {
-        std::fs::set_permissions(claim.join(dir), PermissionsExt::from_mode(0o700)).unwrap();
-        assert_refused(&runtime, &spec, reason);
-    }
+
+    std::fs::set_permissions(claim.join("zk/version-2"), PermissionsExt::from_mode(0o700)).unwrap();
+    assert_refused(&runtime, &spec, "has data in /claim/zk");
+
+    // Nothing suggests any more that this volume is related to the server.
+    std::fs::set_permissions(claim.join("zk"), PermissionsExt::from_mode(0o700)).unwrap();
+    let (_, output) = finds_node(&runtime, &spec);
+    assert!(output.contains("/claim/zk cannot be searched"), "{output}");
 }
 
 #[test]
