@@ -61,8 +61,6 @@ corral_engine::probes! {
     PredecessorReturned,
     /// Edited files have changed the voters.
     EditActivated,
-    /// A server has refused to lead alone, because its file listed several voters.
-    SoleVoterRefusedToStart,
 }
 
 thread_local! {

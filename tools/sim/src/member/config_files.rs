@@ -71,11 +71,6 @@ impl ConfigFiles {
         self.stored.as_ref().map_or(Zxid::ZERO, |stored| stored.latest().version())
     }
 
-    /// Returns true if `id` is the only voter of the membership that it has stored, or was storing.
-    fn may_be_sole_voter(&self, id: ServerId) -> bool {
-        self.storing.iter().chain(&self.stored).any(|it| it.ensemble().voters().eq([id]))
-    }
-
     /// Checks what a start has found, and makes it the model.
     fn compare(&mut self, found: &Members) {
         let storing = self.storing.take();
@@ -168,13 +163,6 @@ impl SimulatedMember {
                 self.install(rules, current);
             }
             self.retire_old_list();
-        } else if self.config.may_be_sole_voter(self.id)
-            && self.read_config().is_err_and(|error| error.to_string().contains("as the only voter"))
-        {
-            Probe::SoleVoterRefusedToStart.hit();
-            // The operator copies the lines from the file that the message names.
-            let stored = fs::read_to_string(self.data_dir.join(MEMBERSHIP_DIR).join("zoo.cfg.dynamic")).expect(FINE);
-            self.install(rules, &Configuration::parse(&stored).expect(FINE));
         }
         let is_read_only = match self.config.layout {
             Layout::SometimesReadOnly => self.random.random_ratio(1, 3),

@@ -299,9 +299,6 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
 /// A plan with the faults that a probe needs, if hundreds of default plans miss that probe.
 pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
     match probe {
-        "SoleVoterRefusedToStart" => Some(with_changes(seed, &[Change::ShrinkToOne], |count| {
-            Vec::from_iter((count > 1).then_some((Kind::Blackout, 5)))
-        })),
         "MultiReadInvalidated" => Some(plan_for(Mutation::SlicedReadsIgnoreChanges, seed)),
         "LeaderDiskTooSlow" => {
             let settings =
