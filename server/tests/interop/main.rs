@@ -7,6 +7,7 @@ mod clients;
 mod containers;
 mod kerberos_members;
 mod mixed;
+mod operations;
 mod oracle;
 mod reconfig;
 mod reconfig_clients;

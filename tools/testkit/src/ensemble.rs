@@ -225,6 +225,11 @@ impl Ensemble {
                 if jaas.exists() {
                     properties.push(format!("java.security.auth.login.config={}", jaas.display()));
                 }
+                // ZooKeeper reads this setting only from a system property.
+                let read_only_mode = "readonlymode.enabled=true";
+                if self.config_text(id).lines().any(|line| line == read_only_mode) {
+                    properties.push(read_only_mode.to_owned());
+                }
                 release.server(&self.config(id), &properties)
             }
         };

@@ -6,6 +6,7 @@
 //! | run servers | [`Server`], [`ensemble`], [`membership`], [`zookeeper`] |
 //! | send requests | [`create`], [`get`], [`set`], [`raw`], [`keeper`], [`http`], [`browser`] |
 //! | write under faults, and check that nothing was lost | [`writers`], [`load`] |
+//! | measure outages | [`availability`] |
 //! | inject faults, as root | [`network`], [`image`], [`slow_disk`] |
 //! | configure security | [`tls`], [`own_certificate`], [`sasl`], [`kdc`] |
 //! | run the tools and the benchmark | [`output`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
@@ -24,6 +25,7 @@ mod polling;
 mod process;
 mod server;
 
+pub mod availability;
 pub mod bench;
 pub mod browser;
 pub mod crowd;

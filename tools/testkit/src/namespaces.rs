@@ -4,7 +4,7 @@
 //! the namespace, and the kernel removes it with the last of them. Use `/proc/thread-self`, not `/proc/self`, to look at it.
 
 use crate::{external, succeed};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// Moves the test to a network of its own, which has only the loopback interface and forwards packets. A second call does nothing.
@@ -21,6 +21,24 @@ pub fn isolate_mounts() {
     static ORIGINAL: OnceLock<PathBuf> = OnceLock::new();
     if leave(&ORIGINAL, "mnt", libc::CLONE_NEWNS) {
         succeed(external("mount").args(["--make-rprivate", "/"]));
+    }
+}
+
+/// A directory that is mounted read-only over itself until this is dropped, as a config map is in Kubernetes.
+pub struct ReadOnlyMount(PathBuf);
+
+impl ReadOnlyMount {
+    /// Mounts `dir` in the test's [own namespace](isolate_mounts).
+    pub fn new(dir: &Path) -> ReadOnlyMount {
+        isolate_mounts();
+        succeed(external("mount").args(["--bind", "-o", "ro"]).args([dir, dir]));
+        ReadOnlyMount(dir.to_owned())
+    }
+}
+
+impl Drop for ReadOnlyMount {
+    fn drop(&mut self) {
+        let _ = external("umount").arg("--lazy").arg(&self.0).status();
     }
 }
 

@@ -9,11 +9,12 @@
 //!
 //! **Not here**: the tests that use it.
 
-use crate::external;
 use crate::namespaces::isolate_network;
+use crate::{external, sockets, succeed, wait_until};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
 use std::panic::resume_unwind;
 use std::path::Path;
@@ -107,6 +108,24 @@ impl Network {
     pub fn partition(&self, one: &[usize], other: &[usize]) {
         self.drop_packets(one, other);
         self.drop_packets(other, one);
+    }
+
+    /// Answers the next packet on the connection from member `from` to `to` with a TCP reset, and waits until that has
+    /// happened. The other end is not told, and new connections are not affected.
+    pub fn reset_connection(&self, from: usize, to: SocketAddr) {
+        let ports = self.source_ports(from, to);
+        let [port] = ports[..] else { panic!("member {from} has {} connections to {to}", ports.len()) };
+
+        let connection = format!("-p tcp --sport {port} -d {} --dport {}", to.ip(), to.port());
+        let rule = format!("--wait -I FORWARD {connection} -j REJECT --reject-with tcp-reset");
+        succeed(external("iptables").args(rule.split(' ')));
+
+        wait_until("the connection is reset", || !self.source_ports(from, to).contains(&port));
+    }
+
+    /// The local ports of the established connections from member `from` to `to`.
+    fn source_ports(&self, from: usize, to: SocketAddr) -> Vec<u16> {
+        self.enter(from, || sockets::source_ports(to))
     }
 
     /// Removes all cuts.

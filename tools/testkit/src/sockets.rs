@@ -16,13 +16,24 @@ pub fn has_connection(address: SocketAddr) -> bool {
     find(address, ESTABLISHED).is_some()
 }
 
-/// The inode of a socket with this local address and state. Java uses IPv6 sockets for IPv4 addresses, too.
+/// The local ports of the established connections to `remote`.
+pub fn source_ports(remote: SocketAddr) -> Vec<u16> {
+    let connections = rows(ESTABLISHED).into_iter().filter(|row| parse(&row[2]) == Some(remote));
+    connections.filter_map(|row| parse(&row[1])).map(|local| local.port()).collect()
+}
+
+/// The inode of a socket with this local address and state.
 fn find(address: SocketAddr, state: &str) -> Option<u64> {
+    rows(state).iter().find(|row| parse(&row[1]) == Some(address))?[9].parse().ok()
+}
+
+/// The fields of each socket in this state. Java uses IPv6 sockets for IPv4 addresses, too.
+fn rows(state: &str) -> Vec<Vec<String>> {
     let tables = ["tcp", "tcp6"]
         .map(|name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default());
-    let rows = tables.iter().flat_map(|table| table.lines().skip(1));
-    let mut rows = rows.map(|row| row.split_whitespace().collect::<Vec<_>>());
-    rows.find(|row| row[3] == state && parse(row[1]) == Some(address))?[9].parse().ok()
+    let lines = tables.iter().flat_map(|table| table.lines().skip(1));
+    let rows = lines.map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+    rows.filter(|row| row[3] == state).collect()
 }
 
 /// The kernel prints the address as a number in the byte order of the host, and then the port.

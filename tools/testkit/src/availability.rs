@@ -1,0 +1,117 @@
+//! Clients that measure the availability of an ensemble by recording when their requests succeed.
+//!
+//! Each server has a client of its own, which opens a new session after any error. A gap in the record therefore means
+//! that no server was available, and does not depend on how a client library chooses its next server.
+//!
+//! **Not here**: clients that check what they read ([`crate::writers`]), or keep their sessions ([`crate::load`]).
+
+use crate::create;
+use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_proto::request::{PathWatch, Request};
+use parking_lot::Mutex;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// The pause after each request or failed connection attempt, and so the resolution of the measurement.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// This is short because ZooKeeper may never answer on a connection that it accepts while it starts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// Each request creates a new child of the root.
+    Writes,
+    /// Each request reads the root, in a session that accepts a read-only server.
+    Reads,
+}
+
+/// A request that has succeeded.
+#[derive(Clone, Debug)]
+pub struct Success {
+    pub server: SocketAddr,
+    pub path: String,
+    pub sent: Instant,
+    pub acknowledged: Instant,
+}
+
+/// The running clients. They stop when this is dropped.
+pub struct Monitor {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    stop: AtomicBool,
+    successes: Mutex<Vec<Success>>,
+}
+
+impl Monitor {
+    /// Starts a client for each server. The servers need not run yet.
+    pub fn start(servers: &[SocketAddr], workload: Workload) -> Monitor {
+        let shared = Arc::new(Shared::default());
+        let mut threads = Vec::new();
+        for &server in servers {
+            let shared = Arc::clone(&shared);
+            threads.push(thread::spawn(move || {
+                while run_session(server, workload, &shared).is_err() && !shared.stop.load(Ordering::Relaxed) {
+                    thread::sleep(INTERVAL);
+                }
+            }));
+        }
+
+        Monitor { shared, threads }
+    }
+
+    /// The successful requests so far, in the order of their acknowledgement.
+    pub fn successes(&self) -> Vec<Success> {
+        self.shared.successes.lock().clone()
+    }
+
+    /// The number of successful requests that match `predicate`.
+    pub fn count(&self, predicate: impl Fn(&Success) -> bool) -> usize {
+        self.shared.successes.lock().iter().filter(|success| predicate(success)).count()
+    }
+}
+
+impl Drop for Monitor {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
+            thread.join().expect("the clients do not panic");
+        }
+    }
+}
+
+/// Sends requests until one fails, or the monitor stops.
+fn run_session(server: SocketAddr, workload: Workload, shared: &Shared) -> Result<(), ClientError> {
+    // All monitors share the counter, so that a node from another ensemble cannot hide a lost write.
+    static NEXT_NODE: AtomicU64 = AtomicU64::new(0);
+
+    let session = Session { read_only: workload == Workload::Reads, ..Session::new(SESSION_TIMEOUT) };
+    let mut client = BlockingClient::connect(server, session, REQUEST_TIMEOUT)?;
+
+    while !shared.stop.load(Ordering::Relaxed) {
+        let sent = Instant::now();
+        let path = match workload {
+            Workload::Writes => {
+                let path = format!("/write-{}", NEXT_NODE.fetch_add(1, Ordering::Relaxed));
+                create(&mut client, &path, b"")?;
+                path
+            }
+            Workload::Reads => {
+                client.request(&Request::GetData(PathWatch { path: "/", watch: false }))?;
+                "/".to_owned()
+            }
+        };
+
+        shared.successes.lock().push(Success { server, path, sent, acknowledged: Instant::now() });
+        thread::sleep(INTERVAL);
+    }
+
+    Ok(())
+}
