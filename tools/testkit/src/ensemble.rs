@@ -381,7 +381,8 @@ impl Ensemble {
         eventually("a member leads", || (1..=self.count()).find(leads))
     }
 
-    fn all_log_text(&self) -> String {
+    /// Returns the logs of all members so far.
+    pub fn all_log_text(&self) -> String {
         (1..=self.count()).map(|id| format!("--- {id}\n{}", self.log_text(id))).collect()
     }
 

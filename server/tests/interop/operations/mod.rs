@@ -105,7 +105,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "read-only",
-        description: "An empty replacement starts beside a read-only survivor (outage of reads)",
+        description: "An empty replacement starts beside a read-only survivor",
         run: recovery::replace_beside_read_only_survivor,
         prevented_loss: Some("writes that only the two lost hosts have"),
     },
@@ -209,6 +209,9 @@ fn corral_keeps_its_data_and_serves_where_zookeeper_does() {
         println!("| `{}` | {description} | {} | {} |", row.name, cells(corral.as_ref()), cells(zookeeper.as_ref()));
 
         if let Err(failure) = row.check(corral.as_ref(), zookeeper.as_ref()) {
+            if let Some(corral) = corral {
+                eprintln!("{}", corral.server_logs);
+            }
             failures.push(format!("{}: {failure}", row.name));
         }
     }

@@ -33,6 +33,7 @@ pub(super) struct Outcome {
     pub(super) longest_outage: Duration,
     /// Whether writes resumed only after another step of the operator.
     pub(super) has_waited: bool,
+    pub(super) server_logs: String,
 }
 
 pub(super) struct Trial {
@@ -190,7 +191,7 @@ impl Trial {
         self.measured_since = Instant::now();
     }
 
-    /// Measures the outage of reads at this server from now on, in place of the outage of writes.
+    /// Restarts the measurement, and also counts a gap in the reads at this server as an outage.
     pub(super) fn measure_reads_at(&mut self, id: usize) {
         self.readers = Some(Monitor::start(&[self.ensemble.address(id)], Workload::Reads));
         self.reset_outages();
@@ -216,10 +217,10 @@ impl Trial {
         self.await_writes_at(&running);
 
         let writes = self.writers.successes();
-        let longest_outage = match &self.readers {
-            Some(readers) => longest_gap(&readers.successes(), self.measured_since, None),
-            None => longest_gap(&writes, self.measured_since, self.wait_ended),
-        };
+        let mut longest_outage = longest_gap(&writes, self.measured_since, self.wait_ended);
+        if let Some(readers) = &self.readers {
+            longest_outage = longest_outage.max(longest_gap(&readers.successes(), self.measured_since, None));
+        }
 
         let trees: Vec<_> = running.iter().map(|&id| self.top_level_paths(id)).collect();
         let lost: Vec<_> = writes.iter().filter(|write| trees.iter().any(|tree| !tree.contains(&write.path))).collect();
@@ -230,6 +231,7 @@ impl Trial {
             unexpectedly_lost: lost.iter().filter(|write| !self.may_be_lost(write)).count(),
             longest_outage,
             has_waited: self.wait_ended.is_some(),
+            server_logs: self.ensemble.all_log_text(),
         }
     }
 
