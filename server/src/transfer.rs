@@ -224,6 +224,43 @@ impl SnapshotDecoder {
     }
 }
 
+/// Some nodes of a tree, each with the transaction that created it. They identify a history that has no cluster id:
+/// that of a standalone server, or of an ensemble with ZooKeeper members.
+pub struct TreeSample(Vec<(String, Zxid)>);
+
+impl TreeSample {
+    /// The first nodes, which are the oldest or the topmost, and as many again from all over the tree.
+    const NODES: usize = 2048;
+    /// Upper bound in bytes for the paths.
+    const BYTES_MAX: usize = 1 << 20;
+
+    /// Takes a sample of the nodes that a transaction has created.
+    pub fn of(tree: &Tree) -> TreeSample {
+        let (mut nodes, mut bytes, mut next) = (Vec::new(), 0, Some(0));
+        while let Some(slot) = next.filter(|_| bytes < TreeSample::BYTES_MAX) {
+            let before = nodes.len();
+            next = tree.walk(slot, 1, |path, image| {
+                if image.stat.czxid > Zxid::ZERO {
+                    bytes += path.len();
+                    nodes.push((path.to_owned(), image.stat.czxid));
+                }
+                true
+            });
+            if nodes.len() > before.max(TreeSample::NODES) {
+                next = next.map(|slot| slot.saturating_add((tree.len() / TreeSample::NODES) as u32));
+            }
+        }
+        TreeSample(nodes)
+    }
+
+    /// Returns true if `tree` can be a later state of the sampled one: it has one of these nodes with the same creating
+    /// transaction, or there was no node to lose. If all of them were deleted since, the relation is not recognized.
+    pub fn is_continued_by(&self, tree: &Tree) -> bool {
+        let is_there = |(path, czxid): &(String, Zxid)| tree.find(path).is_some_and(|id| tree.stat(id).czxid == *czxid);
+        self.0.is_empty() || self.0.iter().any(is_there)
+    }
+}
+
 /// Adds a node of the stream to a tree. `acls` are the access control lists that came before the nodes.
 ///
 /// # Errors
@@ -364,6 +401,17 @@ mod tests {
         arrived.set_fuzzy(false);
         apply(&mut arrived, 256, Txn::Delete { path: "/b" });
         assert_eq!(arrived.past_digests().map(|(zxid, _)| zxid).collect::<Vec<_>>(), [Zxid(256)]);
+    }
+
+    #[test]
+    fn a_later_state_of_a_tree_is_recognized_and_another_tree_is_not() {
+        let is_later_state = |theirs: &Tree, own: &Tree| TreeSample::of(own).is_continued_by(theirs);
+        let (empty, own, mut later, mut other) = (Tree::new(1), small(), small(), Tree::new(1));
+        apply(&mut later, 5, Txn::Delete { path: "/b" });
+        apply(&mut other, 1, create("/b", AclList::OPEN, 1));
+        apply(&mut other, 2, create("/other", AclList::OPEN, 2));
+        assert!(is_later_state(&later, &own) && is_later_state(&own, &empty));
+        assert!(!is_later_state(&other, &own) && !is_later_state(&empty, &own));
     }
 
     #[test]

@@ -52,6 +52,8 @@ struct Record {
     /// See [`Epochs::credentials`].
     credentials: Option<String>,
     origin: Origin,
+    /// See [`Epochs::commit_point`].
+    commit_point: Zxid,
     /// How often the file has changed.
     change: u64,
 }
@@ -257,6 +259,19 @@ impl Epochs {
         self.replace(Record { credentials: Some(credentials.to_owned()), origin, ..self.record })
     }
 
+    /// A transaction that was committed since this member last took over a leader's history, or zero.
+    pub fn commit_point(&self) -> Zxid {
+        self.record.commit_point
+    }
+
+    /// Records that everything up to `zxid` is committed.
+    ///
+    /// # Errors
+    /// As for [`Epochs::promise`].
+    pub fn advance_commit_point(&mut self, zxid: Zxid) -> Result<(), StorageError> {
+        self.replace(Record { commit_point: zxid.max(self.commit_point()), ..self.record.clone() })
+    }
+
     /// Returns true if this member has lost its history.
     pub fn is_lost(&self) -> bool {
         self.record.is_lost
@@ -312,7 +327,7 @@ impl Epochs {
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
-        self.replace(Record { current: epoch, is_lost: false, ..self.record.clone() })
+        self.replace(Record { current: epoch, is_lost: false, commit_point: Zxid::ZERO, ..self.record.clone() })
     }
 
     /// Writes the file again if another program has deleted it.
@@ -393,6 +408,9 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         member: note.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: note.optional("credentials", |text| Some(text.to_owned()))?,
         origin: Origin::parse(&note)?,
+        commit_point: note
+            .optional("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?
+            .unwrap_or_default(),
         change: note.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }
@@ -413,6 +431,9 @@ impl Record {
             lines += &format!("credentials={credentials}\n");
         }
         lines += &self.origin.lines();
+        if self.commit_point > Zxid::ZERO {
+            lines += &format!("committed={:016x}\n", self.commit_point.0);
+        }
         if self.change > 0 {
             lines += &format!("change={}\n", self.change);
         }

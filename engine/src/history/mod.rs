@@ -334,6 +334,21 @@ impl History {
         Some(last)
     }
 
+    /// Deletes the operator's `initialize` files, because a leader has synchronized this member. A copy of its
+    /// directories must not inherit the permission to count without the other voters.
+    pub fn remove_initialize_files(&self) {
+        for file in self.layout.homes().map(|dir| dir.join("initialize")) {
+            if file.exists()
+                && let Err(error) = self.files.remove(&file)
+            {
+                tracing::warn!(
+                    "cannot delete {}: {error}; delete it, because this server is no longer new",
+                    file.display()
+                );
+            }
+        }
+    }
+
     /// Where everything is.
     pub fn layout(&self) -> &DataLayout {
         &self.layout

@@ -80,6 +80,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         }
         self.replica.tick(now.uptime);
+
+        let foreign_servers = self.replica.peer().foreign_servers();
+        if std::mem::replace(&mut self.peers().foreign_servers, foreign_servers) < foreign_servers {
+            self.persist_commit_point();
+        }
         self.execute_actions(now, environment)
     }
 
@@ -302,6 +307,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             Action::AdoptEpoch(epoch) => {
                 self.check_position();
                 retry_while_full(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
+                self.history.remove_initialize_files();
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
             Action::Snapshot(link, zxid) => {

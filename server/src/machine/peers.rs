@@ -5,7 +5,7 @@
 
 use super::links::{FlushProgress, Links};
 use crate::replica::{Now, Replica};
-use crate::transfer::SnapshotDecoder;
+use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
@@ -14,8 +14,8 @@ use std::io::{Read, Write};
 pub(super) struct Arrival {
     pub(super) link: LinkId,
     pub(super) decoder: SnapshotDecoder,
-    /// The tree that the snapshot replaces was that of a standalone server, and clients had created nodes in it.
-    pub(super) replaces_standalone_nodes: bool,
+    /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
+    pub(super) replaced: Option<TreeSample>,
 }
 
 /// The links to other members, and the state that belongs to them.
@@ -25,11 +25,13 @@ pub(super) struct Peers<S> {
     pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
     pub(super) is_accept_ready: bool,
+    /// How many reports of foreign servers this member has reacted to.
+    pub(super) foreign_servers: u64,
 }
 
 impl<S: Read + Write> Peers<S> {
     pub(super) fn new(links: Links<S>, epochs: Epochs) -> Peers<S> {
-        Peers { links, epochs, arrival: None, is_accept_ready: false }
+        Peers { links, epochs, arrival: None, is_accept_ready: false, foreign_servers: 0 }
     }
 
     /// Flushes a link. The replica counts it as a sign of life if the other side takes any bytes, and continues when a

@@ -13,7 +13,7 @@ use super::{CoreEnvironment, Member, MemberOptions, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
-use crate::transfer::SnapshotDecoder;
+use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
@@ -62,16 +62,6 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
             done => return done.map_err(error_message),
         }
     }
-}
-
-/// Returns true if `tree` has a node that a standalone server has created.
-fn has_standalone_nodes(tree: &Tree) -> bool {
-    let mut is_found = false;
-    tree.walk(0, usize::MAX, |_, node| {
-        is_found |= node.stat.czxid > Zxid::ZERO && node.stat.czxid.epoch() == 0;
-        !is_found
-    });
-    is_found
 }
 
 /// An error as a line for the operator.
@@ -169,11 +159,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
-        let replaces_standalone_nodes = self.was_standalone() && has_standalone_nodes(&self.exchange.tree.read());
+        let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
+        let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        self.peers().arrival = Some(Arrival { link, decoder, replaces_standalone_nodes });
+        self.peers().arrival = Some(Arrival { link, decoder, replaced });
         Ok(())
     }
 
@@ -224,12 +215,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
-        let Arrival { link, decoder, replaces_standalone_nodes } =
+        let Arrival { link, decoder, replaced } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let tree = decoder.finish();
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
-        if replaces_standalone_nodes && !has_standalone_nodes(&tree) {
+        let is_unrecognized = match replaced {
+            Some(sample) => !sample.is_continued_by(&tree),
+            None => !self.replica.peer().shares_cluster_id_with_leader(),
+        };
+        if is_unrecognized && self.was_standalone() {
             return Err(self.standalone_data_refusal());
         }
 
@@ -242,7 +237,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        self.keep_replaced_history(zxid, &segments, environment)?;
+        self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
@@ -291,18 +286,31 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// The newest transaction that this member knows to be committed.
     fn known_committed(&mut self) -> Result<Zxid, String> {
+        let served = self.served.max(self.peers().epochs.commit_point());
         // A leader's snapshot is known to be committed only when this member has served with it.
         if self.peers().epochs.is_incomplete() {
-            return Ok(self.served);
+            return Ok(served);
         }
         let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(error_message)?;
-        Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))
+        Ok(snapshots.first().map_or(served, |(start, _)| served.max(*start)))
     }
 
-    /// Keeps a copy of the closed history, unless the leader's snapshot of `zxid` makes that unnecessary.
+    /// Stores what is committed, so that this member still knows it after a restart. That is done at shutdown, and when
+    /// a foreign server appears, which could win the next election.
+    pub fn persist_commit_point(&mut self) {
+        if let Some(peers) = &mut self.peers
+            && let Err(error) = peers.epochs.advance_commit_point(self.served)
+        {
+            tracing::warn!("cannot record the commit point: {error}");
+        }
+    }
+
+    /// Keeps a copy of the closed history, unless the leader's snapshot of `zxid` makes that unnecessary. It
+    /// `is_unrecognized` if nothing shows that it is from this member's ensemble.
     fn keep_replaced_history(
         &mut self,
         zxid: Zxid,
+        is_unrecognized: bool,
         segments: &[PathBuf],
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), String> {
@@ -318,6 +326,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 environment.observe(TurnEvent::LosesCommitted(zxid));
                 "the leader does not have this server's data: it lacks committed transactions, so one of the two has \
                  the data of a clone, of a backup or of another ensemble"
+            }
+            Loss::Unknown if is_unrecognized => {
+                "the leader does not have this server's data, as far as this server can tell: it belongs to another \
+                 ensemble, has lost that data, or has no cluster id"
             }
             Loss::Nothing if environment.retained_snapshots().is_some() => {
                 tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");

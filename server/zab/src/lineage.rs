@@ -5,10 +5,10 @@
 //! because ZooKeeper servers and downgraded ones forget the id, and could then help to confirm a second one.
 //!
 //! **The epochs** tell a learner whether a leader's snapshot contains its own transactions. Zxids cannot, because a
-//! clone or a restored ensemble reuses them. They only decide whether a copy is kept, so they never stop a member.
+//! clone or a restored ensemble reuses them. No server is refused because of them.
 //!
-//! **Invariants**: a confirmed cluster id never changes. Only established epochs are recorded, so what a record says
-//! holds for every later history of the ensemble. A learner takes its leader's lineage only with its history.
+//! **Invariants**: a learner takes its leader's lineage only with its history, and only then can its cluster id change.
+//! Only established epochs are recorded, so what a record says holds for every later history of the ensemble.
 //!
 //! **Not here**: refusing a server (`admission::foreign`), and keeping the copy (the server).
 
@@ -95,21 +95,42 @@ impl Lineage {
         self.epochs.retain(|start| start.epoch <= epoch);
     }
 
-    /// Takes the lineage of the leader whose history this member has adopted.
-    pub(crate) fn adopt(&mut self, leaders: &Lineage) {
-        self.cluster_id = self.cluster_id.or(leaders.cluster_id);
-        self.proposed_id = leaders.proposed_id.or(self.proposed_id);
-        self.epochs.clone_from(&leaders.epochs);
+    /// This history continues `epoch` without its leader.
+    pub(crate) fn fork(&mut self, epoch: u32, nonce: u64) {
+        for start in self.epochs.iter_mut().filter(|start| start.epoch >= epoch) {
+            start.nonce = nonce;
+        }
+    }
+
+    /// Takes the lineage of the leader whose history this member has adopted. If it `keeps_id`, a leader without a
+    /// cluster id can learn it from this member.
+    pub(crate) fn adopt(&mut self, leaders: &Lineage, keeps_id: bool) {
+        let own = std::mem::replace(self, leaders.clone());
+        if keeps_id {
+            self.cluster_id = leaders.cluster_id.or(own.cluster_id);
+            self.proposed_id = leaders.proposed_id.or(own.proposed_id);
+        }
+    }
+
+    /// The confirmed cluster id, or else the proposed one.
+    pub(crate) fn stored_id(&self) -> Option<ClusterId> {
+        self.cluster_id.or(self.proposed_id)
+    }
+
+    /// Returns true if an epoch of this history cannot be a part of the leader's.
+    pub(crate) fn has_forked_from(&self, leaders: &Lineage) -> bool {
+        self.epochs
+            .iter()
+            .any(|own| leaders.skips(own.previous) || leaders.start_of(own.epoch).is_some_and(|start| start != own))
     }
 
     /// Compares this member's history, which is `committed` up to one zxid and `logged` up to another, with a leader's
     /// that ends with `leaders_end`.
     pub(crate) fn loss(&self, committed: Zxid, logged: Zxid, leaders: &Lineage, leaders_end: Zxid) -> Loss {
         let is_missing = |zxid| holds_more(zxid, leaders_end) || leaders.skips(zxid);
-        let has_forked = self.epochs.iter().any(|own| leaders.start_of(own.epoch).is_some_and(|start| start != own));
         // Establishing an epoch commits everything before it.
         let mut commit_points = self.epochs.iter().map(|start| start.previous).chain([committed]);
-        if has_forked || commit_points.any(is_missing) {
+        if self.has_forked_from(leaders) || commit_points.any(is_missing) {
             return Loss::Committed;
         }
 

@@ -289,6 +289,32 @@ impl Credentials {
         self.lineage.conflict_with(&other.lineage).is_some()
     }
 
+    /// Returns true if this server, as `me`, and the `other` one, as `id`, each know another holder of the other's id,
+    /// and no common one. The two cannot count each other, and merging their rosters would displace every holder.
+    pub(crate) fn contradicts(&self, me: ServerId, id: ServerId, other: &Credentials) -> bool {
+        let holder = |of: &Credentials, id| {
+            of.roster.appointed(id).filter(|holder| *holder != Incarnation::NONE).map(|holder| holder.random)
+        };
+        let is_shared = |id: &ServerId| holder(self, *id).is_some() && holder(self, *id) == holder(other, *id);
+
+        self.was_holder
+            && other.was_holder
+            && holder(self, id).is_some_and(|random| random != other.incarnation.random)
+            && holder(other, me).is_some_and(|random| random != self.incarnation.random)
+            && !self.roster.holders.keys().any(is_shared)
+    }
+
+    /// Forgets the roster, so that this server joins like a restored one.
+    pub(crate) fn reset(&mut self) {
+        let new = Credentials::new(self.process, None);
+        *self = Credentials { lineage: std::mem::take(&mut self.lineage), ..new };
+    }
+
+    /// Records that this server continues `epoch` as a standalone server.
+    pub fn fork(&mut self, epoch: u32) {
+        self.lineage.fork(epoch, self.process);
+    }
+
     /// Takes an incarnation that no existing copy of the data has, if this server holds `id`.
     pub(crate) fn renew(&mut self, id: ServerId, renewal: Renewal) {
         let least = if renewal == Renewal::Takeover { 1 << 40 } else { 1 };

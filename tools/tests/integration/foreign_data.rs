@@ -64,9 +64,9 @@ fn with_a_backup_from_staging(command: &[&str]) -> Ensemble {
     production
 }
 
-fn copy_has_production(ensemble: &Ensemble, id: usize, suffix: &str) -> bool {
+fn copy_has_production(ensemble: &Ensemble, id: usize) -> bool {
     let [snapshots, log] =
-        ["corral-snapshots", "corral-log"].map(|name| ensemble.dir(id).join(format!("{name}.{suffix}")));
+        ["corral-snapshots", "corral-log"].map(|name| ensemble.dir(id).join(format!("{name}.given-up-1")));
     restore(&snapshots, &log, 1, |_| ()).unwrap().tree.find("/production").is_some()
 }
 
@@ -89,9 +89,8 @@ fn members_keep_a_copy_of_the_writes_that_a_forked_clone_replaces() {
     ensemble.await_all();
     assert!(dump(ensemble.address(2)).contains_key("/staging"));
     ensemble.await_log(2, "it lacks committed transactions");
-    assert!(copy_has_production(&ensemble, 2, "given-up-1"));
-    // A restarted member does not know how much of its log was committed.
-    assert!(copy_has_production(&ensemble, 3, "superseded-1"));
+    assert!(copy_has_production(&ensemble, 2));
+    assert!(copy_has_production(&ensemble, 3));
 }
 
 #[test]
@@ -108,4 +107,45 @@ fn the_step_in_the_message_lets_a_survivor_and_its_copy_serve() {
     fs::write(ensemble.dir(2).join("initialize"), "").unwrap();
     ensemble.restart(2, &CORRAL);
     assert!(dump(ensemble.address(2)).contains_key("/kept"));
+    assert!(!ensemble.dir(2).join("initialize").exists(), "a copy of this directory would inherit it");
+}
+
+/// Regression: the copy was purged like that of an uncommitted tail.
+#[test]
+fn members_keep_a_copy_if_a_backup_without_a_cluster_id_wins() {
+    let mut other = Ensemble::new(3, 0);
+    for path in ["/first", "/second"] {
+        start_and_write(&mut other, path);
+        stop(&mut other);
+    }
+    let mut ensemble = Ensemble::new(3, 0);
+    start_and_write(&mut ensemble, "/production");
+    stop(&mut ensemble);
+
+    restore_member(&mut ensemble, 2, other.dir(1), &["restore", "--new-cluster-id"]);
+    ensemble.start(2, &CORRAL);
+    ensemble.start(1, &CORRAL);
+    ensemble.await_log(2, "is not admitted yet");
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    assert!(copy_has_production(&ensemble, 1));
+}
+
+/// Regression: the reused zxids counted as proof that the leader had these writes.
+#[test]
+fn a_member_keeps_a_copy_of_what_it_has_written_as_a_standalone_server() {
+    let mut ensemble = Ensemble::new(3, 0);
+    start_and_write(&mut ensemble, "/shared");
+    ensemble.kill(1);
+    for number in 0..5 {
+        create(&mut connect(&[ensemble.address(2)]), &format!("/n{number}"), b"").unwrap();
+    }
+
+    let config = fs::read(ensemble.config(1)).unwrap();
+    ensemble.unset(1, &["server."]);
+    ensemble.start(1, &CORRAL);
+    create(&mut connect(&[ensemble.address(1)]), "/production", b"").unwrap();
+    fs::write(ensemble.config(1), config).unwrap();
+    ensemble.restart(1, &CORRAL);
+    assert!(copy_has_production(&ensemble, 1));
 }

@@ -5,7 +5,8 @@
 //! the voter also has a later *history*, it would win the election. No member has one while a quorum follows this
 //! leader, so that server is foreign, or else this leader is about to find that it was deposed.
 //!
-//! **Invariant**: a refused server gets no id, no epoch and no data, and its roster is not merged.
+//! **Invariant**: a refused server gets no id, no epoch and no data, and its roster is not merged. Foreign data
+//! that is not refused is replaced like any stale history, once its server has forgotten its roster.
 
 use super::{Admission, Applicant, Claim, Context, Decision, State};
 use crate::leadership::LinkId;
@@ -48,6 +49,17 @@ impl fmt::Display for Foreign {
                  win the next election, and give it empty directories"
             ),
         }
+    }
+}
+
+impl Context<'_> {
+    /// Returns true if the roster in the `claim` of server `id` could displace this ensemble's members.
+    pub(super) fn has_foreign_roster(&self, id: ServerId, claim: &Claim) -> bool {
+        let own = &self.own.credentials;
+        let theirs = &claim.credentials;
+        // A leader without a quorum may be the one that has forked.
+        let has_forked = self.leadership.is_established() && theirs.lineage.has_forked_from(&own.lineage);
+        theirs.was_holder && has_forked || own.contradicts(self.me, id, theirs)
     }
 }
 
@@ -116,8 +128,12 @@ impl Admission {
             return;
         }
 
-        let claim_of = |id| self.applicants[incumbents.get(&id)?].claim.as_ref();
-        let learners = || context.membership.voters().chain(incumbents.keys().copied()).filter_map(claim_of);
+        // Only a synchronized learner has this history, and so can tell its id.
+        let claim_of = |id| {
+            let link = incumbents.get(&id).filter(|link| context.leadership.is_synchronized(**link))?;
+            self.applicants[link].claim.as_ref()
+        };
+        let learners = || context.membership.voters().filter_map(claim_of);
         let proposal = learners()
             .find_map(|claim| claim.credentials.cluster_id())
             .or(own.lineage.proposed_id)
@@ -125,8 +141,7 @@ impl Admission {
             .unwrap_or(ClusterId(own.process));
         own.lineage.proposed_id = Some(proposal);
 
-        let has_stored =
-            |claim: &Claim| claim.credentials.cluster_id().or(claim.credentials.lineage.proposed_id) == Some(proposal);
+        let has_stored = |claim: &Claim| claim.credentials.lineage.stored_id() == Some(proposal);
         if context.membership.voters().all(|id| id == context.me || claim_of(id).is_some_and(has_stored)) {
             own.lineage.cluster_id = Some(proposal);
         }

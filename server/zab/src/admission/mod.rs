@@ -29,7 +29,7 @@ use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History, IDS_MAX, Incarnation, Renewal, Roster};
 use corral_proto::{ServerId, Zxid};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -156,6 +156,8 @@ pub(crate) struct Admission {
     reported: BTreeMap<ServerId, Claim>,
     /// See [`Admission::record_vote`].
     voted_histories: BTreeMap<ServerId, History>,
+    /// The ids whose links have ended.
+    departed: BTreeSet<ServerId>,
     has_recorded_voters: bool,
     /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
     counted: BTreeMap<ServerId, Incarnation>,
@@ -170,7 +172,16 @@ impl Admission {
 
     pub(crate) fn disconnected(&mut self, link: LinkId) {
         self.addresses.remove(&link);
-        self.applicants.remove(&link);
+        if let Some(applicant) = self.applicants.remove(&link)
+            && self.departed.len() < IDS_MAX
+        {
+            self.departed.insert(applicant.id);
+        }
+    }
+
+    /// Returns true if a server with this id has connected, and none is connected any more.
+    pub(crate) fn has_left(&self, id: ServerId) -> bool {
+        self.departed.contains(&id) && self.applicants.values().all(|applicant| applicant.id != id)
     }
 
     /// What was queued on a link has been discarded.
@@ -219,7 +230,16 @@ impl Admission {
         if let Some(claim) = &new.claim
             && new.state != State::Refused
         {
-            context.merge(id, &claim.credentials);
+            if !context.has_foreign_roster(id, claim) {
+                context.merge(id, &claim.credentials);
+            } else if context.leadership.is_established() {
+                context.decisions.push(Decision::Send(link, Notice::Reset));
+                return context
+                    .decisions
+                    .push(Decision::Close(link, format!("server {id} has the roster of another history")));
+            } else {
+                new.state = State::Refused;
+            }
         }
 
         self.applicants.retain(|older, old| {

@@ -17,6 +17,7 @@ const HISTORY: &str = "corral-history";
 const LINEAGE: &str = "corral-lineage";
 const OBSERVER: &str = "corral-observer";
 const RENEW: &str = "corral-renew";
+const RESET: &str = "corral-reset";
 const SIGHTING: &str = "corral-sighting";
 
 fn with_credentials(message: Message, credentials: &Credentials) -> Message {
@@ -102,6 +103,8 @@ pub(crate) enum Notice {
     Credentials(Credentials),
     /// From a leader: a clone of the learner is running, so it must renew its incarnation.
     Renew(Renewal),
+    /// From a leader: the learner's roster belongs to another history, so it must connect again without it.
+    Reset,
     /// From a learner: this process is looking for a leader.
     Sighting(Sighting),
     /// From an observer master: it has admitted this observer.
@@ -116,6 +119,7 @@ impl Notice {
             Notice::Observer(id, claim) => claim.attach(ping).with_field(OBSERVER, &id.to_string()),
             Notice::Renew(Renewal::Incumbent) => ping.with_field(RENEW, "incumbent"),
             Notice::Renew(Renewal::Takeover) => ping.with_field(RENEW, "takeover"),
+            Notice::Reset => ping.with_field(RESET, "roster"),
             Notice::Sighting(Sighting { id, process, incarnation, address }) => {
                 ping.with_field(SIGHTING, &format!("{id} {process:x} {incarnation} {address}"))
             }
@@ -125,6 +129,9 @@ impl Notice {
     pub(crate) fn of(message: &Message) -> Option<Notice> {
         if message.kind != PacketKind::Ping || message.zxid != Message::NO_HEARTBEAT {
             return None;
+        }
+        if message.field(RESET).is_some() {
+            return Some(Notice::Reset);
         }
         if let Some(id) = message.field(OBSERVER) {
             return Some(Notice::Observer(ServerId(id.parse().ok()?), Claim::of(message)?));

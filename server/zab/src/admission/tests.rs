@@ -520,6 +520,11 @@ fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
         let cluster = &mut after_a_write(&[1, 2, 3], &[]);
         cluster.duplicate(ServerId(survivor), ServerId(RESTORED));
         cluster.member(ServerId(RESTORED)).options.me = ServerId(seeded);
+        for host in [survivor, RESTORED] {
+            // The operator's step must not have to wait for this timeout.
+            let options = &mut cluster.member(ServerId(host)).options;
+            *options = PeerOptions { init_limit: 1000, connect_limit: 1000, ..*options };
+        }
         start(cluster, &[survivor, RESTORED]);
         assert_eq!(serving(cluster), 0);
 

@@ -96,6 +96,12 @@ impl Following {
         [Some(self.silent_until), lease, self.next_heartbeat.filter(|_| serving), observers].into_iter().flatten().min()
     }
 
+    /// A cluster id describes a history, so it goes when that is replaced. An observer keeps none of its own either,
+    /// because the voters agree on one without it.
+    pub(super) fn keeps_cluster_id(&self) -> bool {
+        !self.exchange.is_replaced && !self.learner.is_observer()
+    }
+
     /// Sends a stamped ping. The server adds the sessions that were active.
     fn heartbeat(&self, zxid: Zxid, now: Duration, out: &mut Vec<Action>) {
         out.push(Action::Send(self.link, stamp(Message::with(PacketKind::Ping, zxid, Bytes::new()), now)));
@@ -147,7 +153,10 @@ impl Peer {
                 self.adopt_epoch(epoch, out);
             }
             LearnerAction::Truncate(upto) => out.push(Action::Truncate(upto)),
-            LearnerAction::Load(zxid) => out.push(Action::Load(link, zxid)),
+            LearnerAction::Load(zxid) => {
+                following.exchange.is_replaced = true;
+                out.push(Action::Load(link, zxid));
+            }
             LearnerAction::Verify(upto, digest) => out.push(Action::Verify(link, upto, digest)),
             LearnerAction::Append(zxid, record) => {
                 let entry = TxnEntry::decode(&record)

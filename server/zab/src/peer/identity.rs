@@ -33,6 +33,8 @@ pub(super) struct Exchange {
     leaders_lineage: Lineage,
     /// This learner has adopted the leader's epoch.
     has_leaders_history: bool,
+    /// It was sent a snapshot for that.
+    pub(super) is_replaced: bool,
 }
 
 impl Peer {
@@ -64,6 +66,13 @@ impl Peer {
     /// How often this peer has reported a server with foreign data.
     pub fn foreign_servers(&self) -> u64 {
         self.foreign_servers
+    }
+
+    /// Returns true if this learner has a cluster id, and its leader has shown the same one.
+    pub fn shares_cluster_id_with_leader(&self) -> bool {
+        let Role::Following(following) = &self.role else { return false };
+        let own = self.credentials.as_ref().and_then(Credentials::cluster_id);
+        own.is_some() && own == following.exchange.leaders_lineage.stored_id()
     }
 
     /// What this learner would lose to its leader's snapshot of `end`, or to a truncation there. The driver knows that
@@ -187,12 +196,13 @@ impl Peer {
         let Role::Following(following) = &mut self.role else { return };
         following.exchange.has_leaders_history = true;
         let lineage = following.exchange.leaders_lineage.clone();
+        let keeps_id = following.keeps_cluster_id();
         let is_unrecorded = following.port == PeerPort::Quorum && !following.exchange.is_mutual;
 
         let me = self.options.me;
         let epoch = self.epochs.accepted;
         self.change_credentials(out, |own| {
-            own.lineage.adopt(&lineage);
+            own.lineage.adopt(&lineage, keeps_id);
             if is_unrecorded && !own.roster.is_holder(me, own.incarnation) {
                 own.roster.record_admission(me, own.incarnation, epoch);
             }
@@ -247,14 +257,16 @@ impl Peer {
                     following.exchange.leaders_lineage.clone_from(&leaders.lineage);
                 }
 
+                let keeps_id = following.keeps_cluster_id();
                 let has_leaders_history = following.exchange.has_leaders_history;
                 self.change_credentials(out, |own| match notice {
                     Notice::Credentials(leaders) => {
                         own.roster.merge(&leaders.roster);
                         if has_leaders_history {
-                            own.lineage.adopt(&leaders.lineage);
+                            own.lineage.adopt(&leaders.lineage, keeps_id);
                         }
                     }
+                    Notice::Reset => own.reset(),
                     Notice::Renew(renewal) => own.renew(me, renewal),
                     Notice::Sighting(_) | Notice::Observer(..) => {}
                 });
@@ -264,7 +276,7 @@ impl Peer {
                     Notice::Credentials(credentials) => admission.update(context, link, credentials),
                     Notice::Sighting(seen) => admission.sight(context, seen),
                     Notice::Observer(id, claim) => admission.report(id, claim),
-                    Notice::Renew(_) => {}
+                    Notice::Renew(_) | Notice::Reset => {}
                 });
             }
         }

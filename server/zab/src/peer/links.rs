@@ -51,6 +51,7 @@ impl Peer {
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }
+        let ends_synchronization = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
@@ -58,6 +59,10 @@ impl Peer {
             }
             leading.leadership.on_message(link, message, actions);
         });
+        if ends_synchronization {
+            self.review_admissions(now, out);
+        }
+
         // All voters are connected, but too few count towards the quorum, because a member without data counts only after an
         // election in which all voters took part. Hold such an election now.
         if self.leadership().is_some_and(|leadership| leadership.needs_full_election()) && !self.election.was_complete()

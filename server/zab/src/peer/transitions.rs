@@ -166,8 +166,8 @@ impl Peer {
 
     /// Handles a notification that arrived on the election port.
     ///
-    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round, and the grace
-    /// period for followers to connect (half a tick by default) is over.
+    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round or has
+    /// restarted, and the grace period for followers to connect (half a tick by default) is over.
     pub fn notified_from(
         &mut self,
         now: Duration,
@@ -177,8 +177,12 @@ impl Peer {
         out: &mut Vec<Action>,
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
-        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs)) {
-            // The reply lets that server report the mismatch in its own log.
+        let is_foreign = annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs));
+        let both = self.credentials.as_ref().zip(annex.credentials.as_ref());
+        let is_contradictory = both.is_some_and(|(own, theirs)| own.contradicts(self.options.me, from, theirs));
+        // Two servers that cannot count each other hold no election together. One may still join the other's leader.
+        if is_foreign || is_contradictory && notification.state == PeerState::Looking {
+            // The reply lets that server find the leader, or report the mismatch in its own log.
             if self.serving && notification.state == PeerState::Looking {
                 let mut votes = Outbox::new();
                 self.election.answer(now, from, &mut votes);
@@ -192,7 +196,8 @@ impl Peer {
         }
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
-            if is_voter && !self.may_be_refused(notification) || self.membership.version() > version {
+            let is_trusted = is_voter && !self.may_be_refused(notification) || self.membership.version() > version;
+            if is_trusted && !is_contradictory {
                 self.learn_roster(now, credentials, out);
             }
             if notification.state == PeerState::Looking {
@@ -212,9 +217,8 @@ impl Peer {
         self.learn_own_host(notification.config, out);
         if let Role::Leading(leading) = &self.role
             && notification.state == PeerState::Looking
-            && notification.round > self.election.round()
+            && (notification.round > self.election.round() && !is_outsider || leading.admission.has_left(from))
             && self.membership.is_voter(from)
-            && !is_outsider
             && leading.leadership.needs_for_quorum(from)
             && leading.timeouts.is_connect_grace_over(now)
         {
@@ -237,12 +241,12 @@ impl Peer {
         elected.into_iter().for_each(|elected| self.elected(now, elected, out));
     }
 
-    /// Returns true if the sender of a vote may have a later history than its leader, as a forked clone does. Its
+    /// Returns true if the sender of a vote may be a forked clone that a leader has yet to check. Its
     /// roster could displace the members, so it only counts once a leader has accepted it.
     fn may_be_refused(&self, notification: &Notification<'_>) -> bool {
         match notification.state {
             PeerState::Leading => false,
-            PeerState::Looking => notification.vote.epoch > i64::from(self.epochs.current),
+            PeerState::Looking => self.serving || notification.vote.epoch > i64::from(self.epochs.current),
             PeerState::Following | PeerState::Observing => true,
         }
     }

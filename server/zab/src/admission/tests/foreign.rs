@@ -74,7 +74,7 @@ fn a_member_that_has_only_promised_a_later_epoch_rejoins() {
 }
 
 #[test]
-fn a_cluster_id_needs_all_voters_and_survives_on_any_of_them() {
+fn a_cluster_id_needs_all_voters_and_survives_with_the_history_of_one() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
     cluster.identify(ServerId(2));
     cluster.identify(ServerId(3));
@@ -88,7 +88,9 @@ fn a_cluster_id_needs_all_voters_and_survives_on_any_of_them() {
     assert_eq!(serving(cluster), 3);
     let confirmed = cluster_id(cluster, 1).expect("all voters have stored it");
 
-    // Two members forget it in a downgrade, and return first.
+    // Two members forget it in a downgrade, and return first. The write lets server 1 rejoin without a snapshot.
+    take(cluster, Step::Propose(ServerId(3)));
+    serving(cluster);
     crash(cluster, &[1, 2, 3]);
     for id in [2, 3] {
         let credentials = cluster.member(ServerId(id)).disk.credentials.as_mut().unwrap();
@@ -99,4 +101,41 @@ fn a_cluster_id_needs_all_voters_and_survives_on_any_of_them() {
     start(cluster, &[1]);
     assert_eq!(serving(cluster), 3);
     assert_eq!([1, 2, 3].map(|id| cluster_id(cluster, id)), [Some(confirmed); 3]);
+}
+
+/// Regression: its roster displaced all members, so that no leader could be established any more.
+#[test]
+fn a_foreign_roster_without_a_cluster_id_displaces_nobody() {
+    for (own_epoch, expected) in [(1, 2), (20, 3)] {
+        let cluster = &mut with_a_foreign_volume();
+        cluster.member(ServerId(RESTORED)).disk.credentials.as_mut().unwrap().lineage = Default::default();
+        for id in [2, 3] {
+            cluster.member(ServerId(id)).disk.accepted = own_epoch;
+        }
+
+        start(cluster, &[2, 3, RESTORED]);
+        assert_eq!(serving(cluster), expected, "an older history is replaced, and a later one is refused");
+        for id in [2, 3].map(ServerId) {
+            let credentials = cluster.peer(id).unwrap().credentials().unwrap();
+            assert!(credentials.roster.is_holder(id, credentials.incarnation));
+        }
+    }
+}
+
+#[test]
+fn an_observer_takes_the_new_cluster_id_of_its_voters() {
+    let cluster = &mut with_an_observer(true);
+    let old = cluster_id(cluster, 4);
+    crash(cluster, &[1, 2, 3]);
+    for id in 1..=3 {
+        let credentials = cluster.member(ServerId(id)).disk.credentials.as_mut().unwrap();
+        *credentials = Credentials::new(40 + id as u64, Some(&credentials.stored()));
+    }
+
+    start(cluster, &[2, 3]);
+    assert_eq!(serving(cluster), 3);
+    start(cluster, &[1]);
+    assert_eq!(serving(cluster), 4);
+    assert_ne!(cluster_id(cluster, 4), old);
+    assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
 }
