@@ -52,8 +52,8 @@ struct Record {
     /// See [`Epochs::credentials`].
     credentials: Option<String>,
     origin: Origin,
-    /// See [`Epochs::commit_point`].
-    commit_point: Zxid,
+    /// See [`Epochs::standalone_from`].
+    standalone_from: Option<Zxid>,
     /// How often the file has changed.
     change: u64,
 }
@@ -256,20 +256,21 @@ impl Epochs {
     /// As for [`Epochs::promise`].
     pub fn set_identity(&mut self, credentials: &str, origin: Origin) -> Result<(), StorageError> {
         assert!(!credentials.contains('\n'), "the credentials are one line");
-        self.replace(Record { credentials: Some(credentials.to_owned()), origin, ..self.record })
+        self.replace(Record { credentials: Some(credentials.to_owned()), origin, standalone_from: None, ..self.record })
     }
 
-    /// A transaction that was committed since this member last took over a leader's history, or zero.
-    pub fn commit_point(&self) -> Zxid {
-        self.record.commit_point
+    /// Where the log ended when this member began to run as a standalone server, if it has done so since it stored its
+    /// origin. The ensemble may have used the later zxids for other transactions.
+    pub fn standalone_from(&self) -> Option<Zxid> {
+        self.record.standalone_from
     }
 
-    /// Records that everything up to `zxid` is committed.
+    /// Records that this member starts as a standalone server, with a log that ends with `last`.
     ///
     /// # Errors
     /// As for [`Epochs::promise`].
-    pub fn advance_commit_point(&mut self, zxid: Zxid) -> Result<(), StorageError> {
-        self.replace(Record { commit_point: zxid.max(self.commit_point()), ..self.record.clone() })
+    pub fn mark_standalone(&mut self, last: Zxid) -> Result<(), StorageError> {
+        self.replace(Record { standalone_from: self.standalone_from().or(Some(last)), ..self.record.clone() })
     }
 
     /// Returns true if this member has lost its history.
@@ -327,7 +328,7 @@ impl Epochs {
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
-        self.replace(Record { current: epoch, is_lost: false, commit_point: Zxid::ZERO, ..self.record.clone() })
+        self.replace(Record { current: epoch, is_lost: false, ..self.record.clone() })
     }
 
     /// Writes the file again if another program has deleted it.
@@ -408,9 +409,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         member: note.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: note.optional("credentials", |text| Some(text.to_owned()))?,
         origin: Origin::parse(&note)?,
-        commit_point: note
-            .optional("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?
-            .unwrap_or_default(),
+        standalone_from: note.optional("standalone", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?,
         change: note.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }
@@ -431,8 +430,8 @@ impl Record {
             lines += &format!("credentials={credentials}\n");
         }
         lines += &self.origin.lines();
-        if self.commit_point > Zxid::ZERO {
-            lines += &format!("committed={:016x}\n", self.commit_point.0);
+        if let Some(Zxid(zxid)) = self.standalone_from {
+            lines += &format!("standalone={zxid:016x}\n");
         }
         if self.change > 0 {
             lines += &format!("change={}\n", self.change);

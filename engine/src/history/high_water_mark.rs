@@ -65,8 +65,27 @@ impl HighWaterMark {
     /// # Errors
     /// [`StorageError::Io`]. The mark is then the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
+        self.write_with_commit_point(files, dir, Zxid::ZERO)
+    }
+
+    /// The commit point that was written with the mark of `history` in `dir`.
+    pub(super) fn commit_point(dir: &Path, history: Identity) -> Option<Zxid> {
+        let file = MetadataFile::read(dir, FILE).ok()??;
+        let committed = file.required("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()?;
+        (file.required("history", Identity::parse).ok()? == history).then_some(committed)
+    }
+
+    /// Like [`HighWaterMark::write`], and records how much of the log is `committed`.
+    pub(super) fn write_with_commit_point(
+        self,
+        files: &dyn Files,
+        dir: &Path,
+        committed: Zxid,
+    ) -> Result<(), StorageError> {
         let HighWaterMark { history, logged } = self;
-        let lines = format!("history={history}\nlogged={:016x}\nsegments={history}\n", logged.0);
+        let Zxid(committed) = committed.min(logged);
+        let lines =
+            format!("history={history}\nlogged={:016x}\nsegments={history}\ncommitted={committed:016x}\n", logged.0);
         MetadataFile::write(files, dir, FILE, &lines)
     }
 

@@ -382,6 +382,11 @@ impl History {
         self.snapshots.store_high_water_mark(&*self.files, self.high_water_mark(logged))
     }
 
+    /// How much of the log was committed at its last high-water mark. Zero if that is not known.
+    pub fn recorded_commit_point(&self) -> Zxid {
+        HighWaterMark::commit_point(&self.layout.data_dir, self.identity).unwrap_or_default()
+    }
+
     /// Recreates the identity files that another program has deleted. The directories must be in place.
     pub fn keep_identity(&self) {
         let log_dir = self.layout.log_dir();

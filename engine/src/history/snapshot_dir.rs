@@ -9,6 +9,7 @@ use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::make_dir;
 use crate::error::StorageError;
+use corral_proto::Zxid;
 use std::path::Path;
 
 /// The snapshot directory and the data directory around it, as they were when they were opened.
@@ -43,8 +44,16 @@ impl SnapshotDir {
     /// # Errors
     /// As for [`SnapshotDir::check`].
     pub fn store_high_water_mark(&self, files: &dyn Files, note: HighWaterMark) -> Result<(), StorageError> {
+        self.store_progress(files, note, Zxid::ZERO)
+    }
+
+    /// The same, and records how much of the log is `committed`.
+    ///
+    /// # Errors
+    /// As for [`SnapshotDir::store_high_water_mark`].
+    pub fn store_progress(&self, files: &dyn Files, note: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
         self.data.check()?;
-        note.write(files, self.data.path())
+        note.write_with_commit_point(files, self.data.path(), committed)
     }
 
     /// The periodic check. Makes a deleted snapshot directory again, and logs every other problem once. Returns

@@ -83,7 +83,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
         let foreign_servers = self.replica.peer().foreign_servers();
         if std::mem::replace(&mut self.peers().foreign_servers, foreign_servers) < foreign_servers {
-            self.persist_commit_point();
+            // That server could win the next election, so this one must know its commit point even after a crash.
+            self.maintenance.hasten_high_water_mark();
         }
         self.execute_actions(now, environment)
     }

@@ -10,6 +10,7 @@ use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
 use corral_engine::{Corruption, StorageError};
+use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,8 +25,9 @@ pub enum Job {
         /// Damaged snapshots that this one replaces.
         damaged: Vec<PathBuf>,
     },
-    /// Write down how far the log has reached. It has no result, and may fail without consequences.
-    RecordHighWaterMark(SnapshotDir, HighWaterMark),
+    /// Write down how far the log has reached, and its commit point. It has no result, and may fail without
+    /// consequences.
+    RecordHighWaterMark(SnapshotDir, HighWaterMark, Zxid),
     /// Delete the snapshots that are not retained. It never runs beside a snapshot.
     Purge(SnapshotDir, PurgeOrder),
     /// Check the files of the history.

@@ -69,6 +69,11 @@ impl Maintenance {
         self.recorded.0 = Zxid::ZERO;
     }
 
+    /// Makes the next high-water mark due now.
+    pub(super) fn hasten_high_water_mark(&mut self) {
+        self.recorded = (Zxid::ZERO, Duration::ZERO);
+    }
+
     /// When the next snapshot is due.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.schedule.deadline()
@@ -214,7 +219,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if now < next || durable <= recorded || self.options.log.mode.sync == LogSync::None {
             return;
         }
-        let note = Job::RecordHighWaterMark(self.history.snapshots().clone(), self.history.high_water_mark(durable));
+        let note = Job::RecordHighWaterMark(
+            self.history.snapshots().clone(),
+            self.history.high_water_mark(durable),
+            self.served,
+        );
         if environment.begin(note) {
             self.maintenance.recorded = (durable, now + HIGH_WATER_MARK_TICKS * self.options.tick);
         }
@@ -227,7 +236,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     pub fn persist_log_end(&self) -> Result<(), StorageError> {
         let durable = self.replica.durable_upto();
         match durable > Zxid::ZERO && self.options.log.mode.sync != LogSync::None {
-            true => self.history.record_high_water_mark(durable),
+            true => {
+                let mark = self.history.high_water_mark(durable);
+                self.history.snapshots().store_progress(&*self.options.log.files, mark, self.served)
+            }
             false => Ok(()),
         }
     }

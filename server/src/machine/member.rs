@@ -96,7 +96,7 @@ pub struct Member<D: Disk, S> {
     pub(super) maintenance: Maintenance,
     pub(super) scrubbing: Scrubbing,
     pub(super) alarm: Alarm,
-    /// The newest committed transaction that was applied since the start, or since the history was replaced.
+    /// The newest transaction of this history that is known to be committed and was applied.
     pub(super) served: Zxid,
     last_turn: Duration,
     pub(super) no_expiry_before: Duration,
@@ -135,6 +135,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
+        let served = history.recorded_commit_point();
         let mut member = Member {
             admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
@@ -149,7 +150,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             timeline: Timeline::default(),
             peers: epochs.map(|epochs| Peers::new(links, epochs)),
             alarm: Alarm::default(),
-            served: Zxid::ZERO,
+            served,
             last_turn: Duration::ZERO,
             no_expiry_before: Duration::ZERO,
             stats: Stats::default(),
@@ -161,7 +162,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Gives a member of an ensemble its stored credentials, or new ones. `random` must differ in every process.
     pub fn identify(&mut self, random: u64) {
         if let Some(peers) = &self.peers {
-            let credentials = Credentials::load(random, &peers.epochs);
+            let mut credentials = Credentials::load(random, &peers.epochs);
+            if let Some(from) = peers.epochs.standalone_from().filter(|from| *from < self.replica.epochs().last) {
+                credentials.fork(from.epoch());
+            }
             self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
         }
     }

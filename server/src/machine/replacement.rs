@@ -286,23 +286,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// The newest transaction that this member knows to be committed.
     fn known_committed(&mut self) -> Result<Zxid, String> {
-        let served = self.served.max(self.peers().epochs.commit_point());
         // A leader's snapshot is known to be committed only when this member has served with it.
         if self.peers().epochs.is_incomplete() {
-            return Ok(served);
+            return Ok(self.served);
         }
         let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(error_message)?;
-        Ok(snapshots.first().map_or(served, |(start, _)| served.max(*start)))
-    }
-
-    /// Stores what is committed, so that this member still knows it after a restart. That is done at shutdown, and when
-    /// a foreign server appears, which could win the next election.
-    pub fn persist_commit_point(&mut self) {
-        if let Some(peers) = &mut self.peers
-            && let Err(error) = peers.epochs.advance_commit_point(self.served)
-        {
-            tracing::warn!("cannot record the commit point: {error}");
-        }
+        Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))
     }
 
     /// Keeps a copy of the closed history, unless the leader's snapshot of `zxid` makes that unnecessary. It
@@ -328,8 +317,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                  the data of a clone, of a backup or of another ensemble"
             }
             Loss::Unknown if is_unrecognized => {
-                "the leader does not have this server's data, as far as this server can tell: it belongs to another \
-                 ensemble, has lost that data, or has no cluster id"
+                "nothing shows that the leader has this server's data, so check that no writes are missing. This is \
+                 expected if the leader was downgraded or reverted to ZooKeeper"
             }
             Loss::Nothing if environment.retained_snapshots().is_some() => {
                 tracing::info!("the leader's snapshot replaces the local data, which ended at {last}");

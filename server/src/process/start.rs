@@ -27,11 +27,9 @@ use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
 use corral_engine::StorageError;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::from_backup;
 use corral_engine::history::restore::{Progress, Restored};
-use corral_engine::history::{History, from_backup};
 use corral_net::tls::TlsError;
-use corral_proto::Zxid;
-use corral_zab::roster::Credentials;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
 use std::path::{Path, PathBuf};
@@ -142,7 +140,9 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
         volume_size::check(store.history.layout(), store.segment_bytes);
     }
     if config.members.is_none()
-        && let Err(error) = fork_lineage(&store.history, recovered.last)
+        && Epochs::are_in(&config.data_dir)?
+        && let Err(error) =
+            store.history.epochs(recovered.last).and_then(|mut epochs| epochs.mark_standalone(recovered.last))
     {
         tracing::warn!("cannot record that this member's data runs standalone: {error}");
     }
@@ -175,21 +175,6 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     );
     let banner = banner::banner(&config, &server, &described, &size);
     Ok((server, banner))
-}
-
-/// A standalone server continues the epoch of its log. If that is a member's, the ensemble may use the same zxids.
-fn fork_lineage(history: &History, last: Zxid) -> Result<(), StorageError> {
-    if !Epochs::are_in(&history.layout().data_dir)? {
-        return Ok(());
-    }
-    let mut epochs = history.epochs(last)?;
-    if epochs.origin().lineage.is_empty() {
-        return Ok(());
-    }
-
-    let mut credentials = Credentials::load(rand::rngs::SmallRng::from_os_rng().random(), &epochs);
-    credentials.fork(last.epoch());
-    credentials.store(&mut epochs)
 }
 
 fn info(config: &Config, store: &Store) -> ServerInfo {

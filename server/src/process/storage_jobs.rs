@@ -103,8 +103,8 @@ fn snapshot(
             Some(JobEvent::Snapshot(taken))
         }
         Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
-        Job::RecordHighWaterMark(dir, note) => {
-            if let Err(error) = dir.store_high_water_mark(&RealFiles, note) {
+        Job::RecordHighWaterMark(dir, note, committed) => {
+            if let Err(error) = dir.store_progress(&RealFiles, note, committed) {
                 tracing::warn!(
                     "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
                 );

@@ -289,28 +289,17 @@ impl Credentials {
         self.lineage.conflict_with(&other.lineage).is_some()
     }
 
-    /// Returns true if this server, as `me`, and the `other` one, as `id`, each know another holder of the other's id,
-    /// and no common one. The two cannot count each other, and merging their rosters would displace every holder.
-    pub(crate) fn contradicts(&self, me: ServerId, id: ServerId, other: &Credentials) -> bool {
+    /// Returns true if the two rosters disagree on several holders, and agree on none. Ids are transferred one at a
+    /// time, so merging them would displace the members instead.
+    pub(crate) fn contradicts(&self, other: &Credentials) -> bool {
         let holder = |of: &Credentials, id| {
             of.roster.appointed(id).filter(|holder| *holder != Incarnation::NONE).map(|holder| holder.random)
         };
-        let is_shared = |id: &ServerId| holder(self, *id).is_some() && holder(self, *id) == holder(other, *id);
-
-        self.was_holder
-            && other.was_holder
-            && holder(self, id).is_some_and(|random| random != other.incarnation.random)
-            && holder(other, me).is_some_and(|random| random != self.incarnation.random)
-            && !self.roster.holders.keys().any(is_shared)
+        let pairs = || self.roster.holders.keys().filter_map(|id| holder(self, *id).zip(holder(other, *id)));
+        self.was_holder && other.was_holder && pairs().count() > 1 && pairs().all(|(own, theirs)| own != theirs)
     }
 
-    /// Forgets the roster, so that this server joins like a restored one.
-    pub(crate) fn reset(&mut self) {
-        let new = Credentials::new(self.process, None);
-        *self = Credentials { lineage: std::mem::take(&mut self.lineage), ..new };
-    }
-
-    /// Records that this server continues `epoch` as a standalone server.
+    /// Records that this server has continued `epoch` as a standalone server.
     pub fn fork(&mut self, epoch: u32) {
         self.lineage.fork(epoch, self.process);
     }

@@ -84,6 +84,11 @@ fn the_backup_of_another_ensemble_wins_no_election() {
 #[test]
 fn members_keep_a_copy_of_the_writes_that_a_forked_clone_replaces() {
     let mut ensemble = with_a_backup_from_staging(&["restore"]);
+    let commit_point = || {
+        let mark = fs::read_to_string(ensemble.dir(3).join("corral-log-end")).ok()?;
+        u64::from_str_radix(mark.lines().find_map(|line| line.strip_prefix("committed="))?, 16).ok()
+    };
+    wait_until("the leader records that the fourth transaction is committed", || commit_point() >= Some(0x1_0000_0004));
 
     ensemble.restart(3, &CORRAL);
     ensemble.await_all();

@@ -169,7 +169,7 @@ impl CoreZeroIo {
     }
 
     /// Records the end of the log when the server stops, and that it was stopped unless it `has_failed`.
-    pub(crate) fn persist_log_end(&mut self, member: &mut Member<Device, PeerSocket>, has_failed: bool) {
+    pub(crate) fn persist_log_end(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
                 "{} is not responding, so the server stops without recording the end of the log",
@@ -180,7 +180,6 @@ impl CoreZeroIo {
         self.jobs.interrupt();
         member.persist_log_end().unwrap_or_else(|error| tracing::warn!("{error}"));
         if !has_failed {
-            member.persist_commit_point();
             unclean_shutdowns::end(&member.history().layout().data_dir);
         }
     }

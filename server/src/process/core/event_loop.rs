@@ -209,7 +209,7 @@ impl Core {
                 }
                 if self.stop_step(now) {
                     if let Some((member, core_zero_io)) =
-                        self.machine.member.as_mut().zip(self.environment.core_zero_io.as_mut())
+                        self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut())
                     {
                         core_zero_io.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
                     }

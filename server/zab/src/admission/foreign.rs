@@ -8,7 +8,7 @@
 //! **Invariant**: a refused server gets no id, no epoch and no data, and its roster is not merged. Foreign data
 //! that is not refused is replaced like any stale history, once its server has forgotten its roster.
 
-use super::{Admission, Applicant, Claim, Context, Decision, State};
+use super::{Admission, Applicant, Claim, Context, Decision, Notice, State};
 use crate::leadership::LinkId;
 use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History, IDS_MAX};
@@ -23,6 +23,7 @@ use std::fmt;
 pub(crate) enum Foreign {
     ClusterId { own: ClusterId, theirs: ClusterId },
     LaterHistory(History),
+    Roster,
 }
 
 impl Foreign {
@@ -42,6 +43,11 @@ impl fmt::Display for Foreign {
                 "it has the data of another ensemble, with the cluster id {theirs} instead of {own}. Stop whichever \
                  of the two servers has the wrong volume or backup, and give it empty directories"
             ),
+            Foreign::Roster => write!(
+                f,
+                "it knows none of the members that this server knows, so one of the two has an outdated or foreign \
+                 volume. Start the other voters, and give that one empty directories if it does not join them"
+            ),
             Foreign::LaterHistory((epoch, last)) => write!(
                 f,
                 "it has a later history than the leader that a quorum follows (epoch {epoch}, up to {last}), so its \
@@ -53,13 +59,15 @@ impl fmt::Display for Foreign {
 }
 
 impl Context<'_> {
-    /// Returns true if the roster in the `claim` of server `id` could displace this ensemble's members.
-    pub(super) fn has_foreign_roster(&self, id: ServerId, claim: &Claim) -> bool {
+    /// Returns true if the roster in this `claim` could displace this ensemble's members.
+    pub(super) fn has_foreign_roster(&self, claim: &Claim) -> bool {
         let own = &self.own.credentials;
         let theirs = &claim.credentials;
         // A leader without a quorum may be the one that has forked.
         let has_forked = self.leadership.is_established() && theirs.lineage.has_forked_from(&own.lineage);
-        theirs.was_holder && has_forked || own.contradicts(self.me, id, theirs)
+        let mut merged = own.roster.clone();
+        merged.merge(&theirs.roster);
+        has_forked && merged != own.roster || own.contradicts(theirs)
     }
 }
 
@@ -75,9 +83,13 @@ impl Applicant {
         if matches!(self.state, State::Waiting(..))
             && let Some(evidence) = self.evidence(context)
         {
-            self.state = State::Refused;
-            self.unreported = Some((evidence, context.now + context.tick));
+            self.refuse(context, evidence);
         }
+    }
+
+    pub(super) fn refuse(&mut self, context: &Context<'_>, evidence: Foreign) {
+        self.state = State::Refused;
+        self.unreported = Some((evidence, context.now + context.tick));
     }
 
     fn evidence(&self, context: &Context<'_>) -> Option<Foreign> {
@@ -108,10 +120,17 @@ impl Admission {
 
     /// Refuses the foreign servers. Each is reported when a quorum has shown since that it still follows this leader.
     pub(super) fn refuse_foreign(&mut self, context: &mut Context<'_>) {
-        for applicant in self.applicants.values_mut() {
+        for (link, applicant) in &mut self.applicants {
             applicant.refuse_if_foreign(context);
 
-            if let Some((evidence, since)) = applicant.unreported
+            if context.leadership.is_established() && std::mem::take(&mut applicant.needs_reset) {
+                // A later history keeps its roster, which keeps it out of elections. It is refused when it returns.
+                if applicant.history.is_some_and(|(epoch, _)| epoch <= context.own.history.0) {
+                    context.decisions.push(Decision::Send(*link, Notice::Reset));
+                }
+                let why = format!("server {} has the roster of another history", applicant.id);
+                context.decisions.push(Decision::Close(*link, why));
+            } else if let Some((evidence, since)) = applicant.unreported
                 && (matches!(evidence, Foreign::ClusterId { .. })
                     || context.leadership.has_quorum_on(|link| (context.last_seen)(link) >= since))
             {

@@ -128,6 +128,8 @@ struct Applicant {
     history: Option<History>,
     /// Why it is refused, until that is reported. A quorum must have been heard after this time.
     unreported: Option<(Foreign, Duration)>,
+    /// It is refused only until this leader is established, and can make it forget its roster.
+    needs_reset: bool,
     state: State,
     /// It has waited for another process with its id, which may only be frozen.
     was_rival: bool,
@@ -206,6 +208,7 @@ impl Admission {
     pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
         let Some(address) = self.addresses.remove(&link) else { return };
         let claim = Claim::of(&first);
+        let can_reset = Notice::can_reset(&first);
         let history = claim.as_ref().map(|claim| claim.history).or(self.voted_histories.remove(&id));
         let state = State::Waiting(first, Some(context.now + context.tick));
         let mut new = Applicant {
@@ -214,6 +217,7 @@ impl Admission {
             claim,
             history,
             unreported: None,
+            needs_reset: false,
             state,
             was_rival: false,
             next_report: Duration::ZERO,
@@ -230,15 +234,11 @@ impl Admission {
         if let Some(claim) = &new.claim
             && new.state != State::Refused
         {
-            if !context.has_foreign_roster(id, claim) {
-                context.merge(id, &claim.credentials);
-            } else if context.leadership.is_established() {
-                context.decisions.push(Decision::Send(link, Notice::Reset));
-                return context
-                    .decisions
-                    .push(Decision::Close(link, format!("server {id} has the roster of another history")));
+            if context.has_foreign_roster(claim) && (can_reset || context.membership.is_voter(id)) {
+                new.refuse(context, Foreign::Roster);
+                new.needs_reset = can_reset;
             } else {
-                new.state = State::Refused;
+                context.merge(id, &claim.credentials);
             }
         }
 

@@ -112,6 +112,11 @@ pub(crate) enum Notice {
 }
 
 impl Notice {
+    /// Returns true if the learner that has sent this first packet understands [`Notice::Reset`].
+    pub(super) fn can_reset(first: &Message) -> bool {
+        first.field(LINEAGE).is_some()
+    }
+
     pub(crate) fn to_message(&self) -> Message {
         let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
         match self {

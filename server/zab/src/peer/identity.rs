@@ -13,7 +13,7 @@ use crate::election::BootstrapPolicy;
 use crate::leadership::LinkId;
 use crate::lineage::{Lineage, Loss};
 use crate::message::Message;
-use crate::roster::Credentials;
+use crate::roster::{Credentials, Roster};
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::LearnerInfo;
 use corral_proto::{ServerId, Zxid};
@@ -153,11 +153,23 @@ impl Peer {
         }
     }
 
-    /// Returns true, and reports it, if a vote has another cluster id.
-    pub(super) fn rejects_as_foreign(&mut self, now: Duration, seen: Sighting, theirs: &Credentials) -> bool {
-        let Some(evidence) = self.credentials.as_ref().and_then(|own| Foreign::by_cluster_id(own, theirs)) else {
-            return false;
+    /// Returns true, and reports it, if a vote has another cluster id. Servers with contradictory rosters cannot count
+    /// each other, so they hold no election together either, but one may join the other's leader.
+    pub(super) fn rejects_as_foreign(
+        &mut self,
+        now: Duration,
+        seen: Sighting,
+        theirs: &Credentials,
+        is_looking: bool,
+    ) -> bool {
+        let Some(own) = &self.credentials else { return false };
+        let evidence = match Foreign::by_cluster_id(own, theirs) {
+            Some(evidence) => evidence,
+            None if !is_looking || !own.contradicts(theirs) => return false,
+            None if self.serving => return true,
+            None => Foreign::Roster,
         };
+
         if self.next_rejection_report <= now {
             self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
             self.report_foreign(seen, evidence);
@@ -266,7 +278,8 @@ impl Peer {
                             own.lineage.adopt(&leaders.lineage, keeps_id);
                         }
                     }
-                    Notice::Reset => own.reset(),
+                    // It remembers that it was a holder, because it may be a host that was replaced.
+                    Notice::Reset => own.roster = Roster::default(),
                     Notice::Renew(renewal) => own.renew(me, renewal),
                     Notice::Sighting(_) | Notice::Observer(..) => {}
                 });

@@ -177,13 +177,10 @@ impl Peer {
         out: &mut Vec<Action>,
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
-        let is_foreign = annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs));
-        let both = self.credentials.as_ref().zip(annex.credentials.as_ref());
-        let is_contradictory = both.is_some_and(|(own, theirs)| own.contradicts(self.options.me, from, theirs));
-        // Two servers that cannot count each other hold no election together. One may still join the other's leader.
-        if is_foreign || is_contradictory && notification.state == PeerState::Looking {
+        let is_looking = notification.state == PeerState::Looking;
+        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs, is_looking)) {
             // The reply lets that server find the leader, or report the mismatch in its own log.
-            if self.serving && notification.state == PeerState::Looking {
+            if self.serving && is_looking {
                 let mut votes = Outbox::new();
                 self.election.answer(now, from, &mut votes);
                 notify(votes, out);
@@ -197,7 +194,7 @@ impl Peer {
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
             let is_trusted = is_voter && !self.may_be_refused(notification) || self.membership.version() > version;
-            if is_trusted && !is_contradictory {
+            if is_trusted && !self.credentials.as_ref().is_some_and(|own| own.contradicts(credentials)) {
                 self.learn_roster(now, credentials, out);
             }
             if notification.state == PeerState::Looking {

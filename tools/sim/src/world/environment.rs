@@ -368,10 +368,10 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let at = self.world.within(20_000);
                 self.world.at(at, Event::Snapshot(self.process.id));
             }
-            Job::RecordHighWaterMark(dir, note) => {
+            Job::RecordHighWaterMark(dir, note, committed) => {
                 let before = self.file_calls();
                 // A full disk refuses the note, which does no harm.
-                let _ = dir.store_high_water_mark(&self.world.members[self.index()].sim_disk, note);
+                let _ = dir.store_progress(&self.world.members[self.index()].sim_disk, note, committed);
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Purge(_, order) => {

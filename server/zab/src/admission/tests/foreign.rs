@@ -139,3 +139,31 @@ fn an_observer_takes_the_new_cluster_id_of_its_voters() {
     assert_ne!(cluster_id(cluster, 4), old);
     assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
 }
+
+/// Regression: it then passed for a new server, and could stand for its successor in an election of all voters.
+#[test]
+fn a_server_whose_roster_is_reset_remains_a_former_holder() {
+    let cluster = &mut with_a_foreign_volume();
+    cluster.member(ServerId(RESTORED)).disk.credentials.as_mut().unwrap().lineage = Default::default();
+    cluster.member(ServerId(3)).disk.accepted = 20;
+    start(cluster, &[2, 3]);
+    serving(cluster);
+
+    start(cluster, &[RESTORED]);
+    let stored = |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.clone().unwrap();
+    cluster.stabilize(TICK * 5, |cluster, _| stored(cluster).roster != Default::default(), take);
+    assert_eq!(stored(cluster).roster, Default::default());
+    assert!(stored(cluster).was_holder);
+}
+
+/// Regression: server 5 merged it, because it has no entry for that server.
+#[test]
+fn the_roster_of_a_smaller_ensemble_displaces_nobody() {
+    let cluster = &mut after_a_write(&[1, 2, 3, 4, 5], &[]);
+    let mut foreign = with_a_foreign_volume().members[&ServerId(RESTORED)].disk.credentials.clone().unwrap();
+    foreign.lineage = Default::default();
+    cluster.member(ServerId(RESTORED)).disk.credentials = Some(foreign);
+
+    start(cluster, &[RESTORED, 2, 3, 5]);
+    assert_eq!(serving(cluster), 4);
+}
