@@ -334,13 +334,16 @@ impl History {
         Some(last)
     }
 
+    /// The files with which the operator lets this member count without the other voters.
+    pub fn initialize_files(&self) -> impl Iterator<Item = PathBuf> {
+        self.layout.homes().into_iter().map(|dir| dir.join("initialize")).filter(|file| file.exists())
+    }
+
     /// Deletes the operator's `initialize` files, because a leader has synchronized this member. A copy of its
     /// directories must not inherit the permission to count without the other voters.
     pub fn remove_initialize_files(&self) {
-        for file in self.layout.homes().map(|dir| dir.join("initialize")) {
-            if file.exists()
-                && let Err(error) = self.files.remove(&file)
-            {
+        for file in self.initialize_files() {
+            if let Err(error) = self.files.remove(&file) {
                 tracing::warn!(
                     "cannot delete {}: {error}; delete it, because this server is no longer new",
                     file.display()

@@ -167,6 +167,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 credentials.fork(from.epoch());
             }
             self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
+
+            if self.history.initialize_files().next().is_some() {
+                self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());
+            }
         }
     }
 

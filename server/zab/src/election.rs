@@ -86,8 +86,7 @@ pub enum BootstrapPolicy {
     /// if all voters take part.
     #[default]
     Unknown,
-    /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new. The file also
-    /// lets a restored or copied server take its id without the other voters.
+    /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new.
     IsNew,
     /// `db.autocreate=false` means that the member may have lost its data, so it does not vote.
     MayHaveLostData,

@@ -274,8 +274,8 @@ impl Credentials {
     }
 
     /// Returns true if this server came new, restored or as a copy, and has yet to be synchronized as the holder of
-    /// `id`. `history` is its `currentEpoch` and the end of its log.
-    pub fn is_joining(&self, id: ServerId, history: (u32, Zxid)) -> bool {
+    /// `id`.
+    pub(crate) fn is_joining(&self, id: ServerId, history: History) -> bool {
         !self.was_holder || !self.is_displaced(id) && !self.roster.covers_predecessors(id, history)
     }
 

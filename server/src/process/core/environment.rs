@@ -119,8 +119,7 @@ impl CoreZeroIo {
         if let Some(MemberStartup { mut members, epochs: own, newest, ports, handshake }) = membership {
             newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
             (member_epochs.accepted, member_epochs.current) = (own.accepted(), own.current());
-            replica.peer.is_lost = own.is_lost();
-            replica.peer.newcomer = bootstrap_policy(config, &own, members.me, recovered.last);
+            (replica.peer.is_lost, replica.peer.newcomer) = (own.is_lost(), bootstrap_policy(config, &own));
             if config.reconfig.is_some() && !history.is_from_backup() {
                 replica.membership =
                     with_logged_change(replica.membership, &shared.exchange.tree.read(), own.current());

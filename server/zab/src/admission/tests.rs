@@ -5,7 +5,6 @@
 
 mod foreign;
 
-use crate::election::BootstrapPolicy;
 use crate::ensemble::Voter;
 use crate::harness::{Cluster, RECONFIG, Run, Step, TICK, configuration};
 use crate::roster::Credentials;
@@ -529,8 +528,8 @@ fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
         assert_eq!(serving(cluster), 0);
 
         crash(cluster, &[RESTORED]);
-        cluster.member(ServerId(RESTORED)).options.newcomer = BootstrapPolicy::IsNew;
         start(cluster, &[RESTORED]);
+        cluster.member(ServerId(RESTORED)).peer.as_mut().unwrap().declare_seeded();
         assert_eq!(serving(cluster), 2);
     }
 }

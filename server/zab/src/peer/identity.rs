@@ -47,6 +47,14 @@ impl Peer {
         self.has_new_credentials = true;
     }
 
+    /// Lets a restored or copied server take its id without the other voters, because the operator says that they are
+    /// lost. This has no effect on any other server, and ends with the first synchronization.
+    pub fn declare_seeded(&mut self) {
+        let history = (self.epochs.current, self.epochs.last);
+        let is_joining = self.credentials.as_ref().is_some_and(|own| own.is_joining(self.options.me, history));
+        self.is_seeded = is_joining && !self.is_lost;
+    }
+
     /// The current credentials.
     pub fn credentials(&self) -> Option<&Credentials> {
         self.credentials.as_ref()
@@ -115,14 +123,12 @@ impl Peer {
 
     /// What this peer tells a leader about itself.
     pub(super) fn claim(&self) -> Option<Claim> {
-        let credentials = self.credentials.clone()?;
-        let history = (self.epochs.current, self.epochs.last);
-        let is_new = self.epochs.current == 0 || !self.is_lost && credentials.is_joining(self.options.me, history);
+        let is_new = self.options.newcomer == BootstrapPolicy::IsNew && self.epochs.current == 0;
         Some(Claim {
-            credentials,
+            credentials: self.credentials.clone()?,
             // A member that has lost its history votes without one.
-            history: if self.is_lost { Default::default() } else { history },
-            is_declared_new: self.options.newcomer == BootstrapPolicy::IsNew && is_new,
+            history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
+            is_declared_new: is_new || self.is_seeded,
         })
     }
 

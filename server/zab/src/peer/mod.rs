@@ -143,6 +143,8 @@ pub struct Peer {
     credentials: Option<Credentials>,
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
+    /// See [`Peer::declare_seeded`].
+    is_seeded: bool,
     duplicates: u64,
     foreign_servers: u64,
     /// A rejected vote is not reported before this time.
@@ -193,6 +195,7 @@ impl Peer {
             membership,
             credentials: None,
             has_new_credentials: false,
+            is_seeded: false,
             duplicates: 0,
             foreign_servers: 0,
             next_rejection_report: Duration::ZERO,
@@ -415,7 +418,7 @@ impl Peer {
         self.epochs.current = epoch;
         self.needs_snapshot_from = None;
         self.is_lost = false;
-        self.options.newcomer = BootstrapPolicy::Unknown;
+        self.is_seeded = false;
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             out.push(Action::AdoptEpoch(epoch));
         }
