@@ -81,6 +81,7 @@ use std::time::Duration;
 const REPLIES_BEFORE_COMMITS_MAX: usize = 4;
 
 /// A message from another member that did not come over a link.
+#[expect(clippy::large_enum_variant, reason = "nearly all events are votes")]
 pub enum PeerEvent<S> {
     /// A vote from the peer with this id and address, the text of its configuration if the membership can change, and its annex.
     Vote((ServerId, SocketAddr), Notification<'static>, Option<String>, VoteAnnex),
