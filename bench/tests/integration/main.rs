@@ -15,6 +15,7 @@ mod predict;
 mod probe;
 mod report;
 mod servers;
+mod shared_ensemble;
 mod workers;
 
 use corral_proto::request::{PathVersion, PathWatch};

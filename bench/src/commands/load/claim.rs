@@ -21,6 +21,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
+use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name};
 use super::progress::Progress;
 use super::setup::{SESSION_TIMEOUT, SetupError, children, connect, connect_as, create, remove_tree};
 use super::workload::Workload;
@@ -34,10 +35,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// The data of a root, and of its parents, if a run has created it.
-const OURS: &[u8] = b"corral-bench";
 const LOCK: &str = "lock-";
-const RUN: &str = "run-";
 /// The name of the marker of a reusable tree. Its data is the description of the tree.
 const REUSABLE: &str = "reusable";
 /// Why a run has no lock.
@@ -71,7 +69,7 @@ impl Claim {
                 result => break result.map(|()| true)?,
             }
         };
-        Ok(Claim { is_locked, ..Claim::hold(client, hosts, root, format!("{root}/{RUN}{id:x}"), lock) })
+        Ok(Claim { is_locked, ..Claim::hold(client, hosts, root, format!("{root}/{RUN_PREFIX}{id:x}"), lock) })
     }
 
     /// Locks a tree below the root of `wanted` that is marked as the one it needs. Returns `None` if no such tree is free.
@@ -184,7 +182,7 @@ pub(crate) fn find_leftovers(hosts: &[Endpoint], root: &str) -> Result<Vec<Found
 /// The lock of the run with this node.
 pub(crate) fn lock_of(run: &str) -> String {
     let (root, name) = run.rsplit_once('/').unwrap_or_default();
-    format!("{root}/{}", name.replacen(RUN, LOCK, 1))
+    format!("{root}/{}", name.replacen(RUN_PREFIX, LOCK, 1))
 }
 
 /// The runs below `root` that have a lock, or those that have none. They are sorted by their nodes.
@@ -193,16 +191,24 @@ pub(crate) fn runs(client: &mut BlockingClient, root: &str, locked: bool) -> Res
     let mut names = children(client, root)?;
     names.sort_unstable();
     let is_locked = |path: &String| names.binary_search(&lock_of(path)).is_ok();
-    let found = names.iter().filter(|path| path[root.len() + 1..].starts_with(RUN) && is_locked(path) == locked);
-    Ok(found
-        .map(|path| {
-            let owner = match client.request(&Request::GetData(PathWatch { path, watch: false })) {
-                Ok(Response::Data(Some(data), _)) => String::from_utf8_lossy(data).into_owned(),
-                _ => "an unknown run".to_owned(),
-            };
-            FoundRun { path: path.clone(), owner }
-        })
-        .collect())
+    let is_own_root = readable_data(client, root)? == ROOT_MARKER;
+
+    let mut found = Vec::new();
+    for path in names.iter().filter(|path| has_run_name(path) && is_locked(path) == locked) {
+        if let Ownership::Run(owner) = classify(path, &readable_data(client, path)?, is_own_root) {
+            found.push(FoundRun { path: path.clone(), owner: owner.to_owned() });
+        }
+    }
+    Ok(found)
+}
+
+/// The data of a node; empty if the server refuses the read.
+fn readable_data(client: &mut BlockingClient, path: &str) -> Result<Vec<u8>, ClientError> {
+    match client.request(&Request::GetData(PathWatch { path, watch: false })) {
+        Ok(Response::Data(Some(data), _)) => Ok(data.to_vec()),
+        Err(error) if error.code().is_none() => Err(error),
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Removes all runs without a lock, and the root if nothing else is there. Passes each removed run to
@@ -226,7 +232,7 @@ pub(crate) fn clean(
 
 fn create_root(client: &mut BlockingClient, root: &str) -> Result<(), ClientError> {
     for (end, _) in root.match_indices('/').skip(1).chain([(root.len(), "")]) {
-        match client.request(&create(&root[..end], OURS)) {
+        match client.request(&create(&root[..end], ROOT_MARKER)) {
             Err(error) if error.code() != Some(ErrorCode::NodeExists) => return Err(error),
             _ => {}
         }
@@ -244,7 +250,7 @@ fn remove_root(client: &mut BlockingClient, root: &str) -> Result<(), ClientErro
     let mut path = root;
     while !path.is_empty() {
         match client.request(&Request::GetData(PathWatch { path, watch: false })) {
-            Ok(Response::Data(Some(OURS), _)) => {}
+            Ok(Response::Data(Some(ROOT_MARKER), _)) => {}
             Err(error) if error.code() == Some(ErrorCode::NoNode) => {}
             other => return other.map(drop),
         }

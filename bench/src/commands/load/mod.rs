@@ -37,6 +37,7 @@ mod client;
 mod embedded;
 mod hdr;
 mod local_servers;
+mod ownership;
 mod rendezvous;
 mod result;
 mod run;

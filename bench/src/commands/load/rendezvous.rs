@@ -21,10 +21,11 @@
 
 use super::claim::{self, Claim, FoundRun, lock_of};
 use super::options::LoadOptions;
+use super::ownership::marker;
 use super::plan::Arrivals;
 use super::progress::Progress;
 use super::report::Parameters;
-use super::setup::{SESSION_TIMEOUT, SetupError, connect, create, owner};
+use super::setup::{SESSION_TIMEOUT, SetupError, connect, create};
 use super::workload::Workload;
 use crate::cli::output::print_stderr;
 use corral_net::Endpoint;
@@ -78,7 +79,7 @@ impl<'a> Rendezvous<'a> {
         let mut rendezvous =
             Rendezvous { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
         let met = rendezvous
-            .ask(|client| put(client, &rendezvous.claim.path(), owner().as_bytes()))
+            .ask(|client| put(client, &rendezvous.claim.path(), marker(&rendezvous.claim.path()).as_bytes()))
             .and_then(|()| rendezvous.publish("settings", &settings(count, options).to_string()))
             .and_then(|()| rendezvous.wait_for_workers(count, &root, options.join_within))
             .and_then(|workers| {

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the names ([`super::workload`]), which nodes may be removed ([`super::claim`]).
 
+use super::ownership::marker;
 use super::progress::Progress;
 use super::workload::Workload;
 use corral_net::Endpoint;
@@ -58,11 +59,6 @@ pub(crate) fn connect_as(hosts: &[Endpoint], identity: Option<&str>) -> Result<B
     Ok(client)
 }
 
-/// This process, for people who find its nodes.
-pub(crate) fn owner() -> String {
-    format!("{}, pid {}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
-}
-
 /// Creates the nodes that the workload needs for this number of connections.
 pub(crate) fn create_nodes(
     hosts: &[Endpoint],
@@ -74,7 +70,7 @@ pub(crate) fn create_nodes(
     progress.expect(workload.keys());
     progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
     let mut client = connect_as(hosts, workload.identity())?;
-    client.request(&workload.create(workload.root(), owner().as_bytes()))?;
+    client.request(&workload.create(workload.root(), marker(workload.root()).as_bytes()))?;
     let mut nodes = workload.nodes(connections).peekable();
     while nodes.peek().is_some() {
         let chunk: Vec<(String, &[u8])> = nodes.by_ref().take(CHUNK).collect();
