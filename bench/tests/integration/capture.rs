@@ -6,9 +6,9 @@ use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataReques
 use corral_proto::response::Response;
 use corral_proto::{AclList, MultiOp, MultiRequest, Request};
 use corral_server::cli::client_security::client_security;
-use corral_testkit::bench::{Capture, bench, replay, server};
+use corral_testkit::bench::{Capture, bench, children, replay, server};
 use corral_testkit::own_certificate::certify;
-use corral_testkit::{Server, WAIT_MAX, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, get, temp_dir};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -73,16 +73,21 @@ create /made%20here 6
 create2 /made%20here/x- 0 flags=3
 named /made%20here/x-0000000000
 getData /made%20here/x-0000000000 watch
+reply /made%20here/x-0000000000 data 0
 setData /old/b 900000 version
 multi ; check /old/b version ; create /old/y- 5 flags=2
 named /old/y-0000000001
 exists /never
+reply /never absent
 getChildren /
 ping
 sync /old
+reply / children 3 21
 delete /made%20here/x-0000000000
 create /made%20here 0
+reply /made%20here duplicate
 getData /old/b
+reply /old/b data 900000
 closeSession";
     assert_eq!(lines, expected.lines().map(|line| format!("1 {line}")).collect::<Vec<_>>());
 
@@ -92,14 +97,53 @@ closeSession";
     let expected = ["1 close", "3 create", "1 delete", "1 exists", "2 get", "1 list", "1 multi", "1 set", "1 sync"];
     assert_eq!(played, expected, "{output:?}");
     assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &12.into()), "{report:#}");
-    let expected = serde_json::json!({"total": 1, "by_kind": {"node_exists": 1}});
-    assert_eq!(report["expected_errors"], expected, "all other requests find their nodes");
+    let expected = serde_json::json!({"total": 2, "by_kind": {"node_exists": 1, "no_node": 1}});
+    assert_eq!(report["expected_errors"], expected, "the same requests fail as in the capture");
     let parameters = &report["environment"]["parameters"];
     assert_eq!((&parameters["connections"], &parameters["workload"]), (&1.into(), &"replay".into()));
     assert_eq!(parameters["replay"]["left_out"], serde_json::json!({"auth": 1}));
     let mut direct = server.client();
     let gone = direct.request(&Request::Exists(PathWatch { path: "/corral-bench", watch: false }));
     assert!(gone.is_err(), "the replay removes its nodes");
+}
+
+#[test]
+fn a_replay_reproduces_the_sizes_of_replies_or_warns() {
+    let (server, dir) = server(&[]);
+    let mut direct = server.client();
+    direct.request(&Request::Create(create("/app", &vec![7; 200_000], 0))).unwrap();
+    for job in 0..50 {
+        direct.request(&Request::Create(create(&format!("/app/job-{job}"), b"abc", 0))).unwrap();
+    }
+
+    let capture = Capture::start(server.address, dir.path(), "");
+    let mut client = capture.client();
+    let read = |path| PathWatch { path, watch: false };
+    client.request(&Request::Create(create("/app", b"", 0))).unwrap_err();
+    client.request(&Request::Create(create("/app/new", b"", 0))).unwrap();
+    client.request(&Request::Delete(PathVersion { path: "/app/job-1", version: -1 })).unwrap();
+    client.request(&Request::GetChildren(read("/app"))).unwrap();
+    client.request(&Request::GetData(read("/app"))).unwrap();
+    client.request(&Request::GetData(read("/app/job-7"))).unwrap();
+    client.request(&Request::SetData(SetDataRequest { path: "/", data: Some(b"x"), version: -1 })).unwrap();
+    client.close().unwrap();
+    let file = capture.file.clone();
+    capture.end();
+
+    let (report, _) = replay(&file, &server, " --keep");
+    assert!(!report["warnings"].to_string().contains("reply sizes"), "{report:#}");
+    let run = format!("/corral-bench/{}", children(&server, "/corral-bench")[0]);
+    let copy = format!("{run}/app");
+    assert!(get(&mut direct, &run).unwrap().starts_with(b"corral-bench"), "the marker is intact");
+    assert_eq!(get(&mut direct, &copy).unwrap().len(), 200_000);
+    assert_eq!(children(&server, &copy).len(), 50);
+    assert_eq!(children(&server, &copy).concat().len(), children(&server, "/app").concat().len());
+
+    let text = fs::read_to_string(&file).unwrap().replace("corral-capture 2", "corral-capture 1");
+    let version_1: String = text.split_inclusive('\n').filter(|line| !line.contains(" reply ")).collect();
+    fs::write(&file, version_1).unwrap();
+    let (report, _) = replay(&file, &server, " --auth team:secret");
+    assert!(report["warnings"].to_string().contains("reply sizes"), "{report:#}");
 }
 
 #[test]
@@ -110,7 +154,7 @@ fn hashed_paths_hide_all_names() {
         assert!(!lines.iter().any(|line| line.contains(secret)), "{secret} is in {lines:#?}");
     }
     let path = |line: usize| lines[line].split(' ').find(|word| word.starts_with('/')).unwrap();
-    assert_eq!((path(2).len(), path(4).len(), path(10)), (17, 34, "/"), "the shape stays: {lines:#?}");
+    assert_eq!((path(2).len(), path(4).len(), path(12)), (17, 34, "/"), "the shape stays: {lines:#?}");
     assert_eq!((path(4), &path(4)[..17]), (path(5), path(2)), "equal names have equal hashes");
     let (report, _) = replay(&file, &server, "");
     assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &12.into()), "{report:#}");
@@ -164,7 +208,7 @@ fn a_full_file_does_not_stop_the_clients() {
     let stderr = BufReader::new(capture.process.stderr.take().unwrap()).lines().next().unwrap().unwrap();
     assert!(stderr.contains("has reached --max-size"), "{stderr}");
     let lines = capture.end();
-    assert_eq!(lines.len(), 1 + (1 << 20) / 50_000, "the handshake, and the requests that fit");
+    assert_eq!(lines.len(), 1 + (1 << 20) / 50_000, "the handshake, and the records that fit");
 }
 
 /// The server has a port for TLS. Clients connect to the proxy without TLS, and then with it.

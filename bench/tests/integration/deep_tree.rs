@@ -95,6 +95,7 @@ fn an_interrupted_fill_leaves_no_partial_tree() {
     eventually("the fill has begun", || {
         children(&server, "/corral-bench").into_iter().find(|name| name.starts_with("run-"))
     });
-    interrupt(filling);
+    let stderr = text(&interrupt(filling).stderr);
+    assert!(stderr.contains("creating 50,000,000 nodes, which need about"), "{stderr}");
     assert_eq!(children(&server, "/"), ["zookeeper"]);
 }

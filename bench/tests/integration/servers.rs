@@ -148,8 +148,10 @@ fn the_report_has_the_host_and_disk_of_the_server_or_says_how_to_get_them() {
 #[test]
 fn a_sweep_whose_server_dies_reports_the_steps_so_far() {
     let (server, _dir) = server(&[]);
-    let mut sweep =
-        Process::spawn(&mut load_at(&[server.address], "--sweep --p99 10s --rate 64 --duration 300ms --json -"));
+    let mut sweep = Process::spawn(&mut load_at(
+        &[server.address],
+        "--sweep --p99 10s --rate 64 --duration 300ms --session-timeout 5s --json -",
+    ));
     let mut lines = BufReader::new(sweep.stderr.take().unwrap()).lines().map(Result::unwrap);
     lines.find(|line| line.contains("64 requests/s")).unwrap();
     server.kill();
@@ -158,6 +160,7 @@ fn a_sweep_whose_server_dies_reports_the_steps_so_far() {
         code == Some(3) && report["points"][0]["asked_per_s"] == 64.0 && report["incomplete"].is_string(),
         "{report}"
     );
+    assert!(report["warnings"].to_string().contains("remove it with `corral-bench load --clean"), "{report}");
 }
 
 #[test]

@@ -12,13 +12,15 @@
 
 mod log;
 mod proxy;
+mod replies;
 mod tap;
 
 use crate::cli::arguments::{parse_count, parse_duration, parse_host};
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::numbers::grouped;
 use crate::cli::output;
-use crate::commands::load::{find, raise_file_limit};
+use crate::commands::load::hosts::find;
+use crate::commands::load::raise_file_limit;
 use clap::Args;
 use corral_net::ClientSecurity;
 use corral_net::listener::listen;
@@ -40,8 +42,8 @@ use tap::Book;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Point the clients at the --listen address instead of the servers. All traffic is forwarded unchanged, including \
-four-letter words. The file records the type, time, path and value size of each request. It never contains values, \
-identities or passwords.
+four-letter words. The file records the type, time, path and value size of each request, and the sizes of the values \
+and lists that are read. It never contains values, identities or passwords.
 
 Ctrl-C or --duration ends the capture. The clients then lose their connections, and resume their sessions directly \
 on the servers if they know the addresses.
@@ -108,7 +110,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
     // The clients log in themselves.
     let security = ClientSecurity { tls: certificates.to_servers.clone(), login: None };
-    let servers = find(&options.to, &security)?;
+    let servers = find(&options.to, &security, None)?;
     raise_file_limit();
     let cannot_listen = |error| format!("cannot listen on {}: {error}", options.listen);
     let listener = listen(options.listen, false, -1).map_err(cannot_listen)?;
@@ -118,7 +120,15 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     if let Some(key) = &mut key {
         OsRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
     }
-    let book = Book { log, key, numbers: BTreeMap::new(), sessions: 0, unreadable: 0, kept: 0 };
+    let book = Book {
+        log,
+        key,
+        numbers: BTreeMap::new(),
+        sessions: 0,
+        unreadable: 0,
+        kept: 0,
+        replies: replies::Replies::default(),
+    };
     let failed = |error| format!("cannot wait for connections: {error}");
     let mut proxy = Proxy::new(listener, certificates.to_clients, servers, book).map_err(failed)?;
     output::print(&format!("{address} forwards to {}\n", options.to.join(", ")))?;

@@ -264,7 +264,15 @@ mod tests {
     /// A proxy on a free port.
     fn proxy(file: &Path, tls: Option<Arc<ServerConfig>>, server: Endpoint) -> (Proxy, SocketAddr) {
         let log = Log::create(file, 1 << 20).unwrap();
-        let book = Book { log, key: None, numbers: BTreeMap::new(), sessions: 0, unreadable: 0, kept: 0 };
+        let book = Book {
+            log,
+            key: None,
+            numbers: BTreeMap::new(),
+            sessions: 0,
+            unreadable: 0,
+            kept: 0,
+            replies: Default::default(),
+        };
         let listener = listen("127.0.0.1:0".parse().unwrap(), false, -1).unwrap();
         let address = listener.local_addr().unwrap();
         (Proxy::new(listener, tls, vec![server], book).unwrap(), address)

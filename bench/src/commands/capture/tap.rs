@@ -1,7 +1,7 @@
 //! Decodes the traffic of one connection, and records the client's requests.
 //!
-//! The replies are read for two reasons: a session is known by the id that the server grants, and only the server
-//! knows the names of sequential nodes.
+//! The replies are read for the id that the server grants to a session, for the names of sequential nodes, and for
+//! their sizes ([`super::replies`]).
 //!
 //! **Invariants**: values, identities and passwords are never recorded. If a stream cannot be read, it is
 //! forwarded all the same. All connections together keep at most [`KEPT_MAX`] bytes of incomplete frames.
@@ -9,6 +9,7 @@
 //! **Not here**: forwarding ([`super::proxy`]).
 
 use super::log::Log;
+use super::replies::{Pending, Replies};
 use crate::commands::load::replay::record::{FRAME_MAX, Op, Record, What};
 use corral_net::frame::{FrameError, Frames};
 use corral_proto::multi::ReadOp;
@@ -42,6 +43,7 @@ pub(crate) struct Book {
     pub unreadable: u64,
     /// Bytes of incomplete frames.
     pub kept: usize,
+    pub replies: Replies,
 }
 
 /// One connection.
@@ -56,13 +58,22 @@ pub(crate) struct Tap {
     granted: Option<SessionId>,
     /// The requests with a sequential create that the server has not answered yet.
     unnamed: VecDeque<(Xid, OpCode)>,
+    /// The unanswered requests whose replies may be recorded.
+    pending: VecDeque<Pending>,
 }
 
 impl Tap {
     /// A new connection.
     pub(crate) fn new() -> Tap {
         let frames = || Some(Frames::new(FRAME_MAX));
-        Tap { requests: frames(), replies: frames(), number: 0, granted: None, unnamed: VecDeque::new() }
+        Tap {
+            requests: frames(),
+            replies: frames(),
+            number: 0,
+            granted: None,
+            unnamed: VecDeque::new(),
+            pending: VecDeque::new(),
+        }
     }
 
     /// The client has sent `bytes`.
@@ -97,6 +108,7 @@ impl Tap {
     /// The connection has ended.
     pub(crate) fn ended(&self, at_us: u64, book: &mut Book) {
         book.kept -= [&self.requests, &self.replies].into_iter().flatten().map(|it| it.kept().len()).sum::<usize>();
+        book.replies.on_close(&self.pending);
         if self.number > 0 {
             book.log.put(&Record { at_us, session: self.number, what: What::Disconnect });
         }
@@ -135,7 +147,13 @@ impl Tap {
             self.ignore_replies(book);
         }
         let key = book.key.as_ref();
-        let what = What::Request(hide(key, op), parts.into_iter().map(|part| hide(key, part)).collect());
+        let op = hide(key, op);
+        let parts: Vec<_> = parts.into_iter().map(|part| hide(key, part)).collect();
+        if self.replies.is_some() {
+            book.replies.on_request(&mut self.pending, header.xid, &op, &parts);
+        }
+
+        let what = What::Request(op, parts);
         book.log.put(&Record { at_us, session: self.number, what });
         Some(())
     }
@@ -151,6 +169,10 @@ impl Tap {
         }
         let mut d = Decoder::new(frame);
         let header = ReplyHeader::decode(&mut d).ok()?;
+        for (path, observation) in book.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
+            book.log.put(&Record { at_us, session: self.number, what: What::Reply(path.into(), observation) });
+        }
+
         let Some((_, op)) = self.unnamed.pop_front_if(|(xid, _)| *xid == header.xid) else { return Some(()) };
         let created = |result: &MultiResult<'_>| match result {
             MultiResult::Create { path } | MultiResult::Create2 { path, .. } => Some((*path).to_owned()),

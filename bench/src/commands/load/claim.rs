@@ -13,20 +13,21 @@
 //! With `--reuse`, a run marks its tree once it is filled, and keeps it. A later run adopts the tree by creating the lock of the
 //! same name, which only one session can do.
 //!
-//! **Invariants**: a lock exists before the nodes that it protects. Only nodes that had no lock when the clean-up began are
-//! removed, and only roots that a run has created. A marked tree is complete: the marker is created last, and it is removed before
-//! any key, because it is a leaf directly below the run's node.
+//! **Invariants**: a lock exists before the nodes that it protects. Another run's nodes are removed only if they have no
+//! lock and [`super::ownership`] proves their origin, and a root only if a run created it. A reusable tree is complete:
+//! its marker is created last, and removed before any key. Nothing above an existing root needs to be accessible.
 //!
-//! **Not here**: what stands below a run's node ([`super::workload`]).
+//! **Not here**: the nodes below a run's node ([`super::workload`]).
 
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
-use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name};
+use super::hosts::{ControlSession, Hosts, is_connection_loss};
+use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name, marker};
 use super::progress::Progress;
-use super::setup::{SESSION_TIMEOUT, SetupError, children, connect, connect_as, create, remove_tree};
+use super::setup::{SetupError, children, create, get, remove_tree, tolerate};
 use super::workload::Workload;
-use corral_net::Endpoint;
-use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_net::client::{BlockingClient, ClientError};
+use corral_proto::acl::{Acl, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch};
 use corral_proto::response::Response;
 use corral_proto::{AclList, ErrorCode, Request};
@@ -49,118 +50,124 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) struct Claim {
     /// False if the server refuses ephemeral nodes.
     pub is_locked: bool,
-    root: String,
     path: String,
     release: Sender<()>,
-    keeper: JoinHandle<()>,
+    keeper: JoinHandle<ControlSession>,
+}
+
+/// A node that could not be removed.
+#[derive(Debug)]
+pub(crate) struct Leftover {
+    pub path: String,
+    pub error: SetupError,
 }
 
 impl Claim {
-    /// Creates `root` if necessary, and the lock of a new run.
-    pub(crate) fn stake(hosts: &[Endpoint], root: &str) -> Result<Claim, ClientError> {
-        let mut client = connect(hosts, Session::new(SESSION_TIMEOUT))?;
-        let id = client.session().id.0;
-        let lock = format!("{root}/{LOCK}{id:x}");
-        // Another run may remove the root as soon as it is empty, so it may have to be created again.
-        let is_locked = loop {
-            match create_root(&mut client, root).and_then(|()| create_lock(&mut client, &lock)) {
-                Err(error) if error.code() == Some(ErrorCode::NoNode) => {}
-                Err(error) if error.code() == Some(ErrorCode::EphemeralOnLocalSession) => break false,
-                result => break result.map(|()| true)?,
-            }
-        };
-        Ok(Claim { is_locked, ..Claim::hold(client, hosts, root, format!("{root}/{RUN_PREFIX}{id:x}"), lock) })
+    /// Creates `root` if necessary, and the lock and the node of a new run.
+    pub(crate) fn stake(hosts: &Hosts, root: &str, stop: &AtomicBool) -> Result<Claim, ClientError> {
+        let mut session = hosts.session();
+        let id = session.retry(stop, |client| Ok(client.session().id.0))?;
+        let path = format!("{root}/{RUN_PREFIX}{id:x}");
+
+        let is_locked = session.retry(stop, |client| {
+            let is_locked = match with_parents(client, &path, &|client| lock(client, &path)) {
+                Ok(()) => true,
+                Err(error) if error.code() == Some(ErrorCode::EphemeralOnLocalSession) => false,
+                Err(error) => return Err(error),
+            };
+            with_parents(client, &path, &|client| create_run(client, &path, hosts.has_identity()))?;
+            Ok(is_locked)
+        })?;
+        Ok(Claim::hold(session, path, is_locked))
     }
 
-    /// Locks a tree below the root of `wanted` that is marked as the one it needs. Returns `None` if no such tree is free.
-    pub(crate) fn adopt(hosts: &[Endpoint], wanted: &Workload) -> Result<Option<Claim>, ClientError> {
-        let (root, description) = (wanted.root(), wanted.tree_description());
-        let mut client = connect_as(hosts, wanted.identity())?;
-        for FoundRun { path, .. } in runs(&mut client, root, false)? {
-            let lock = lock_of(&path);
-            let marker = PathWatch { path: &format!("{path}/{REUSABLE}"), watch: false };
-            let matches = client
-                .request(&Request::GetData(marker))
-                .map(|reply| matches!(reply, Response::Data(Some(data), _) if data == description.as_bytes()));
-            match matches.and_then(|matches| matches.then(|| create_lock(&mut client, &lock)).transpose()) {
-                Ok(Some(())) => return Ok(Some(Claim::hold(client, hosts, root, path, lock))),
-                Err(error) if error.code().is_none() => return Err(error),
+    /// Locks a reusable tree below the root of `wanted` that matches it. Returns `None` if no such tree is free.
+    pub(crate) fn adopt(hosts: &Hosts, wanted: &Workload, stop: &AtomicBool) -> Result<Option<Claim>, ClientError> {
+        let description = wanted.tree_description();
+        let mut session = hosts.session();
+        for run in session.retry(stop, |client| inventory(client, wanted.root()))?.finished {
+            match session.retry(stop, |client| lock_if_reusable(client, &run.path, &description)) {
+                Ok(true) => return Ok(Some(Claim::hold(session, run.path, true))),
+                Err(error) if is_connection_loss(&error) => return Err(error),
                 // The tree is different, unmarked or another user's, or another run has just locked it.
                 _ => {}
             }
         }
-        client.close().map(|()| None)
+        Ok(None)
     }
 
     /// Marks the filled tree of `workload`, so that later runs can adopt it.
-    pub(crate) fn mark_reusable(&self, hosts: &[Endpoint], workload: &Workload) -> Result<(), ClientError> {
-        let mut client = connect_as(hosts, workload.identity())?;
-        client
-            .request(&workload.create(&format!("{}/{REUSABLE}", self.path), workload.tree_description().as_bytes()))?;
-        client.close()
+    pub(crate) fn mark_reusable(
+        &self,
+        hosts: &Hosts,
+        workload: &Workload,
+        stop: &AtomicBool,
+    ) -> Result<(), ClientError> {
+        let path = format!("{}/{REUSABLE}", self.path);
+        let description = workload.tree_description();
+        let request = workload.create(&path, description.as_bytes());
+        hosts.session().retry(stop, |client| tolerate(client.request(&request), ErrorCode::NodeExists))
     }
 
-    /// Keeps the session of `client` alive, which owns the `lock` of the run at `path`.
-    fn hold(client: BlockingClient, hosts: &[Endpoint], root: &str, path: String, lock: String) -> Claim {
+    /// Keeps `session` alive, which owns the lock of the run at `path`.
+    fn hold(session: ControlSession, path: String, is_locked: bool) -> Claim {
         let (release, released) = mpsc::channel();
-        let hosts = hosts.to_vec();
-        let keeper = thread::spawn(move || keep_alive(client, &hosts, &lock, &released));
-        Claim { is_locked: true, root: root.to_owned(), path, release, keeper }
+        let run = path.clone();
+        let keeper = thread::spawn(move || keep_alive(session, &run, &released));
+        Claim { is_locked, path, release, keeper }
     }
 
-    /// The path of the run's node. It does not exist yet, unless the tree was adopted.
+    /// The path of the run's node.
     pub(crate) fn path(&self) -> String {
         self.path.clone()
     }
 
-    /// Removes the run's nodes, unless `keep` is set, and then the lock and the root.
-    pub(crate) fn release(
-        self,
-        hosts: &[Endpoint],
-        identity: Option<&str>,
-        keep: bool,
-        progress: &Progress,
-    ) -> Result<(), SetupError> {
-        // The interrupt that ended the load must not end the clean-up. A second one ends the process.
-        let should_continue = AtomicBool::new(false);
-        let remove = || -> Result<(), SetupError> {
-            let mut client = connect_as(hosts, identity)?;
-            remove_tree(&mut client, &self.path, progress, &should_continue)?;
-            Ok(client.close()?)
-        };
-        let removed = if keep { Ok(()) } else { remove() };
-        drop(self.release);
-        let _ = self.keeper.join();
-        removed?;
-        let mut client = connect(hosts, Session::new(SESSION_TIMEOUT))?;
-        remove_root(&mut client, &self.root)?;
-        Ok(client.close()?)
+    /// Releases the lock. Unless `keep` is set, it removes the run's nodes first, and an empty root afterwards.
+    pub(crate) fn release(self, keep: bool, progress: &Progress) -> Result<(), Leftover> {
+        let Claim { path, release, keeper, .. } = self;
+        drop(release);
+        let mut session = keeper.join().expect("the lock's thread does not panic");
+
+        // The interrupt that ended the load must not end the cleanup. A second one ends the process.
+        let never = AtomicBool::new(false);
+        if keep {
+            // If this fails, the lock expires with its session.
+            let _ = session.retry(&never, |client| unlock(client, &path));
+            return Ok(());
+        }
+        if let Err(error) = remove_tree(&mut session, &path, progress, &never) {
+            return Err(Leftover { path, error });
+        }
+
+        let root = parent(&path);
+        let removed = session.retry(&never, |client| {
+            unlock(client, &path)?;
+            remove_root(client, root)
+        });
+        removed.map_err(|error| Leftover { path: root.to_owned(), error: error.into() })
     }
 }
 
-/// Keeps the session of `lock` alive until `released` ends. Gets it back if its connection is lost.
-fn keep_alive(client: BlockingClient, hosts: &[Endpoint], lock: &str, released: &Receiver<()>) {
-    let mut session = client.session();
-    let mut client = Some(client);
+/// Keeps `session` alive until `released` ends. Locks `run` again if the session has expired.
+fn keep_alive(mut session: ControlSession, run: &str, released: &Receiver<()>) -> ControlSession {
+    let mut owner = session.granted().id;
+    let mut is_healthy = true;
     loop {
-        let third = Duration::from_millis(session.timeout_ms.max(3) as u64 / 3);
-        let pause = if client.is_some() { third } else { third.min(RETRY) };
+        let third = Duration::from_millis(session.granted().timeout_ms.max(3) as u64 / 3);
+        let pause = if is_healthy { third } else { third.min(RETRY) };
         if released.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
-            break;
+            return session;
         }
-        client = match client {
-            Some(mut client) => client.request(&Request::Ping).is_ok().then_some(client),
-            None => match connect(hosts, session) {
-                // The lock has expired, too.
-                Err(ClientError::SessionExpired { .. }) => connect(hosts, Session::new(SESSION_TIMEOUT))
-                    .and_then(|mut client| create_lock(&mut client, lock).map(|()| client))
-                    .ok(),
-                other => other.ok(),
-            },
-        };
-        session = client.as_ref().map_or(session, BlockingClient::session);
+
+        let result = session.attempt(|client| {
+            if client.session().id != owner {
+                lock(client, run)?;
+                owner = client.session().id;
+            }
+            client.request(&Request::Ping).map(drop)
+        });
+        is_healthy = result.is_ok();
     }
-    let _ = client.map(BlockingClient::close);
 }
 
 /// A run that has nodes.
@@ -168,15 +175,86 @@ fn keep_alive(client: BlockingClient, hosts: &[Endpoint], lock: &str, released: 
 pub(crate) struct FoundRun {
     /// The run's node.
     pub path: String,
-    /// Host and process of the run, as far as it can be read.
+    /// Host and process of the run.
     pub owner: String,
 }
 
-/// The runs below `root` that have ended without removing their nodes.
-pub(crate) fn find_leftovers(hosts: &[Endpoint], root: &str) -> Result<Vec<FoundRun>, ClientError> {
-    let mut client = connect(hosts, Session::new(SESSION_TIMEOUT))?;
-    let found = runs(&mut client, root, false)?;
-    client.close().map(|()| found)
+/// The children of a root that belong to runs, or may. Each list is sorted by path.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    pub locked: Vec<FoundRun>,
+    pub finished: Vec<FoundRun>,
+    /// See [`Ownership::Unproven`].
+    pub unproven: Vec<String>,
+    /// Nodes with the name of a run that this session may not read.
+    pub unreadable: Vec<String>,
+}
+
+/// Finds the runs below `root`.
+pub(crate) fn inventory(client: &mut BlockingClient, root: &str) -> Result<Inventory, ClientError> {
+    // One listing is enough, because a lock is older than the run's node.
+    let mut paths = children(client, root)?;
+    paths.sort_unstable();
+    let is_own_root = get(client, root)?.as_deref() == Some(ROOT_MARKER);
+
+    let mut inventory = Inventory::default();
+    for path in paths.iter().filter(|path| has_run_name(path)) {
+        let data = match get(client, path) {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                inventory.unreadable.push(path.clone());
+                continue;
+            }
+            other => other?.unwrap_or_default(),
+        };
+        let is_locked = paths.binary_search(&lock_of(path)).is_ok();
+        match classify(path, &data, is_own_root) {
+            Ownership::Run(owner) => {
+                let runs = if is_locked { &mut inventory.locked } else { &mut inventory.finished };
+                runs.push(FoundRun { path: path.clone(), owner: owner.to_owned() });
+            }
+            Ownership::Unproven if !is_locked => inventory.unproven.push(path.clone()),
+            Ownership::Unproven | Ownership::Foreign => {}
+        }
+    }
+    Ok(inventory)
+}
+
+/// Removes a finished run. Returns the number of its nodes, or `None` if another run has adopted it.
+pub(crate) fn remove_run(
+    session: &mut ControlSession,
+    run: &str,
+    progress: &Progress,
+    stop: &AtomicBool,
+) -> Result<Option<u64>, SetupError> {
+    let reusable = format!("{run}/{REUSABLE}");
+    if session.retry(stop, |client| get(client, &reusable))?.is_some() {
+        match session.retry(stop, |client| lock(client, run)) {
+            Err(error) if error.code() == Some(ErrorCode::NodeExists) => return Ok(None),
+            other => tolerate(other, ErrorCode::EphemeralOnLocalSession)?,
+        }
+    }
+
+    let nodes = remove_tree(session, run, progress, stop)?;
+    session.retry(stop, |client| unlock(client, run))?;
+    Ok(Some(nodes))
+}
+
+/// Removes the root and its ancestors, as far as they are empty and a run created them.
+pub(crate) fn remove_root(client: &mut BlockingClient, root: &str) -> Result<(), ClientError> {
+    let mut path = root;
+    while !path.is_empty() {
+        match get(client, path) {
+            Ok(Some(data)) if data == ROOT_MARKER && children(client, path)?.is_empty() => match delete(client, path) {
+                Err(error) if error.code() == Some(ErrorCode::NotEmpty) => break,
+                other => other?,
+            },
+            Ok(None) => {}
+            Err(error) if is_connection_loss(&error) => return Err(error),
+            _ => break,
+        }
+        path = parent(path);
+    }
+    Ok(())
 }
 
 /// The lock of the run with this node.
@@ -185,81 +263,88 @@ pub(crate) fn lock_of(run: &str) -> String {
     format!("{root}/{}", name.replacen(RUN_PREFIX, LOCK, 1))
 }
 
-/// The runs below `root` that have a lock, or those that have none. They are sorted by their nodes.
-pub(crate) fn runs(client: &mut BlockingClient, root: &str, locked: bool) -> Result<Vec<FoundRun>, ClientError> {
-    // One reading of the names is enough, because a lock is older than the run's node.
-    let mut names = children(client, root)?;
-    names.sort_unstable();
-    let is_locked = |path: &String| names.binary_search(&lock_of(path)).is_ok();
-    let is_own_root = readable_data(client, root)? == ROOT_MARKER;
+fn parent(path: &str) -> &str {
+    path.rsplit_once('/').unwrap_or_default().0
+}
 
-    let mut found = Vec::new();
-    for path in names.iter().filter(|path| has_run_name(path) && is_locked(path) == locked) {
-        if let Ownership::Run(owner) = classify(path, &readable_data(client, path)?, is_own_root) {
-            found.push(FoundRun { path: path.clone(), owner: owner.to_owned() });
+/// Calls `create_node`, which needs the parent of `path`, and creates only those ancestors that turn out to be missing.
+fn with_parents(
+    client: &mut BlockingClient,
+    path: &str,
+    create_node: &impl Fn(&mut BlockingClient) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    // Another run may remove the root as soon as it is empty, so an ancestor may be missing more than once.
+    let mut missing: Vec<&str> = Vec::new();
+    loop {
+        let result = match missing.last() {
+            Some(ancestor) => tolerate(client.request(&create(ancestor, ROOT_MARKER)), ErrorCode::NodeExists),
+            None => create_node(client),
+        };
+        let next = parent(missing.last().copied().unwrap_or(path));
+        match result {
+            Err(error) if error.code() == Some(ErrorCode::NoNode) && !next.is_empty() => missing.push(next),
+            Ok(()) if !missing.is_empty() => missing.truncate(missing.len() - 1),
+            other => return other,
         }
     }
-    Ok(found)
 }
 
-/// The data of a node; empty if the server refuses the read.
-fn readable_data(client: &mut BlockingClient, path: &str) -> Result<Vec<u8>, ClientError> {
-    match client.request(&Request::GetData(PathWatch { path, watch: false })) {
-        Ok(Response::Data(Some(data), _)) => Ok(data.to_vec()),
-        Err(error) if error.code().is_none() => Err(error),
-        _ => Ok(Vec::new()),
-    }
-}
+/// Creates the node of a run. An existing one is accepted only if an earlier attempt of this process created it.
+fn create_run(client: &mut BlockingClient, path: &str, is_restricted: bool) -> Result<(), ClientError> {
+    let creator = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
+    let acl = if is_restricted { AclList::from_encoded(&creator).expect("a valid ACL") } else { AclList::OPEN };
+    let data = marker(path).into_bytes();
 
-/// Removes all runs without a lock, and the root if nothing else is there. Passes each removed run to
-/// `removed`, with the number of its nodes.
-pub(crate) fn clean(
-    hosts: &[Endpoint],
-    root: &str,
-    identity: Option<&str>,
-    progress: &Progress,
-    stop: &AtomicBool,
-    mut removed: impl FnMut(&FoundRun, u64),
-) -> Result<(), SetupError> {
-    let mut client = connect_as(hosts, identity)?;
-    for run in runs(&mut client, root, false)? {
-        let nodes = remove_tree(&mut client, &run.path, progress, stop)?;
-        removed(&run, nodes);
-    }
-    remove_root(&mut client, root)?;
-    Ok(client.close()?)
-}
-
-fn create_root(client: &mut BlockingClient, root: &str) -> Result<(), ClientError> {
-    for (end, _) in root.match_indices('/').skip(1).chain([(root.len(), "")]) {
-        match client.request(&create(&root[..end], ROOT_MARKER)) {
-            Err(error) if error.code() != Some(ErrorCode::NodeExists) => return Err(error),
-            _ => {}
+    let result = client.request(&Request::Create(CreateRequest { path, data: Some(&data), acl, flags: 0 })).map(drop);
+    match result {
+        Err(error) if error.code() == Some(ErrorCode::NodeExists) && get(client, path)?.as_ref() == Some(&data) => {
+            Ok(())
         }
+        other => other,
+    }
+}
+
+/// Locks `run`. Fails with `NodeExists` if another session holds the lock.
+fn lock(client: &mut BlockingClient, run: &str) -> Result<(), ClientError> {
+    let request = CreateRequest { path: &lock_of(run), data: Some(&[]), acl: AclList::OPEN, flags: EPHEMERAL };
+    let result = client.request(&Request::Create(request)).map(drop);
+    match result {
+        Err(error) if error.code() == Some(ErrorCode::NodeExists) && holds_lock(client, run)? => Ok(()),
+        other => other,
+    }
+}
+
+fn lock_if_reusable(client: &mut BlockingClient, run: &str, description: &str) -> Result<bool, ClientError> {
+    let reusable = format!("{run}/{REUSABLE}");
+    if get(client, &reusable)?.as_deref() != Some(description.as_bytes()) {
+        return Ok(false);
+    }
+    lock(client, run)?;
+
+    // `--clean` may have held the lock in between.
+    let is_intact = get(client, &reusable)?.is_some();
+    if !is_intact {
+        unlock(client, run)?;
+    }
+    Ok(is_intact)
+}
+
+fn holds_lock(client: &mut BlockingClient, run: &str) -> Result<bool, ClientError> {
+    let id = client.session().id;
+    match client.request(&Request::Exists(PathWatch { path: &lock_of(run), watch: false })) {
+        Ok(Response::Stat(stat)) => Ok(stat.ephemeral_owner == id),
+        Err(error) if is_connection_loss(&error) => Err(error),
+        _ => Ok(false),
+    }
+}
+
+fn unlock(client: &mut BlockingClient, run: &str) -> Result<(), ClientError> {
+    if holds_lock(client, run)? {
+        delete(client, &lock_of(run))?;
     }
     Ok(())
 }
 
-fn create_lock(client: &mut BlockingClient, path: &str) -> Result<(), ClientError> {
-    let lock = CreateRequest { path, data: Some(&[]), acl: AclList::OPEN, flags: EPHEMERAL };
-    client.request(&Request::Create(lock)).map(drop)
-}
-
-/// Removes the root and its parents, as far as they are empty and a run has created them.
-fn remove_root(client: &mut BlockingClient, root: &str) -> Result<(), ClientError> {
-    let mut path = root;
-    while !path.is_empty() {
-        match client.request(&Request::GetData(PathWatch { path, watch: false })) {
-            Ok(Response::Data(Some(ROOT_MARKER), _)) => {}
-            Err(error) if error.code() == Some(ErrorCode::NoNode) => {}
-            other => return other.map(drop),
-        }
-        match client.request(&Request::Delete(PathVersion { path, version: -1 })) {
-            Err(error) if error.code() == Some(ErrorCode::NotEmpty) => return Ok(()),
-            Err(error) if error.code() != Some(ErrorCode::NoNode) => return Err(error),
-            _ => {}
-        }
-        path = &path[..path.rfind('/').unwrap_or(0)];
-    }
-    Ok(())
+fn delete(client: &mut BlockingClient, path: &str) -> Result<(), ClientError> {
+    tolerate(client.request(&Request::Delete(PathVersion { path, version: -1 })), ErrorCode::NoNode)
 }

@@ -10,12 +10,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
+use super::hosts::Hosts;
 use super::intervals::Window;
 use super::measure::{InFlight, Tally};
 use super::source::Source;
 use super::workload::generator::due_time;
 use super::workload::{Operation, Workload};
-use corral_net::Endpoint;
 use corral_net::client::{ClientError, Connection, Session, is_drained};
 use corral_proto::{Decoder, ErrorCode, EventType, MultiResult, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
 use mio::event::Event;
@@ -51,7 +51,7 @@ impl Clock {
 pub(crate) struct Context {
     pub registry: Registry,
     pub clock: Clock,
-    pub hosts: Vec<Endpoint>,
+    pub hosts: Hosts,
     /// Number of clients of all threads.
     pub connections: usize,
     pub session_timeout: Duration,
@@ -263,10 +263,7 @@ impl Client {
             }
             if !was_open && connection.is_ready() {
                 (self.session, self.sent_at) = (connection.session(), now);
-                if let Some(identity) = context.workload.identity() {
-                    connection.authenticate(identity);
-                    self.pending_setup_replies += 1;
-                }
+                self.pending_setup_replies += context.hosts.authenticate(connection);
                 if let Some(path) = context.workload.watched_by(self.index) {
                     connection.watch_tree(&path);
                     self.pending_setup_replies += 1;

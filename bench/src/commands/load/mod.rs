@@ -16,6 +16,7 @@
 pub(crate) mod answer_gaps;
 pub(crate) mod budget;
 pub(crate) mod events;
+pub(crate) mod hosts;
 pub(crate) mod intervals;
 pub(crate) mod measure;
 pub(crate) mod observe;
@@ -33,8 +34,10 @@ pub(crate) mod workload;
 
 mod alarm;
 mod claim;
+mod cleanup;
 mod client;
 mod embedded;
+mod footprint;
 mod hdr;
 mod local_servers;
 mod ownership;
@@ -58,15 +61,16 @@ use crate::host::live_servers;
 use crate::host::scratch::ScratchDir;
 use crate::host::volume::VolumeGuard;
 use corral_engine::disk::filesystem::FileSystem;
-use corral_net::client::endpoints;
-use corral_net::{ClientSecurity, Endpoint};
-use options::{LoadOptions, RunOptions};
+use corral_net::ClientSecurity;
+use hosts::Hosts;
+use options::LoadOptions;
 use progress::Progress;
 use rendezvous::Rendezvous;
 use report::Outcome;
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use setup::{SetupError, connect_as, create_nodes};
+use setup::{SetupError, create_nodes};
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -100,7 +104,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
         return Err(format!("there is no process {pid} (--server-pid)"));
     }
     if options.clean {
-        return clean(options, &stop).map(|()| 0);
+        return cleanup::clean(options, &stop).map(|()| 0);
     }
     let output = Output::open(options.run.json.as_deref())?;
     let hgrm = options.run.hgrm.as_deref().map(output::create).transpose()?;
@@ -133,7 +137,7 @@ impl From<String> for Failure {
     }
 }
 
-/// What happened around the embedded server during a run.
+/// What happened around a run, mostly to the embedded server.
 #[derive(Default)]
 struct Incidents {
     /// The error with which it ended.
@@ -156,6 +160,7 @@ fn load_once(
     let Outcome { mut report, latencies, log_error, .. } = outcome;
     let out_of_space = out_of_space.filter(|_| report.interrupted);
     if report.seconds == 0.0 {
+        print_warnings(&warnings);
         return Err(match out_of_space {
             Some(why) => Failure::OutOfSpace(format!("nothing was measured after the --warmup: {why}")),
             None => Failure::Other("interrupted before the measurement started".to_owned()),
@@ -164,6 +169,7 @@ fn load_once(
     server_failed.iter().for_each(|why| report.server_failed(why));
     out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
     report.warnings.extend(warnings);
+    report.warnings.extend(options.recording.as_ref().and_then(|recording| recording.warning()));
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
@@ -217,16 +223,26 @@ fn with_workers<T>(
     stop: &Arc<AtomicBool>,
     body: impl FnOnce(&Run<'_>) -> Result<T, String>,
 ) -> Result<(T, Incidents), Failure> {
-    let coordinators = reached(&options.coordinate, &options.run)?;
-    let rendezvous = options.workers.map(|count| Rendezvous::join(count, options, &coordinators, stop)).transpose()?;
-    let done = with_servers(options, stop, rendezvous.as_ref(), body);
+    let rendezvous = options.workers.map(|count| Rendezvous::join(count, options, stop)).transpose()?;
+    let mut done = with_servers(options, stop, rendezvous.as_ref(), body);
     if let Some(rendezvous) = rendezvous {
         if done.is_ok() {
             rendezvous.wait_for_readers();
         }
-        rendezvous.leave();
+        let leftover = rendezvous.leave();
+        match &mut done {
+            Ok((_, incidents)) => incidents.warnings.extend(leftover),
+            Err(_) => print_warnings(leftover.as_slice()),
+        }
     }
     done
+}
+
+/// Prints the warnings of a run that ends without a report.
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        print_stderr(&format!("WARNING: {warning}"));
+    }
 }
 
 /// Calls `body` with the servers of `--hosts`, or with one that is started for it.
@@ -238,9 +254,16 @@ fn with_servers<T>(
 ) -> Result<(T, Incidents), Failure> {
     let progress = Progress::start();
     if !options.run.hosts.is_empty() {
-        let (hosts, names) = (reached(&options.run.hosts, &options.run)?, options.run.hosts.clone());
-        let run = Run { options, hosts: &hosts, names, storage: None, embedded: false, stop, progress, rendezvous };
-        return Ok((body(&run)?, Incidents::default()));
+        let hosts = Hosts::all_of(&options.run.hosts, options)?;
+        let names = options.run.hosts.clone();
+        let run = Run { names, embedded: false, rendezvous, ..own_run(&hosts, options, progress, stop) };
+        let done = body(&run);
+
+        let warnings = Vec::from_iter(run.leftover.take());
+        if done.is_err() {
+            print_warnings(&warnings);
+        }
+        return Ok((done?, Incidents { warnings, ..Incidents::default() }));
     }
     let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
     let dir = ScratchDir::make(parent, "")?;
@@ -248,15 +271,18 @@ fn with_servers<T>(
     let other_dirs = options.run.settings.iter().filter_map(|setting| live_servers::data_dir(setting)).map(Path::new);
     let mut guard = VolumeGuard::start([parent].into_iter().chain(other_dirs), stop)?;
     let (server, small_segments) = embedded::start(dir.path(), &options.run.settings, guard.tightest())?;
-    let hosts = [match (options.run.client.security()?.tls, server.secure_address()) {
-        (None, _) => server.address().into(),
-        (Some(tls), Some(address)) => Endpoint::with_tls(address, "localhost", &tls)?,
+    let security = options.run.client.security()?;
+    let address = match (&security.tls, server.secure_address()) {
+        (None, _) => server.address(),
+        (Some(_), Some(address)) => address,
         (Some(_), None) => {
             return Err("the embedded server has no TLS port: add -o secureClientPort=0".to_owned().into());
         }
-    }];
-    let names = vec![hosts[0].address.to_string()];
-    let done = body(&Run { options, hosts: &hosts, names, storage, embedded: true, stop, progress, rendezvous });
+    };
+    // A SASL login is meant for the user's own servers: the embedded one has no accounts.
+    let security = ClientSecurity { login: None, ..security };
+    let hosts = Hosts::own(vec![security.endpoint(address, "localhost")?], options);
+    let done = body(&Run { storage, rendezvous, ..own_run(&hosts, options, progress, stop) });
     let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
     let warnings = guard.warnings().into_iter().chain(small_segments).collect();
     match (done, server_failed, guard.finish()) {
@@ -265,45 +291,6 @@ fn with_servers<T>(
         (Err(_), Some(why), None) => Err(why.into()),
         (done, server_failed, out_of_space) => Ok((done?, Incidents { server_failed, out_of_space, warnings })),
     }
-}
-
-/// The addresses of hosts to which the options say how to connect.
-fn reached(names: &[String], options: &RunOptions) -> Result<Vec<Endpoint>, String> {
-    find(names, &options.client.security()?)
-}
-
-/// The addresses of all hosts. Each must reply.
-pub(crate) fn find(names: &[String], security: &ClientSecurity) -> Result<Vec<Endpoint>, String> {
-    let mut hosts = Vec::new();
-    for host in names {
-        // A name with several addresses (localhost: IPv6, IPv4) is one server. Use the address that replies.
-        let mut addresses = endpoints(host, security).map_err(|error| error.to_string())?;
-        let reached = connect_as(&addresses, None).map_err(|error| error.to_string())?;
-        addresses.retain(|endpoint| endpoint.address == reached.address());
-        hosts.extend(addresses.into_iter().next());
-        reached.close().map_err(|error| error.to_string())?;
-    }
-    Ok(hosts)
-}
-
-/// Removes the nodes that ended runs have left.
-fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
-    let (root, identity) = (&options.run.root, options.auth.as_deref());
-    let mut lines = String::new();
-    let (hosts, progress) = (reached(&options.run.hosts, &options.run)?, Progress::start());
-    let cleaned = claim::clean(&hosts, root, identity, &progress, stop, |run, nodes| {
-        lines += &format!("removed {} of {}: {nodes} nodes\n", run.path, run.owner);
-    });
-    progress.clear();
-    if lines.is_empty() && cleaned.is_ok() {
-        lines = format!("no finished run has left nodes below {root}\n");
-    }
-    output::print(&lines)?;
-    cleaned.map_err(|error| format!("cannot remove everything below {root}: {error}"))
-}
-
-fn without_tls(hosts: &[SocketAddr]) -> Vec<Endpoint> {
-    hosts.iter().map(|host| (*host).into()).collect()
 }
 
 /// The node below which [`fill`] works.
@@ -319,7 +306,10 @@ pub(crate) fn fill(
 ) -> Result<(), String> {
     let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
     let workload = Workload::new(options.shape(), FILLED);
-    create_nodes(&without_tls(hosts), &workload, 1, progress, stop)
+    let hosts = Hosts::plaintext(hosts, &options);
+    let root = hosts.session().retry(stop, |client| setup::put(client, FILLED, &[]));
+    root.map_err(SetupError::from)
+        .and_then(|()| create_nodes(&hosts, &workload, 1, progress, stop))
         .map_err(|error| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options)))
 }
 
@@ -331,14 +321,12 @@ pub(crate) fn write_log(
     stop: &AtomicBool,
 ) -> Result<(), String> {
     const STEP: usize = 1 << 20;
-    let write = || {
-        let mut client = setup::connect_as(&without_tls(hosts), None)?;
-        for _ in (0..bytes / STEP).take_while(|_| !is_late()) {
-            setup::write_log(&mut client, FILLED, STEP, stop)?;
-        }
-        Ok(client.close()?)
-    };
-    write().map_err(|error: SetupError| format!("cannot write to the log: {error}"))
+    let mut session = Hosts::plaintext(hosts, &LoadOptions::plain()).session();
+    for _ in (0..bytes / STEP).take_while(|_| !is_late()) {
+        setup::write_log(&mut session, FILLED, STEP, stop)
+            .map_err(|error| format!("cannot write to the log: {error}"))?;
+    }
+    Ok(())
 }
 
 /// Runs the load against servers that the caller has started and will stop.
@@ -348,7 +336,7 @@ pub(crate) fn against(
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Outcome, String> {
-    own_run(&without_tls(hosts), options, progress, stop).measure()
+    own_run(&Hosts::plaintext(hosts, options), options, progress, stop).measure()
 }
 
 /// Fills the tree of a load with `--reuse` on such servers, so that later loads start without a delay.
@@ -358,17 +346,22 @@ pub(crate) fn prepare(
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<(), String> {
-    own_run(&without_tls(hosts), options, progress, stop).with_nodes(|_| Ok(()))
+    own_run(&Hosts::plaintext(hosts, options), options, progress, stop).with_nodes(|_| Ok(()))
 }
 
-fn own_run<'a>(
-    hosts: &'a [Endpoint],
-    options: &'a LoadOptions,
-    progress: Progress,
-    stop: &'a Arc<AtomicBool>,
-) -> Run<'a> {
+fn own_run<'a>(hosts: &'a Hosts, options: &'a LoadOptions, progress: Progress, stop: &'a Arc<AtomicBool>) -> Run<'a> {
     let names = hosts.iter().map(|host| host.address.to_string()).collect();
-    Run { options, hosts, names, storage: None, embedded: true, stop, progress, rendezvous: None }
+    Run {
+        options,
+        hosts,
+        names,
+        storage: None,
+        embedded: true,
+        stop,
+        progress,
+        rendezvous: None,
+        leftover: RefCell::default(),
+    }
 }
 
 /// Raises the limit of open files as far as the system allows. Returns the new limit.

@@ -131,7 +131,7 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, default_value = "uniform", hide_possible_values = true)]
     pub distribution: KeyChoice,
 
-    /// Authenticate the clients with the digest scheme, and restrict access to the run's nodes to that identity
+    /// Authenticate every session with the digest scheme, and restrict access to the run's nodes to that identity
     #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
     pub auth: Option<String>,
 
@@ -360,7 +360,7 @@ fn parse_ratio(text: &str) -> Result<f64, String> {
     ratio.ok_or_else(|| "expected a number from 0 to 1".to_owned())
 }
 
-fn parse_auth(text: &str) -> Result<String, String> {
+pub(super) fn parse_auth(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         Some((user, _)) if !user.is_empty() => Ok(text.to_owned()),
         _ => Err("expected user:password".to_owned()),

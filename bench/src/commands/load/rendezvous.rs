@@ -19,20 +19,17 @@
 
 #![expect(clippy::disallowed_methods, reason = "workers wait for each other, for a limited time")]
 
-use super::claim::{self, Claim, FoundRun, lock_of};
+use super::claim::{self, Claim, FoundRun, Leftover, lock_of};
+use super::cleanup;
+use super::hosts::{ControlSession, Hosts};
 use super::options::LoadOptions;
-use super::ownership::marker;
 use super::plan::Arrivals;
 use super::progress::Progress;
 use super::report::Parameters;
-use super::setup::{SESSION_TIMEOUT, SetupError, connect, create};
+use super::setup::{SetupError, get, put};
 use super::workload::Workload;
 use crate::cli::output::print_stderr;
-use corral_net::Endpoint;
-use corral_net::client::{BlockingClient, ClientError, Session};
-use corral_proto::request::PathWatch;
-use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Request};
+use corral_net::client::{BlockingClient, ClientError};
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -43,15 +40,15 @@ use std::time::{Duration, Instant};
 const PART_BYTES: usize = 512 << 10;
 /// Pause between two looks at another worker. The workers begin within about this time.
 const PAUSE: Duration = Duration::from_millis(5);
-/// How long the ensemble may be without a leader.
-const OUTAGE: Duration = Duration::from_secs(30);
+/// How long an interrupted worker waits to see whether the others were interrupted too.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a worker that has finished waits until the others have its result.
 const FAREWELL: Duration = Duration::from_secs(20);
 
 /// The workers of a load, as one of them sees them.
 pub(crate) struct Rendezvous<'a> {
-    hosts: &'a [Endpoint],
-    client: RefCell<Option<BlockingClient>>,
+    options: &'a LoadOptions,
+    session: RefCell<ControlSession>,
     claim: Claim,
     /// All workers, this one included.
     workers: Vec<FoundRun>,
@@ -62,24 +59,15 @@ pub(crate) struct Rendezvous<'a> {
 
 impl<'a> Rendezvous<'a> {
     /// Waits until `count` workers are there, and checks that all have the same settings.
-    pub(crate) fn join(
-        count: usize,
-        options: &LoadOptions,
-        hosts: &'a [Endpoint],
-        stop: &'a AtomicBool,
-    ) -> Result<Rendezvous<'a>, String> {
-        let root = format!("{}/workers", options.run.root);
-        // Nobody needs what killed workers have left.
-        let claim = claim::clean(hosts, &root, None, &Progress::hidden(), stop, |_, _| ())
-            .and_then(|()| Ok(Claim::stake(hosts, &root)?));
-        let claim = claim.map_err(|error| cannot(&error))?;
-        if !claim.is_locked {
-            return Err(format!("cannot coordinate with the other workers: {}", claim::NO_LOCK));
-        }
-        let mut rendezvous =
-            Rendezvous { hosts, client: RefCell::default(), claim, workers: Vec::new(), loads: Cell::new(0), stop };
+    pub(crate) fn join(count: usize, options: &'a LoadOptions, stop: &'a AtomicBool) -> Result<Rendezvous<'a>, String> {
+        let hosts = Hosts::any_of(&options.coordinate, options)?;
+        let root = cleanup::workers_root(options);
+        let claim = Claim::stake(&hosts, &root, stop).map_err(|error| cannot(&error.into()))?;
+
+        let session = RefCell::new(hosts.session());
+        let mut rendezvous = Rendezvous { options, session, claim, workers: Vec::new(), loads: Cell::new(0), stop };
         let met = rendezvous
-            .ask(|client| put(client, &rendezvous.claim.path(), marker(&rendezvous.claim.path()).as_bytes()))
+            .remove_dead_workers(&root)
             .and_then(|()| rendezvous.publish("settings", &settings(count, options).to_string()))
             .and_then(|()| rendezvous.wait_for_workers(count, &root, options.join_within))
             .and_then(|workers| {
@@ -89,17 +77,31 @@ impl<'a> Rendezvous<'a> {
         match met {
             Ok(()) => Ok(rendezvous),
             Err(why) => {
-                rendezvous.leave();
+                if let Some(warning) = rendezvous.leave() {
+                    print_stderr(&format!("WARNING: {warning}"));
+                }
                 Err(why)
             }
         }
+    }
+
+    /// Removes what killed workers have left. Fails if there are no locks, which tell them from live ones.
+    fn remove_dead_workers(&self, root: &str) -> Result<(), String> {
+        if !self.claim.is_locked {
+            return Err(format!("cannot coordinate with the other workers: {}", claim::NO_LOCK));
+        }
+        for worker in self.ask(|client| claim::inventory(client, root))?.finished {
+            claim::remove_run(&mut self.session.borrow_mut(), &worker.path, &Progress::hidden(), self.stop)
+                .map_err(|error| cannot(&error))?;
+        }
+        Ok(())
     }
 
     fn wait_for_workers(&self, count: usize, root: &str, timeout: Duration) -> Result<Vec<FoundRun>, String> {
         print_stderr(&format!("waiting for {count} workers below {root}"));
         let begin = Instant::now();
         loop {
-            let found = self.ask(|client| claim::runs(client, root, true))?;
+            let found = self.ask(|client| claim::inventory(client, root))?.locked;
             let names = || found.iter().map(|worker| worker.owner.as_str()).collect::<Vec<_>>().join("; ");
             if found.len() == count {
                 return Ok(found);
@@ -241,11 +243,25 @@ impl<'a> Rendezvous<'a> {
         }
     }
 
-    /// Removes what this worker has published.
-    pub(crate) fn leave(self) {
-        let _ = self.client.take().map(BlockingClient::close);
-        // What cannot be removed now, the next workers remove.
-        let _ = self.claim.release(self.hosts, None, false, &Progress::hidden());
+    /// Waits briefly for all other workers to exit. Returns true if they have.
+    pub(crate) fn wait_until_alone(&self) -> bool {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        for worker in self.workers.iter().filter(|worker| worker.path != self.claim.path()) {
+            while self.ask(|client| get(client, &lock_of(&worker.path))) != Ok(None) {
+                if Instant::now() >= deadline {
+                    return false;
+                }
+                sleep(PAUSE * 10);
+            }
+        }
+        true
+    }
+
+    /// Removes what this worker has published. Returns a warning if something stays behind.
+    pub(crate) fn leave(self) -> Option<String> {
+        let Leftover { path, error } = self.claim.release(false, &Progress::hidden()).err()?;
+        let reason = format!("could not be removed ({error})");
+        Some(cleanup::leftover(&path, &reason, &self.options.coordinate, self.options))
     }
 
     fn pause(&self, time: Duration) -> Result<(), String> {
@@ -258,19 +274,7 @@ impl<'a> Rendezvous<'a> {
 
     /// Runs `act`, again if the connection is lost. So `act` must not mind that it was carried out already.
     fn ask<T>(&self, act: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> Result<T, String> {
-        let begin = Instant::now();
-        loop {
-            let client = self.client.take().map_or_else(|| connect(self.hosts, Session::new(SESSION_TIMEOUT)), Ok);
-            let done = client.and_then(|mut client| {
-                let done = act(&mut client)?;
-                self.client.replace(Some(client));
-                Ok(done)
-            });
-            match done {
-                Err(error) if error.code().is_none() && begin.elapsed() < OUTAGE => self.pause(PAUSE * 20)?,
-                done => return done.map_err(|error| cannot(&error.into())),
-            }
-        }
+        self.session.borrow_mut().retry(self.stop, act).map_err(|error| cannot(&error.into()))
     }
 }
 
@@ -290,21 +294,4 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     settings["hosts"] = json!(options.run.hosts);
     settings["version"] = json!(env!("CARGO_PKG_VERSION"));
     settings
-}
-
-/// Creates a node, unless it exists.
-fn put(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<(), ClientError> {
-    match client.request(&create(path, data)) {
-        Err(error) if error.code() != Some(ErrorCode::NodeExists) => Err(error),
-        _ => Ok(()),
-    }
-}
-
-/// The data of a node; `None` if it does not exist.
-fn get(client: &mut BlockingClient, path: &str) -> Result<Option<Vec<u8>>, ClientError> {
-    match client.request(&Request::GetData(PathWatch { path, watch: false })) {
-        Ok(Response::Data(data, _)) => Ok(Some(data.unwrap_or_default().to_vec())),
-        Err(error) if error.code() != Some(ErrorCode::NoNode) => Err(error),
-        _ => Ok(None),
-    }
 }

@@ -14,10 +14,12 @@
 //!
 //! **Not here**: what a thread does ([`super::worker`]), how a report looks ([`crate::commands::load::report`]).
 
-use super::claim::{self, Claim};
+use super::claim::{self, Claim, Leftover};
+use super::cleanup;
 use super::client::Clock;
 use super::events::{Event, EventFinder, outliers};
 use super::hdr::LogFile;
+use super::hosts::Hosts;
 use super::intervals::{Merger, Window};
 use super::local_servers;
 use super::measure::Tally;
@@ -38,9 +40,10 @@ use crate::host::placement::Placement;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
-use corral_net::Endpoint;
+use corral_net::client::ClientError;
+use corral_proto::ErrorCode;
 use jiff::Timestamp;
-use std::fmt::Display;
+use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -59,7 +62,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A run against servers that exist.
 pub(crate) struct Run<'a> {
     pub options: &'a LoadOptions,
-    pub hosts: &'a [Endpoint],
+    pub hosts: &'a Hosts,
     /// The hosts as given on the command line.
     pub names: Vec<String>,
     pub storage: Option<FileSystem>,
@@ -68,6 +71,8 @@ pub(crate) struct Run<'a> {
     pub progress: Progress,
     /// The workers that share the load with this process.
     pub rendezvous: Option<&'a Rendezvous<'a>>,
+    /// A warning for the report if the run leaves nodes behind.
+    pub leftover: RefCell<Option<String>>,
 }
 
 impl Run<'_> {
@@ -84,12 +89,8 @@ impl Run<'_> {
             let workload = Arc::new(Workload::new(options.shape(), &nodes));
             return body(&Prepared { run: self, workload, machine: self.machine() });
         }
-        let cannot = |error: &dyn Display| format!("cannot prepare {}: {error}{}", options.run.root, hint(options));
-        let adopt = || Claim::adopt(self.hosts, &Workload::new(options.shape(), &options.run.root));
-        let adopted = options.reuse.then(adopt).transpose().map_err(|error| cannot(&error))?.flatten();
-        let is_adopted = adopted.is_some();
-        let claim =
-            adopted.map_or_else(|| Claim::stake(self.hosts, &options.run.root), Ok).map_err(|error| cannot(&error))?;
+
+        let (claim, is_adopted) = self.claim().map_err(|error| self.cannot_prepare(&error.into()))?;
         if !self.embedded {
             if !claim.is_locked {
                 self.progress.print_above(&format!(
@@ -97,33 +98,90 @@ impl Run<'_> {
                     claim::NO_LOCK
                 ));
             }
-            self.name_leftovers();
+            self.name_leftovers(&claim.path());
         }
         let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
         let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
-        let is_reusable = options.reuse && filled.is_ok();
+        let is_filled = filled.is_ok();
         let done = filled
-            .map_err(|error| cannot(&error))
+            .map_err(|error| self.cannot_prepare(&error))
             .and_then(|()| self.rendezvous.map_or(Ok(()), |rendezvous| rendezvous.publish("nodes", workload.root())))
             .and_then(|()| body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() }));
-        // The whole directory of an embedded server is deleted anyway. On other servers the nodes are removed
-        // after a failed run too, but the error of the run is reported first.
-        // If only this worker was interrupted, the others still use the nodes.
-        let is_used = self.rendezvous.is_some() && self.stop.load(Relaxed);
-        let keep = options.run.keep || self.embedded || is_used || is_reusable;
-        let released = claim.release(self.hosts, options.auth.as_deref(), keep, &self.progress);
-        if let (Ok(_), Err(error)) = (&done, released) {
-            self.progress.print_above(&format!("{} could not be removed: {error}", workload.root()));
-        }
+
+        self.leftover.replace(self.release(claim, is_filled));
         self.progress.clear();
         done
     }
 
+    /// Claims a node for the run. Also returns true if that is the filled tree of an earlier run.
+    fn claim(&self) -> Result<(Claim, bool), ClientError> {
+        let root = &self.options.run.root;
+        if self.options.reuse
+            && let Some(claim) = Claim::adopt(self.hosts, &Workload::new(self.options.shape(), root), self.stop)?
+        {
+            return Ok((claim, true));
+        }
+        Ok((Claim::stake(self.hosts, root, self.stop)?, false))
+    }
+
+    fn cannot_prepare(&self, error: &SetupError) -> String {
+        let advice = match error {
+            SetupError::Client(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                "; choose a --root that you may write to, or check --auth and --client-configuration"
+            }
+            _ => hint(self.options),
+        };
+        format!("cannot prepare {}: {error}{advice}", self.options.run.root)
+    }
+
+    /// Removes the run's nodes unless they are still needed. Returns a warning if any stay behind.
+    fn release(&self, claim: Claim, is_filled: bool) -> Option<String> {
+        if self.embedded {
+            // The server's whole directory is deleted anyway.
+            let _ = claim.release(true, &self.progress);
+            return None;
+        }
+
+        let path = claim.path();
+        let reason_to_keep = self.reason_to_keep(is_filled);
+        if reason_to_keep.is_none() && self.stop.load(Relaxed) {
+            // A second interrupt ends the process without a message.
+            let command = cleanup::command(&self.names, self.options);
+            self.progress.print_above(&format!("removing {path}; if you interrupt this too, finish with `{command}`"));
+        }
+
+        let warning = |path: &str, reason: &str| cleanup::leftover(path, reason, &self.names, self.options);
+        match claim.release(reason_to_keep.is_some(), &self.progress) {
+            Ok(()) => reason_to_keep.map(|reason| warning(&path, reason)),
+            Err(Leftover { path, error }) => Some(warning(&path, &format!("could not be removed ({error})"))),
+        }
+    }
+
+    fn reason_to_keep(&self, is_filled: bool) -> Option<&'static str> {
+        if self.options.run.keep {
+            Some("and its subtree were kept (--keep)")
+        } else if !is_filled {
+            None
+        } else if self.options.reuse {
+            Some("and its subtree were kept (--reuse)")
+        } else if self.stop.load(Relaxed) && self.rendezvous.is_some_and(|workers| !workers.wait_until_alone()) {
+            Some("and its subtree were kept for the workers that are still running")
+        } else {
+            None
+        }
+    }
+
     /// Creates the nodes of `workload`, and marks them for later runs if `--reuse` is set.
     fn fill(&self, claim: &Claim, workload: &Workload) -> Result<(), SetupError> {
+        if !self.embedded
+            && let Some(notice) = workload.footprint().notice()
+        {
+            self.progress.print_above(&notice);
+        }
+
         create_nodes(self.hosts, workload, self.options.connections, &self.progress, self.stop)?;
         if self.options.reuse {
-            claim.mark_reusable(self.hosts, workload)?;
+            claim.mark_reusable(self.hosts, workload, self.stop)?;
         }
         Ok(())
     }
@@ -134,10 +192,15 @@ impl Run<'_> {
     }
 
     /// Warns about nodes of earlier runs.
-    fn name_leftovers(&self) {
-        for run in claim::find_leftovers(self.hosts, &self.options.run.root).unwrap_or_default() {
-            self.progress
-                .print_above(&format!("WARNING: {} is left from {} (--clean removes it)", run.path, run.owner));
+    fn name_leftovers(&self, own: &str) {
+        let inventory =
+            self.hosts.session().retry(self.stop, |client| claim::inventory(client, &self.options.run.root));
+        let command = cleanup::command(&self.names, self.options);
+        for run in inventory.unwrap_or_default().finished {
+            if run.path != own {
+                let warning = format!("WARNING: {} is left from {}; remove it with `{command}`", run.path, run.owner);
+                self.progress.print_above(&warning);
+            }
         }
     }
 }
@@ -197,7 +260,7 @@ impl Prepared<'_> {
         let job = Job {
             clients,
             connections: options.connections,
-            hosts: hosts.to_vec(),
+            hosts: Hosts::clone(hosts),
             session_timeout: options.run.session_timeout,
             outstanding: options.outstanding(),
             rate: options.open_loop(),

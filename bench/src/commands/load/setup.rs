@@ -8,25 +8,21 @@
 //!
 //! **Not here**: the names ([`super::workload`]), which nodes may be removed ([`super::claim`]).
 
-use super::ownership::marker;
+use super::hosts::{ControlSession, Hosts};
 use super::progress::Progress;
 use super::workload::Workload;
-use corral_net::Endpoint;
-use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, Request};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 const BATCH_REQUESTS: usize = 256;
 const BATCH_BYTES: usize = 128 << 10;
 /// The number of paths that are in memory while a tree is filled.
 const CHUNK: usize = 8 * BATCH_REQUESTS;
-const TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Timeout of the sessions that create and remove nodes.
-pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a node is listed before its removal fails. Late requests of a load can still add children.
+const LISTINGS_MAX: usize = 3;
 
 /// Why the nodes could not be created or removed.
 #[derive(Debug, thiserror::Error)]
@@ -37,31 +33,9 @@ pub(crate) enum SetupError {
     Interrupted,
 }
 
-/// Connects to the first host that replies, to create or continue `session`.
-pub(crate) fn connect(hosts: &[Endpoint], session: Session) -> Result<BlockingClient, ClientError> {
-    let mut failed = None;
-    for host in hosts {
-        match BlockingClient::connect(host, session, TIMEOUT) {
-            Ok(client) => return Ok(client),
-            Err(error @ ClientError::SessionExpired { .. }) => return Err(error),
-            Err(error) => failed = Some(error),
-        }
-    }
-    Err(failed.expect("there is at least one host"))
-}
-
-/// Connects in a new session. Authenticates as `identity` (`user:password`) if it is given.
-pub(crate) fn connect_as(hosts: &[Endpoint], identity: Option<&str>) -> Result<BlockingClient, ClientError> {
-    let mut client = connect(hosts, Session::new(SESSION_TIMEOUT))?;
-    if let Some(identity) = identity {
-        client.request(&Request::Auth { scheme: Some("digest"), auth: Some(identity.as_bytes()) })?;
-    }
-    Ok(client)
-}
-
-/// Creates the nodes that the workload needs for this number of connections.
+/// Creates the nodes that the workload needs below its root for this number of connections.
 pub(crate) fn create_nodes(
-    hosts: &[Endpoint],
+    hosts: &Hosts,
     workload: &Workload,
     connections: usize,
     progress: &Progress,
@@ -69,52 +43,88 @@ pub(crate) fn create_nodes(
 ) -> Result<(), SetupError> {
     progress.expect(workload.keys());
     progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
-    let mut client = connect_as(hosts, workload.identity())?;
-    client.request(&workload.create(workload.root(), marker(workload.root()).as_bytes()))?;
+    let mut session = hosts.session();
     let mut nodes = workload.nodes(connections).peekable();
     while nodes.peek().is_some() {
         let chunk: Vec<(String, &[u8])> = nodes.by_ref().take(CHUNK).collect();
-        in_batches(&mut client, stop, chunk.len(), |index| workload.create(&chunk[index].0, chunk[index].1), &[])?;
+        let create = |index: usize| workload.create(&chunk[index].0, chunk[index].1);
+        // A node exists already if only the reply to its creation was lost.
+        in_batches(&mut session, stop, chunk.len(), create, &[ErrorCode::NodeExists])?;
         progress.advance(chunk.len());
     }
-    Ok(client.close()?)
+    Ok(())
 }
 
 /// Sets `path` to long values until the servers have logged about `bytes` bytes.
 pub(crate) fn write_log(
-    client: &mut BlockingClient,
+    session: &mut ControlSession,
     path: &str,
     bytes: usize,
     stop: &AtomicBool,
 ) -> Result<(), SetupError> {
     let data = vec![b'x'; BATCH_BYTES / 2];
     let set = |_| Request::SetData(SetDataRequest { path, data: Some(&data), version: -1 });
-    in_batches(client, stop, bytes / data.len(), set, &[]).map(drop)
+    in_batches(session, stop, bytes / data.len(), set, &[]).map(drop)
 }
 
 /// Removes a node and everything below it. Returns the number of removed nodes. Nodes that somebody else
 /// removes meanwhile are no error. The progress bar counts the subtrees of the node.
 pub(crate) fn remove_tree(
-    client: &mut BlockingClient,
+    session: &mut ControlSession,
     path: &str,
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<u64, SetupError> {
     progress.phase("clean-up", format!("removing {path}"));
-    let children = children(client, path)?;
-    let delete = |path| Request::Delete(PathVersion { path, version: -1 });
-    let gone = [ErrorCode::NotEmpty, ErrorCode::NoNode];
-    let refused = in_batches(client, stop, children.len(), |index| delete(&children[index]), &gone)?;
-    let mut removed = (children.len() - refused.len()) as u64;
-    progress.expect(refused.len());
-    for index in refused {
-        removed += remove_tree(client, &children[index], &Progress::hidden(), stop)?;
-        progress.advance(1);
+    let mut removed = 0;
+    let mut listings = 0;
+    loop {
+        let children = session.retry(stop, |client| children(client, path))?;
+        listings += 1;
+
+        let tolerated = [ErrorCode::NotEmpty, ErrorCode::NoNode];
+        let refused = in_batches(session, stop, children.len(), |index| delete(&children[index]), &tolerated)?;
+        removed += (children.len() - refused.len()) as u64;
+        progress.expect(refused.len());
+        for (index, code) in refused {
+            if code == ErrorCode::NotEmpty {
+                removed += remove_tree(session, &children[index], &Progress::hidden(), stop)?;
+            }
+            progress.advance(1);
+        }
+
+        match session.retry(stop, |client| client.request(&delete(path)).map(drop)) {
+            Ok(()) => return Ok(removed + 1),
+            Err(error) if error.code() == Some(ErrorCode::NoNode) => return Ok(removed),
+            Err(error) if error.code() == Some(ErrorCode::NotEmpty) && listings < LISTINGS_MAX => {}
+            Err(error) => return Err(error.into()),
+        }
     }
-    match client.request(&delete(path)) {
-        Ok(_) => Ok(removed + 1),
-        Err(error) if error.code() == Some(ErrorCode::NoNode) => Ok(removed),
-        Err(error) => Err(error.into()),
+}
+
+fn delete(path: &str) -> Request<'_> {
+    Request::Delete(PathVersion { path, version: -1 })
+}
+
+/// Treats a refusal with `code` as a success.
+pub(crate) fn tolerate<T>(result: Result<T, ClientError>, code: ErrorCode) -> Result<(), ClientError> {
+    match result {
+        Err(error) if error.code() != Some(code) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a node, unless it exists.
+pub(crate) fn put(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<(), ClientError> {
+    tolerate(client.request(&create(path, data)), ErrorCode::NodeExists)
+}
+
+/// The data of a node; `None` if it does not exist.
+pub(crate) fn get(client: &mut BlockingClient, path: &str) -> Result<Option<Vec<u8>>, ClientError> {
+    match client.request(&Request::GetData(PathWatch { path, watch: false })) {
+        Ok(Response::Data(data, _)) => Ok(Some(data.unwrap_or_default().to_vec())),
+        Err(error) if error.code() != Some(ErrorCode::NoNode) => Err(error),
+        _ => Ok(None),
     }
 }
 
@@ -129,39 +139,45 @@ pub(crate) fn children(client: &mut BlockingClient, path: &str) -> Result<Vec<St
 }
 
 /// Sends `count` requests. Returns the indices of those that the server refused with one of `tolerated`. Any
-/// other refusal is an error.
+/// other refusal is an error. Unanswered requests are sent again after a lost connection.
 fn in_batches<'r>(
-    client: &mut BlockingClient,
+    session: &mut ControlSession,
     stop: &AtomicBool,
     count: usize,
     request: impl Fn(usize) -> Request<'r>,
     tolerated: &[ErrorCode],
-) -> Result<Vec<usize>, SetupError> {
-    let address = client.address();
+) -> Result<Vec<(usize, ErrorCode)>, SetupError> {
     let mut refused = Vec::new();
-    let mut failed = None;
     let mut next = 0;
     while next < count {
         if stop.load(Relaxed) {
             return Err(SetupError::Interrupted);
         }
-        let (first, mut bytes, mut batch) = (next, 0, Vec::new());
+
+        let first = next;
+        let mut bytes = 0;
+        let mut batch = Vec::new();
         while next < count && batch.len() < BATCH_REQUESTS && bytes < BATCH_BYTES {
             let request = request(next);
             bytes += request.encoded_len();
             batch.push(request);
             next += 1;
         }
-        client.pipeline(&batch, |position, header, _body| {
-            if tolerated.iter().any(|error| error.code() == header.error) {
-                refused.push(first + position);
-            } else if header.error != 0 && failed.is_none() {
-                failed = Some(ClientError::Refused { address, op: batch[position].op(), code: header.error });
+
+        let mut answered = 0;
+        session.retry(stop, |client| {
+            let mut codes = Vec::new();
+            let result = client.pipeline(&batch[answered..], |_, header, _| codes.push(header.error));
+            for code in codes {
+                if let Some(error) = tolerated.iter().find(|error| error.code() == code) {
+                    refused.push((first + answered, *error));
+                } else if code != 0 {
+                    return Err(ClientError::Refused { address: client.address(), op: batch[answered].op(), code });
+                }
+                answered += 1;
             }
+            result
         })?;
-        if let Some(error) = failed {
-            return Err(error.into());
-        }
     }
     Ok(refused)
 }

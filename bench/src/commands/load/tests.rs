@@ -60,7 +60,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     let mut context = Context {
         registry: mio::Poll::new().unwrap().registry().try_clone().unwrap(),
         clock: Clock::start(),
-        hosts: Vec::new(),
+        hosts: super::hosts::Hosts::default(),
         connections: options.connections,
         session_timeout: options.run.session_timeout,
         outstanding: options.outstanding(),

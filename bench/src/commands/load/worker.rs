@@ -12,6 +12,7 @@
 
 use super::alarm::Alarm;
 use super::client::{Client, Clock, Context};
+use super::hosts::Hosts;
 use super::intervals::{Interval, Window};
 use super::measure::{Tally, ThreadTime};
 use super::plan::{Arrivals, Plan, Schedule};
@@ -20,7 +21,6 @@ use super::source::Source;
 use super::timers::Timers;
 use super::workload::Workload;
 use super::workload::generator::RequestGenerator;
-use corral_net::Endpoint;
 use corral_net::client::ClientError;
 use mio::{Events, Poll, Token};
 use rustix::time::{ClockId, clock_gettime};
@@ -56,7 +56,7 @@ pub(crate) struct Job {
     pub clients: Range<usize>,
     /// Number of all threads' clients.
     pub connections: usize,
-    pub hosts: Vec<Endpoint>,
+    pub hosts: Hosts,
     pub session_timeout: Duration,
     pub outstanding: usize,
     /// Arrivals per second of all threads together, and their distribution; `None` for a closed loop.

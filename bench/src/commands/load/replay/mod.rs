@@ -13,8 +13,9 @@ pub(crate) mod options;
 pub(crate) mod player;
 pub(crate) mod record;
 
+use crate::cli::numbers::counted;
 use corral_proto::{CreateMode, OpCode};
-use nodes::Nodes;
+use nodes::{InitialTree, Nodes};
 use record::{Cut, FRAME_MAX, Record, What, name};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -66,9 +67,11 @@ pub(crate) struct Recording {
     pub connections: Vec<Vec<Step>>,
     /// The nodes that existed before, parents first, with the sizes of their values.
     pub nodes: Vec<(Arc<str>, usize)>,
+    /// The number of nodes whose replies may have other sizes than in the capture.
+    inexact_nodes: usize,
     /// Time from the first request to the last one.
     pub length_ns: u64,
-    /// The smallest and the largest written value.
+    /// The smallest and the largest written value, including the largest of the initial tree.
     pub sizes: (usize, usize),
     /// Where the file is cut off.
     pub cut: Option<Cut>,
@@ -83,8 +86,24 @@ impl Recording {
     pub(crate) fn read(file: &Path, speed: f64) -> Result<Recording, String> {
         let mut reader = Reader::default();
         let cut = record::read(file, |record| reader.add(record))?;
-        let recording = reader.finish(file.display().to_string(), speed, cut);
+
+        let mean_size = reader.sizes.iter().sum::<usize>() / reader.sizes.len().max(1);
+        let tree =
+            std::mem::take(&mut reader.nodes).before(mean_size).map_err(|why| format!("{}: {why}", file.display()))?;
+        let recording = reader.finish(tree, file.display().to_string(), speed, cut);
         recording.ok_or_else(|| format!("{} contains no requests that can be replayed", file.display()))
+    }
+
+    /// A warning for the report if the sizes of some replies are not reproduced.
+    pub(crate) fn warning(&self) -> Option<String> {
+        if self.inexact_nodes == 0 {
+            return None;
+        }
+        Some(format!(
+            "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file lacks \
+             their reply lines, or clients outside the capture changed them. Capture all clients with this release",
+            counted(self.inexact_nodes, "node", "nodes")
+        ))
     }
 }
 
@@ -117,11 +136,16 @@ impl Reader {
             self.missing = self.missing.saturating_add(count);
             return;
         }
+        if let What::Reply(path, observation) = &record.what {
+            self.nodes.observed(path, *observation);
+            return;
+        }
+
         let begin_us = record.at_us;
         let new = || Session { begin_us, end_us: None, steps: Vec::new(), unnamed: VecDeque::new() };
         self.sessions.entry(record.session).or_insert_with(new).end_us = None;
         match record.what {
-            What::Connect { .. } | What::Missing(_) => {}
+            What::Connect { .. } | What::Missing(_) | What::Reply(..) => {}
             What::Disconnect => self.session(record.session).end_us = Some(record.at_us),
             What::Named(names) => self.name(record.session, &names),
             What::Request(op, parts) => {
@@ -167,6 +191,11 @@ impl Reader {
             OpCode::CreateSession | OpCode::DeleteContainer | OpCode::Error => return None,
             _ => true,
         };
+        // The run's node stands in for `/`, and its data and ACL must stay as they are for the cleanup.
+        if op.path.as_deref() == Some("/") && matches!(code, OpCode::SetData | OpCode::SetAcl | OpCode::Delete) {
+            return None;
+        }
+
         let path = match &op.path {
             Some(path) => self.path(path),
             None if needs_path => return None,
@@ -184,7 +213,10 @@ impl Reader {
             _ if is_sequential(op) => self.nodes.parent_existed(&op.path),
             code if is_create(code) => self.nodes.created(&op.path),
             OpCode::SetData => self.nodes.changed(&op.path, Some(op.size)),
-            OpCode::Delete | OpCode::Check | OpCode::SetAcl => self.nodes.changed(&op.path, None),
+            OpCode::Delete => self.nodes.deleted(&op.path),
+            OpCode::GetData => self.nodes.fetched(&op.path),
+            OpCode::GetChildren | OpCode::GetChildren2 => self.nodes.listed(&op.path),
+            OpCode::Check | OpCode::SetAcl => self.nodes.changed(&op.path, None),
             _ => self.nodes.read(&op.path),
         }
     }
@@ -208,7 +240,7 @@ impl Reader {
         }
     }
 
-    fn finish(self, file: String, speed: f64, cut: Option<Cut>) -> Option<Recording> {
+    fn finish(self, tree: InitialTree, file: String, speed: f64, cut: Option<Cut>) -> Option<Recording> {
         let mut sessions: Vec<Session> = self.sessions.into_values().collect();
         sessions.sort_by_key(|session| session.begin_us);
         // The connections by the time at which they are free.
@@ -250,9 +282,10 @@ impl Reader {
             left_out: self.left_out,
             missing: self.missing,
         };
-        let nodes = self.nodes.before(self.sizes.iter().sum::<usize>() / self.sizes.len().max(1));
-        let sizes = (*self.sizes.iter().min().unwrap_or(&0), *self.sizes.iter().max().unwrap_or(&0));
-        Some(Recording { connections, nodes, length_ns: scaled(last - first), sizes, cut, facts })
+        let InitialTree { nodes, inexact_nodes } = tree;
+        let largest = self.sizes.iter().chain(nodes.iter().map(|(_, size)| size)).max();
+        let sizes = (*self.sizes.iter().min().unwrap_or(&0), *largest.unwrap_or(&0));
+        Some(Recording { connections, nodes, inexact_nodes, length_ns: scaled(last - first), sizes, cut, facts })
     }
 }
 

@@ -5,7 +5,7 @@
 use super::Recording;
 use crate::cli::arguments::parse_rate;
 use crate::cli::output::print_stderr;
-use crate::commands::load::options::{LoadOptions, RunOptions};
+use crate::commands::load::options::{LoadOptions, RunOptions, parse_auth};
 use crate::commands::load::workload::values::ValueSizes;
 use clap::Args;
 use std::path::PathBuf;
@@ -21,10 +21,11 @@ const LENGTH_MAX: Duration = Duration::from_secs(30 * 86_400);
 #[command(after_help = "\
 Requests are sent at their recorded times, regardless of how fast the servers reply, with the same number of \
 connections and in the same order on each. All paths are placed below a node of this run. Nodes that existed before \
-the capture are created first. Latency is measured from the time a request was due. The exit codes are those of `load`.
+the capture are created first, with the value sizes and child counts that the captured reads returned. \
+Latency is measured from the time a request was due. The exit codes are those of `load`.
 
 Version checks always succeed. Sequential nodes are created with their recorded names. Authentication, ensemble \
-reconfiguration and watch re-registration are not replayed; the report counts them.")]
+reconfiguration, writes to / and watch re-registration are not replayed; the report counts them.")]
 pub(crate) struct ReplayOptions {
     /// A file written by `corral-bench capture`
     pub file: PathBuf,
@@ -32,6 +33,10 @@ pub(crate) struct ReplayOptions {
     /// Speed factor: 2 replays the file twice as fast
     #[arg(long, value_name = "FACTOR", default_value = "1", value_parser = parse_rate)]
     pub speed: f64,
+
+    /// Authenticate every session with the digest scheme
+    #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
+    pub auth: Option<String>,
 
     #[command(flatten)]
     pub run: RunOptions,
@@ -73,6 +78,7 @@ impl ReplayOptions {
             warmup: Duration::ZERO,
             value_size: ValueSizes::between(recording.sizes.0, recording.sizes.1),
             keys: 0,
+            auth: self.auth.clone(),
             recording: Some(Arc::new(recording)),
             run: RunOptions { threads, ..self.run.clone() },
             ..LoadOptions::plain()

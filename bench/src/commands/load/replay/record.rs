@@ -1,17 +1,20 @@
 //! The file of a capture: a line of text for each record, after a first line with the version.
 //!
 //! ```text
-//! corral-capture 1
+//! corral-capture 2
 //! 1203 7 connect 30000 5f0c3a11
 //! 1790 7 create /lock/x- 12 flags=3 8e1d0b27
 //! 2104 7 named /lock/x-0000000004 0b94cc5e
 //! 2377 7 multi ; check /a version ; setData /a 100 version 77a01f3c
+//! 2514 7 getChildren /jobs 41c7e0d2
+//! 2790 7 reply /jobs children 2000 28000 9b03a6e1
 //! 9120 7 disconnect 3d5510f8
 //! ```
 //!
 //! A line has the time in µs since the start, the number of the session, what happened, and the CRC-32C of the
 //! text before it. A request has its kind, then what applies of: path, size of the value, `flags=` of a create,
-//! `version` if it expects one, `watch` if it sets one. The parts of a multi follow after `;`.
+//! `version` if it expects one, `watch` if it sets one. The parts of a multi follow after `;`. A `reply` line
+//! has a path and an [`Observation`]; version 1 has no such lines.
 //!
 //! **Invariants**: a part of a line is never taken for a whole one. There are no values, identities or
 //! passwords.
@@ -23,14 +26,14 @@ use corral_server::config::text;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::{self, Write};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::LazyLock;
 
 /// Version of the format. It grows when older readers would misunderstand a file.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const NAME: &str = "corral-capture ";
 /// Longer frames are not recorded.
 pub(crate) const FRAME_MAX: usize = 64 << 20;
@@ -68,6 +71,46 @@ pub(crate) enum What<'a> {
     Named(Vec<Cow<'a, str>>),
     /// This number of records is not in the file, because the disk was too slow.
     Missing(u64),
+    /// What a reply revealed about the node with this path.
+    Reply(Cow<'a, str>, Observation),
+}
+
+/// What a reply reveals about a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// Its value has this number of bytes.
+    Data(u32),
+    /// It has `count` children, whose names have `bytes` bytes in total.
+    Children { count: u32, bytes: u32 },
+    /// A request failed with NoNode.
+    Absent,
+    /// A create failed with NodeExists.
+    Duplicate,
+}
+
+impl Observation {
+    fn parse(words: &[&str]) -> Option<Observation> {
+        match words {
+            ["data", size] => Some(Observation::Data(size.parse().ok()?)),
+            ["children", count, bytes] => {
+                Some(Observation::Children { count: count.parse().ok()?, bytes: bytes.parse().ok()? })
+            }
+            ["absent"] => Some(Observation::Absent),
+            ["duplicate"] => Some(Observation::Duplicate),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Observation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Observation::Data(size) => write!(f, "data {size}"),
+            Observation::Children { count, bytes } => write!(f, "children {count} {bytes}"),
+            Observation::Absent => f.write_str("absent"),
+            Observation::Duplicate => f.write_str("duplicate"),
+        }
+    }
 }
 
 /// A request or a part of one.
@@ -109,6 +152,9 @@ impl<'a> Record<'a> {
             What::Connect { timeout_ms } => write!(out, " connect {timeout_ms}"),
             What::Disconnect => write!(out, " disconnect"),
             What::Missing(count) => write!(out, " missing {count}"),
+            What::Reply(path, observation) => {
+                write!(out, " reply {} {observation}", utf8_percent_encode(path, ESCAPED))
+            }
             What::Named(paths) => {
                 out.push_str(" named");
                 paths.iter().try_for_each(|path| write!(out, " {}", utf8_percent_encode(path, ESCAPED)))
@@ -142,6 +188,7 @@ impl<'a> Record<'a> {
             "connect" => What::Connect { timeout_ms: words.next()?.parse().ok()? },
             "disconnect" => What::Disconnect,
             "missing" => What::Missing(words.next()?.parse().ok()?),
+            "reply" => What::Reply(path(words.next()?)?, Observation::parse(&words.collect::<Vec<_>>())?),
             "named" => What::Named(words.map(path).collect::<Option<_>>()?),
             _ => {
                 let op = Op::parse(first, &mut words)?;
@@ -192,7 +239,7 @@ impl<'a> Op<'a> {
 }
 
 fn path(word: &str) -> Option<Cow<'_, str>> {
-    percent_decode_str(word).decode_utf8().ok()
+    percent_decode_str(word).decode_utf8().ok().filter(|path| path.starts_with('/'))
 }
 
 /// Where a file stops to be readable.
@@ -231,11 +278,11 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
         return unreadable("has the line ends of classic Mac OS (CR)");
     }
     match first.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) {
-        Some(version) if version == VERSION.to_string() => {}
+        Some(version) if version.trim().parse().is_ok_and(|version: u32| (1..=VERSION).contains(&version)) => {}
         Some(version) => {
             let file = file.display();
             return Err(format!(
-                "{file} has version {version} of the capture format; this corral-bench reads version {VERSION}"
+                "{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}"
             ));
         }
         None => return Err(format!("{} was not written by corral-bench capture", file.display())),
@@ -271,6 +318,8 @@ mod tests {
         let what = prop_oneof![
             any::<i32>().prop_map(|timeout_ms| What::Connect { timeout_ms }),
             Just(What::Disconnect),
+            any::<(u32, u32)>()
+                .prop_map(|(count, bytes)| What::Reply("/a b".into(), Observation::Children { count, bytes })),
             any::<u64>().prop_map(What::Missing),
             prop::collection::vec("/[a-z ]{0,9}".prop_map(Cow::Owned), 0..3).prop_map(What::Named),
             (op(), prop::collection::vec(op(), 0..3)).prop_map(|(op, parts)| What::Request(op, parts)),

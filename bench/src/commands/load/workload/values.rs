@@ -31,6 +31,12 @@ impl ValueSizes {
         self.0.iter().map(|part| part.max).max().unwrap_or(0)
     }
 
+    /// The mean size.
+    pub(crate) fn mean(&self) -> f64 {
+        let total: f64 = self.0.iter().map(|part| part.share).sum();
+        self.0.iter().map(|part| part.share / total * (part.min + part.max) as f64 / 2.0).sum()
+    }
+
     /// Chooses the size of a value.
     pub(crate) fn choose(&self, rng: &mut SmallRng) -> usize {
         let mut part = &self.0[0];

@@ -1,0 +1,121 @@
+//! `load --clean`, and the messages that name leftover nodes with the command that removes them.
+//!
+//! **Invariant**: a printed command can be pasted into a shell, and never contains a password.
+//!
+//! **Not here**: which nodes may be deleted ([`super::ownership`]).
+
+use super::claim::{self, Inventory};
+use super::hosts::{ControlSession, Hosts, is_connection_loss};
+use super::options::LoadOptions;
+use super::progress::Progress;
+use super::setup::SetupError;
+use crate::cli::command_line::quoted;
+use crate::cli::output;
+use std::sync::atomic::AtomicBool;
+
+/// The root of the nodes through which `--workers` coordinate.
+pub(super) fn workers_root(options: &LoadOptions) -> String {
+    format!("{}/workers", options.run.root)
+}
+
+/// The command that removes the leftovers of runs with these options from `hosts`.
+pub(super) fn command(hosts: &[String], options: &LoadOptions) -> String {
+    let mut command =
+        format!("corral-bench load --clean --hosts {} --root {}", quoted(&hosts.join(",")), quoted(&options.run.root));
+    if let Some(file) = &options.run.client.client_configuration {
+        command += &format!(" --client-configuration={}", quoted(&file.to_string_lossy()));
+    }
+    if options.auth.is_some() {
+        command += " --auth USER:PASSWORD";
+    }
+    command
+}
+
+/// Says that `path` stays on `hosts`, why, and how to remove it.
+pub(super) fn leftover(path: &str, reason: &str, hosts: &[String], options: &LoadOptions) -> String {
+    format!("the node {path} {reason}; remove it with `{}`", command(hosts, options))
+}
+
+/// Removes the nodes that finished runs have left, and lists those that it skips.
+pub(super) fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
+    let root = &options.run.root;
+    let mut session = Hosts::any_of(&options.run.hosts, options)?.session();
+    let progress = Progress::start();
+    let mut lines = Vec::new();
+    let result = remove_finished(&mut session, options, &progress, stop, &mut lines);
+    progress.clear();
+
+    if lines.is_empty() && result.is_ok() {
+        lines.push(format!("no finished run has left nodes below {root}"));
+    }
+    for line in lines {
+        output::print(&format!("{line}\n"))?;
+    }
+    result.map_err(|error| {
+        format!("cannot remove everything below {root}: {error}; check the servers and --auth, and repeat this command")
+    })
+}
+
+fn remove_finished(
+    session: &mut ControlSession,
+    options: &LoadOptions,
+    progress: &Progress,
+    stop: &AtomicBool,
+    lines: &mut Vec<String>,
+) -> Result<(), SetupError> {
+    let workers = workers_root(options);
+    let mut result = Ok(());
+    for root in [&workers, &options.run.root] {
+        let inventory = match session.retry(stop, |client| claim::inventory(client, root)) {
+            // An application may have a protected node of that name.
+            Err(error) if *root == workers && !is_connection_loss(&error) => continue,
+            other => other?,
+        };
+        for run in &inventory.finished {
+            match claim::remove_run(session, &run.path, progress, stop) {
+                Ok(Some(nodes)) => lines.push(format!("removed {} of {}: {nodes} nodes", run.path, run.owner)),
+                Ok(None) => lines.push(format!("skipped {}: another run has just locked it", run.path)),
+                Err(SetupError::Client(error)) if !is_connection_loss(&error) => {
+                    lines.push(format!("{} of {} could not be removed: {error}", run.path, run.owner));
+                    result = Err(error.into());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        lines.extend(skipped(&inventory, options));
+    }
+
+    session.retry(stop, |client| claim::remove_root(client, &workers))?;
+    result
+}
+
+/// Describes the nodes that `--clean` leaves although they may belong to a run.
+fn skipped(inventory: &Inventory, options: &LoadOptions) -> Vec<String> {
+    let mut lines = Vec::new();
+    for run in &inventory.locked {
+        lines.push(format!(
+            "skipped {} of {}: it is locked. If that run was killed, repeat this command when its session has \
+             expired (normally after 30 s)",
+            run.path, run.owner
+        ));
+    }
+    for path in &inventory.unreadable {
+        lines.push(format!(
+            "skipped {path}: it cannot be read. If a run created it, repeat this command with its --auth"
+        ));
+    }
+
+    let mut shell = format!("corral-cli -server {}", quoted(&options.run.hosts.join(",")));
+    if let Some(file) = &options.run.client.client_configuration {
+        shell += &format!(" -client-configuration {}", quoted(&file.to_string_lossy()));
+    }
+    for path in &inventory.unproven {
+        let login = if options.auth.is_some() { ", or in that shell after `addauth digest USER:PASSWORD`" } else { "" };
+        lines.push(format!(
+            "skipped {path}: it has no marker. If an earlier release of corral-bench created it, remove it with \
+             `{shell} deleteall {}`{login}",
+            quoted(path)
+        ));
+    }
+    lines
+}
