@@ -195,6 +195,10 @@ pub struct ReplicaReport {
     pub snapshots: Histogram,
     /// Number of snapshots that failed.
     pub snapshot_failures: u64,
+    /// Time during which a snapshot was in progress, including the running one.
+    pub snapshot_active_ms: u64,
+    /// Total size of the completed snapshots.
+    pub snapshot_written_bytes: u64,
     /// The checks of log and snapshots.
     pub scrub: ScrubStats,
 }

@@ -46,6 +46,11 @@ pub(super) struct Maintenance {
     /// How long the snapshots took, and how many failed.
     pub(super) snapshots: Histogram,
     pub(super) failures: u64,
+    /// The total size of the completed snapshots.
+    pub(super) written_bytes: u64,
+    /// The duration of all snapshot jobs that have ended, and the start of the running one.
+    active: Duration,
+    active_since: Option<Duration>,
 }
 
 impl Maintenance {
@@ -61,7 +66,20 @@ impl Maintenance {
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
             failures: 0,
+            written_bytes: 0,
+            active: Duration::ZERO,
+            active_since: None,
         }
+    }
+
+    /// The total time during which a snapshot was in progress, including the running one.
+    pub(super) fn active_time(&self, now: Duration) -> Duration {
+        self.active + self.active_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
+    }
+
+    fn stop_timer(&mut self, now: Duration) {
+        self.active = self.active_time(now);
+        self.active_since = None;
     }
 
     /// The history on the disk is about to be replaced, and with it its high-water mark.
@@ -95,6 +113,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         // grow without bound.
         let (records, bytes) = (self.log().replayed(), self.log().bytes_after(start.unwrap_or(Zxid::ZERO)));
         let maintenance = &mut self.maintenance;
+        maintenance.stop_timer(self.exchange.host.uptime());
         maintenance.newest = start;
         maintenance.newest_bytes = newest.and_then(|(_, path)| Some(path.metadata().ok()?.len()));
         maintenance.schedule.restart();
@@ -160,6 +179,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             let dir = self.history.snapshots().clone();
             if environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
                 self.maintenance.schedule.restart();
+                self.maintenance.active_since = Some(now.uptime);
                 self.scrubbing.snapshot_begins(applied);
                 self.disk_space.takes_snapshot = true;
             }
@@ -183,11 +203,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     pub(super) fn snapshot_ended(&mut self, outcome: SnapshotOutcome, now: Duration) {
         self.disk_space.snapshot_ended(&outcome);
         let maintenance = &mut self.maintenance;
+        maintenance.stop_timer(now);
         match outcome {
             SnapshotOutcome::Taken { start, took, bytes, release_log_upto } => {
                 maintenance.schedule.taken();
                 (maintenance.newest, maintenance.newest_bytes) = (Some(start), Some(bytes));
                 maintenance.snapshots.time(took);
+                maintenance.written_bytes += bytes;
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
                 self.record_snapshot_size();

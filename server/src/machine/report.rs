@@ -86,6 +86,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             syncs: stats.syncs.clone(),
             snapshots: self.maintenance.snapshots.clone(),
             snapshot_failures: self.maintenance.failures,
+            snapshot_active_ms: self.maintenance.active_time(now).as_millis() as u64,
+            snapshot_written_bytes: self.maintenance.written_bytes,
             scrub: self.scrubbing.stats,
         }
     }

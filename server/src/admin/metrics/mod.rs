@@ -395,6 +395,8 @@ fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) ->
             report.storage.waits(Duration::from_millis(report.uptime_ms)).as_millis(),
         ),
         counter("snapshot_failures", "Snapshots that could not be written.", replica.snapshot_failures),
+        counter("snapshot_active_ms", "Time with a snapshot in progress, in ms.", replica.snapshot_active_ms),
+        counter("snapshot_written_bytes", "Total size of the completed snapshots.", replica.snapshot_written_bytes),
         counter("snapshot_error_count", "Snapshot downloads over HTTP that failed.", report.downloads_failed[0]),
         counter(
             "snapshot_rate_limited_count",
