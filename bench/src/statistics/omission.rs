@@ -48,6 +48,16 @@ impl StalledTime {
         }
     }
 
+    /// The same in whole microseconds, which survive a round trip through JSON.
+    pub(crate) fn rounded(self) -> StalledTime {
+        let round = |seconds: f64| (seconds * 1e6).round() / 1e6;
+        StalledTime {
+            measured_s: round(self.measured_s),
+            stalled_s: round(self.stalled_s),
+            longest_s: round(self.longest_s),
+        }
+    }
+
     /// A sentence without a full stop, if there were so many stalls that the median is misleading.
     pub(crate) fn warning(&self) -> Option<String> {
         let share = self.stalled_s / self.measured_s;

@@ -22,7 +22,7 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
     let dir = temp_dir();
     // No disk needs an hour, and none can do it in a nanosecond.
     for (options, fits, words) in [
-        ("--p99 1h", Some(true), " is fast enough for Corral: "),
+        ("--p99 1h", Some(true), ") is fast enough for Corral: "),
         ("--for postgres --p99 0", Some(false), " is too slow for PostgreSQL: "),
         ("--for zookeeper", None, " commits per second, which is "),
     ] {

@@ -20,6 +20,7 @@ mod device;
 mod hosts;
 mod report;
 mod server;
+mod stalls;
 mod wire;
 mod world;
 
@@ -34,6 +35,7 @@ use crate::commands::probe::{self, Link, ServiceTimes};
 use crate::host::IS_DEBUG;
 use crate::host::volume::VolumeGuard;
 use crate::statistics::rounds::seed;
+use corral_engine::disk::filesystem::FileSystem;
 use hosts::{Hosts, MEASURED};
 use report::{Host, Knee, Prediction, PredictionReport, Row};
 use serde::de::DeserializeOwned;
@@ -180,7 +182,8 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
                 );
             }
             let _guard = VolumeGuard::start([&dir], &stop)?;
-            probe::service_times(&dir, seed, &stop)?
+            let device = FileSystem::of(&dir).map(|system| system.device);
+            ServiceTimes { device, ..probe::service_times(&dir, seed, &stop)? }
         }
         Source::Hosts(hosts, links) => {
             let times = std::array::from_fn(|index| Rc::new(hosts[index].service_times.clone()));
@@ -188,6 +191,10 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
             for (leader, Host { name, .. }) in hosts.iter().enumerate() {
                 report.predictions.push(predict(&Hosts::measured(&times, &delays, leader), Some(name.clone()))?);
             }
+            let warning = |host: &Host| {
+                stalls::warning(&format!("The disk of {}", host.name), &host.service_times.stalls, options.p99)
+            };
+            report.warnings.extend(hosts.iter().filter_map(warning));
             (report.hosts, report.links) = (hosts, links);
             return output.write(&report.table(), &report);
         }
@@ -196,6 +203,8 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
     for servers in [1, 3] {
         report.predictions.push(predict(&Hosts::alike(&shared, servers, options.round_trip), None)?);
     }
+    let disk = times.device.as_ref().map_or("The disk".to_owned(), |device| format!("The disk {device}"));
+    report.warnings.extend(stalls::warning(&disk, &times.stalls, options.p99));
     report.service_times = Some(times);
     output.write(&report.table(), &report)
 }
@@ -217,9 +226,13 @@ fn predict(
     let saturated = run(Load::Closed { connections: 16, outstanding: 64 }, seed)?;
     // If a single client waits too long, no rate is low enough.
     let is_possible = is_within(&run(Load::Closed { connections: 1, outstanding: 1 }, seed)?);
+    let has_stalls = (0..hosts.len()).any(|host| stalls::invalidate(&hosts.times(host).stalls, options.p99));
     let mut steps = Vec::new();
     // The search ends sooner if it begins near the result.
-    while let Some(rate) = search::next(&steps, (saturated.per_s / 8.0).ceil()).filter(|_| is_possible) {
+    while is_possible
+        && !has_stalls
+        && let Some(rate) = search::next(&steps, (saturated.per_s / 8.0).ceil())
+    {
         let measured = run(Load::Open(rate), seed.wrapping_add(steps.len() as u64))?;
         steps.push((rate, is_within(&measured) && measured.per_s >= 0.99 * rate));
     }
@@ -227,13 +240,34 @@ fn predict(
     let half = sustained_per_s.map(|rate| Load::Open((rate / 2.0).round()));
     let loads = options.loads.iter().copied().chain(half);
     let rows = loads.map(|load| run(load, seed).map(|measured| Row::new(load, &measured)));
-    let knee = Knee { p99_bound_us: options.p99.as_secs_f64() * 1e6, sustained_per_s, broken_per_s };
+    let knee = Knee {
+        p99_bound_us: options.p99.as_secs_f64() * 1e6,
+        sustained_per_s,
+        broken_per_s,
+        is_unknown: is_possible && has_stalls,
+    };
     Ok(Prediction { servers: hosts.len(), leader, rows: rows.collect::<Result<_, _>>()?, knee })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::statistics::omission::StalledTime;
+    use clap::{Args, FromArgMatches};
+
+    #[test]
+    fn a_stalling_disk_gets_no_capacity() {
+        let command = PredictOptions::augment_args(clap::Command::new("predict"));
+        let matches = command.get_matches_from(["predict", ".", "--load", "16x64", "--p99", "150ms"]);
+        let options = PredictOptions::from_arg_matches(&matches).unwrap();
+        let stalls = StalledTime { measured_s: 4.0, stalled_s: 0.4, longest_s: 0.4 };
+        let times = Rc::new(ServiceTimes { stalls, ..ServiceTimes::constant(100.0, 200.0, 20.0) });
+
+        let hosts = Hosts::alike(&times, 1, Duration::ZERO);
+        let knee = predict(&hosts, None, &options, 1, &AtomicBool::new(false)).unwrap().knee;
+        assert_eq!(knee.sustained_per_s, None);
+        assert!(knee.is_unknown);
+    }
 
     #[test]
     fn hosts_have_different_names() {

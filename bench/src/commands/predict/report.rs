@@ -6,7 +6,7 @@ use crate::cli::output::SCHEMA;
 use crate::commands::disks::Load;
 use crate::commands::probe::{Link, ServiceTimes};
 use crate::statistics::tenths;
-use corral_table::Table;
+use corral_table::{Table, printable};
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 use std::time::Duration;
@@ -35,6 +35,9 @@ pub(super) struct Knee {
     pub sustained_per_s: Option<f64>,
     /// The lowest rate above it that broke the bound.
     pub broken_per_s: Option<f64>,
+    /// True if no rate was searched for, because a disk stalls.
+    #[serde(default)]
+    pub is_unknown: bool,
 }
 
 /// The prediction for this number of servers.
@@ -77,6 +80,9 @@ pub(super) struct PredictionReport {
     /// The option `--round-trip`.
     pub round_trip_us: f64,
     pub predictions: Vec<Prediction>,
+    /// One sentence for each disk that stalls. The rows then apply only to the time between stalls.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl PredictionReport {
@@ -91,6 +97,7 @@ impl PredictionReport {
             links: Vec::new(),
             round_trip_us: round_trip.as_secs_f64() * 1e6,
             predictions: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -98,12 +105,21 @@ impl PredictionReport {
     pub(super) fn table(&self) -> String {
         let mut out = String::new();
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
+        for warning in &self.warnings {
+            line(&printable(warning));
+        }
+        let has_stalls = !self.warnings.is_empty();
+        if has_stalls {
+            line("Its capacity and tail latency cannot be predicted; measure them with `load --dir DIR --sweep`.\n");
+        }
+
         let one = self.service_times.iter().map(|times| ("disk", times));
         let hosts: Vec<(&str, &ServiceTimes)> =
             one.chain(self.hosts.iter().map(|host| (host.name.as_str(), &host.service_times))).collect();
-        for (name, ServiceTimes { mode, write_us, paced_us, .. }) in &hosts {
+        for (name, ServiceTimes { device, mode, write_us, paced_us, .. }) in &hosts {
             let [write, paced] = [write_us, paced_us].map(|us| us.p50());
-            line(&format!("{name:<10} {mode}, 4 KiB: {write:.0} us, after idling {paced:.0} us (p50)"));
+            let device = device.as_ref().map_or(String::new(), |device| format!("{}, ", printable(device)));
+            line(&format!("{name:<10} {device}{mode}, 4 KiB: {write:.0} us, after idling {paced:.0} us (p50)"));
         }
         if let Some(times) = &self.service_times {
             let (echo, more) = (times.echo_us.p50(), self.round_trip_us);
@@ -126,12 +142,14 @@ impl PredictionReport {
             let mut table = Table::new().min_widths(&[16, 9, 9, 11]);
             table.row(&who, ["p50 us", "p99 us", "writes/s"]);
             for Row { load, p50_us, p99_us, writes_per_s } in rows {
-                table.row(load, [p50_us, p99_us, writes_per_s].map(|figure| grouped(*figure, 0)));
+                let if_steady = |value: f64| if has_stalls { "-".to_owned() } else { grouped(value, 0) };
+                table.row(load, [grouped(*p50_us, 0), if_steady(*p99_us), if_steady(*writes_per_s)]);
             }
             line(&format!("\n{}", table.to_string().trim_end()));
             let within = format!("p99 <= {} us", grouped(knee.p99_bound_us, 0));
             line(&match knee.sustained_per_s {
                 Some(sustained) => format!("highest rate with {within}: {} writes/s", rate(sustained)),
+                None if knee.is_unknown => format!("no rate is predicted for {within}, because a disk stalls"),
                 None => format!("no rate achieves {within}"),
             });
         }

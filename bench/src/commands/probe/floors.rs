@@ -168,13 +168,14 @@ impl FloorsReport {
 
     /// For the terminal.
     pub(super) fn table(&self) -> String {
-        let mut table = Table::new().align_left(&[2, 3, 4]);
-        table.row("p50 us", ["p99 us", "vs best (95% CI)", "mode", "directory (durable 4 KiB appends)"]);
-        for DirReport { dir, floor, .. } in &self.dir_reports {
+        let mut table = Table::new().align_left(&[2, 3, 4, 5]);
+        table.row("p50 us", ["p99 us", "vs best (95% CI)", "mode", "device", "directory (durable 4 KiB appends)"]);
+        for DirReport { dir, floor, storage, .. } in &self.dir_reports {
             let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
             let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
             let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
-            table.row(&p50, [&*p99, &ratio, &floor.mode, &dir.to_string_lossy()]);
+            let device = storage.as_ref().map_or("unknown", |system| &system.device);
+            table.row(&p50, [&*p99, &ratio, &floor.mode, device, &dir.to_string_lossy()]);
         }
         let mut out = format!("{table}\n");
         let warnings = self.warnings().into_iter().map(|text| ("WARNING", text));

@@ -155,12 +155,19 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     let mut files = Files::make(dir, seed, stop)?;
     let auto = files.log_mode()?;
     let plan = Plan::short(ServiceTimes::items((auto.io, auto.sync)));
-    let (bar, quota) = (progress(plan.len()), QuotaMeter::start());
+    let sustained = Plan::sustained((auto.io, auto.sync));
+
+    let bar = progress(plan.len() + sustained.len());
+    let quota = QuotaMeter::start();
     let results = Results::of(&plan, seed, &mut files, stop, &bar);
+    let sustained = Results::of(&sustained, seed, &mut files, stop, &bar);
     bar.finish_and_clear();
+
     match ServiceTimes::of(&results, (auto.io, auto.sync)) {
         _ if stop.load(Relaxed) => Err("interrupted before everything was measured".into()),
-        Some(times) => {
+        Some(mut times) => {
+            sustained.add_to(&mut times.stalls);
+            times.stalls = times.stalls.rounded();
             quota.exhausted().map_or(Ok(times), |why| Err(format!("cannot measure {}: {why}", dir.display())))
         }
         None => Err(why_no_floor(&results, dir)),

@@ -159,7 +159,7 @@ impl fmt::Display for Item {
 /// The extent of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// About five seconds.
+    /// About five seconds on a fast disk.
     Quick,
     /// About half a minute.
     Default,
@@ -204,6 +204,11 @@ impl Plan {
     /// The plan of a short probe of these items.
     pub(crate) fn short(items: Vec<Item>) -> Plan {
         Plan { items, rounds: 12, time: Duration::from_millis(50) }
+    }
+
+    /// Uninterrupted commits in this mode. Short measurements can all fall between a disk's periodic stalls.
+    pub(crate) fn sustained(mode: (LogIo, LogSync)) -> Plan {
+        Plan { items: vec![Item::Commits(one_at_a_time(mode, FLOOR_BYTES))], rounds: 1, time: Duration::from_secs(3) }
     }
 
     /// Also measures these items.

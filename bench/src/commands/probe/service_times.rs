@@ -7,6 +7,7 @@ use super::distribution::{Distribution, Time};
 use super::figures::Figures;
 use super::plan::{Cell, FLOOR_BYTES, Item, LARGE_BYTES, NAP, PAUSE, REST, one_at_a_time};
 use super::rounds::Results;
+use crate::statistics::omission::StalledTime;
 use corral_engine::disk::{LogIo, LogSync};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -14,6 +15,8 @@ use std::time::Duration;
 /// The times in µs. All are measured, except for the last two: those are constants that fit one machine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ServiceTimes {
+    /// The device that `predict` has probed, if it is known.
+    pub device: Option<String>,
     /// The mode of the server's log, such as `uring-direct/dsync`.
     pub mode: String,
     /// A durable write of 4 KiB after a pause ([`PAUSE`]).
@@ -30,6 +33,9 @@ pub(crate) struct ServiceTimes {
     pub large_p50_us: Time,
     /// CPU time of a write of 4 KiB.
     pub write_cpu_us: Time,
+    /// The stalls of the disk, which the percentiles omit. Reports of earlier versions have none.
+    #[serde(default)]
+    pub stalls: StalledTime,
     /// A TCP echo over loopback.
     pub echo_us: Distribution,
     /// How much later threads wake up after a longer sleep.
@@ -98,7 +104,12 @@ impl ServiceTimes {
         // Both threads wake up.
         let wake = |pause| Some(Time((p50(Item::EchoAfter(pause))?.0 - p50(Item::Echo)?.0).max(0.0) / 2.0));
         let Figures { p50_us_low, p50_us_high, cpu_us_per_commit, .. } = results.figures(Item::Commits(cell))?;
+        let mut stalls = StalledTime::default();
+        results.add_to(&mut stalls);
+
         Some(ServiceTimes {
+            stalls: stalls.rounded(),
+            device: None,
             mode: cell.mode(),
             paced_us: results.distribution(Item::Paced(cell))?,
             rested_us: results.distribution(Item::Rested(cell))?,
@@ -119,6 +130,7 @@ impl ServiceTimes {
     #[cfg(test)]
     pub(crate) fn constant(write_us: f64, two_us: f64, echo_us: f64) -> ServiceTimes {
         ServiceTimes {
+            device: None,
             mode: "uring-direct/dsync".to_owned(),
             paced_us: Distribution::constant(write_us),
             rested_us: Distribution::constant(write_us),
@@ -126,6 +138,7 @@ impl ServiceTimes {
             write_p50_us_range: (Time(write_us), Time(write_us)),
             two_p50_us: Some(Time(two_us)),
             large_p50_us: Time(write_us),
+            stalls: StalledTime::default(),
             write_cpu_us: Time(0.0),
             echo_us: Distribution::constant(echo_us),
             wake_us: WakeUp { after_nap: Time(0.0), after_rest: Time(0.0) },

@@ -25,6 +25,7 @@ use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::statistics::histogram::histogram;
+use corral_engine::disk::filesystem::FileSystem;
 use hdrhistogram::Histogram;
 use limit::Decision;
 use log::Writer;
@@ -75,6 +76,7 @@ pub(super) fn run(
     let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
     let measured = Measured {
         dir: &dir.display().to_string(),
+        device: FileSystem::of(dir).map(|system| system.device),
         latencies: &latencies,
         commit: writer.description.clone(),
         why_invalid: stop

@@ -57,6 +57,7 @@ pub(super) struct ProgramReport {
 #[derive(Debug)]
 pub(super) struct Measured<'a> {
     pub dir: &'a str,
+    pub device: Option<String>,
     /// In ns.
     pub latencies: &'a Histogram<u64>,
     pub commit: String,
@@ -88,7 +89,8 @@ fn disk_class(mean_us: f64) -> &'static str {
 impl ProgramReport {
     pub(super) fn new(needs: &Needs, measured: Measured<'_>, environment: Machine) -> ProgramReport {
         let Needs { name, .. } = *needs;
-        let Measured { dir, latencies, commit, why_volatile, why_invalid, limit } = measured;
+        let Measured { dir: path, device, latencies, commit, why_volatile, why_invalid, limit } = measured;
+        let dir = device.map_or(path.to_owned(), |device| format!("{path} (on {device})"));
         let us = |ns: u64| tenths(ns as f64 / 1e3);
         let (changes, mean_us, max_us) = (latencies.len(), latencies.mean() / 1e3, us(latencies.max()));
         let p99_us = |of: &Histogram<u64>| (changes >= P99_COMMITS).then(|| us(of.value_at_quantile(0.99)));
@@ -134,7 +136,7 @@ impl ProgramReport {
             benchmark: "probe-for".to_owned(),
             schema: SCHEMA,
             program: name.to_owned(),
-            dir: dir.to_owned(),
+            dir: path.to_owned(),
             fits,
             verdict,
             writes: needs.writes.to_owned(),
@@ -189,6 +191,7 @@ mod tests {
         let limit = limit_ms.map(|ms| (Duration::from_millis(ms), "--p99".to_owned()));
         let measured = Measured {
             dir: "/disk",
+            device: None,
             latencies: &latencies,
             commit: "256 B".into(),
             why_volatile,
