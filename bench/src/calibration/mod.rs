@@ -117,6 +117,34 @@ fn a_much_worse_disk_is_not_recommended_without_a_caveat() {
     assert!(errors.rate("a disk that is twice as bad is recommended without a caveat") <= 1.0);
 }
 
+/// The best disk competes with a slower one of its kind, and with one that has the lowest median but freezes.
+#[test]
+fn the_best_of_three_different_disks_is_recommended() {
+    let mut missed = Errors::default();
+    let mut misled = Errors::default();
+    let is_steady = |model: &Model| [Model::Constant, Model::LogNormal, Model::Bimodal].contains(model);
+
+    for (model, is_noisy, seeds) in scenarios().filter(|(model, ..)| is_steady(model)) {
+        let mut simulations = [0, 1, 2].map(|best| {
+            let mut specs = [(model, BASE), (model, BASE * 2.5), (Model::Freezes, BASE / 2.0)];
+            specs.rotate_right(best);
+            Simulation::new("/a /b /c", &specs, is_noisy)
+        });
+
+        for seed in seeds {
+            let best = (seed % 3) as usize;
+            let report = simulations[best].run(seed);
+            let is_right = report.advice.as_ref().is_some_and(|it| it.cell == best && it.alternatives.is_empty());
+            let scenario = format!("{model:?}");
+            missed.count(&scenario, is_noisy, !is_right);
+            misled.count(&scenario, is_noisy, !is_right && report.advice.is_some() && !has_caveat(&report));
+        }
+    }
+
+    assert!(missed.rate("the best of three different disks is not recommended") <= 5.0);
+    assert!(misled.rate("a worse one of three disks is recommended without a caveat") <= 1.0);
+}
+
 #[test]
 fn a_difference_of_30_percent_is_found() {
     let (mut missed, mut intervals) = (Errors::default(), Errors::default());

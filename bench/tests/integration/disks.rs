@@ -111,11 +111,13 @@ fn the_production_mix_runs_on_the_deep_tree() {
 }
 
 #[test]
-fn snapshots_disturb_on_request() {
+fn snapshots_of_a_tiny_tree_give_no_verdict() {
     let dir = temp_dir();
-    let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "5000", "--noise", "snapshots"];
-    let (table, _) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
-    assert!(table.contains("\nresult     4x8, 5,000 nodes, during snapshots: pwrite/dsync"), "{table}");
+    let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "10", "--noise", "snapshots"];
+    let (table, report) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
+    assert!(table.contains("\n4x8, 10 nodes, during snapshots"), "{table}");
+    assert!(table.contains("There is no recommendation, because "), "{table}");
+    assert!(report["advice"].is_null(), "{table}");
 }
 
 #[test]
@@ -238,7 +240,7 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
         output.status.success() && table.contains("interrupted: some rounds are missing (received SIGINT)"),
         "{table}"
     );
-    assert!(table.starts_with("This disk commits a write in ") && table.contains("\n* pwrite/"), "{table}");
+    assert!(table.starts_with("This disk (") && table.contains("\n* pwrite/"), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 

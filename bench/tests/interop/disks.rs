@@ -21,7 +21,7 @@ fn apaches_server_is_measured_in_the_same_rounds() {
     let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
     let headline = table.lines().next().unwrap();
     assert!(headline.starts_with("Corral is ") && headline.contains(" as ZooKeeper at 1x1 and "), "{table}");
-    assert!(headline.ends_with(" times as fast at 4x8."), "{table}");
+    assert!(headline.contains(" times as fast at 4x8, on "), "{table}");
     let count = |name: &str| table.lines().filter(|line| line.get(2..).is_some_and(|it| it.starts_with(name))).count();
     assert_eq!([count("Corral  "), count("ZooKeeper  ")], [2, 2], "{table}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();

@@ -45,3 +45,42 @@ fn a_faster_disk_that_freezes_is_not_recommended() {
     });
     assert!(report["advice"]["cell"] == 1 && text.contains(", although its median is "), "{text}");
 }
+
+/// Compares snapshots beside the log with snapshots on the `second` disk, and returns the words of the summary.
+fn compare_snapshots(log: &SlowDisk, second: &SlowDisk) -> String {
+    let mut command = bench(
+        "disks --noise snapshots --nodes 2000 --value-size 1000 --load 1x1 --rounds 6 --duration 3s \
+         --log-io uring-direct --log-sync dsync -o preAllocSize=4096 --no-html --json -",
+    );
+    command.arg("--log-dir").arg(log.path());
+    command.arg("--data-dir").arg(log.path()).arg("--data-dir").arg(second.path());
+    let (_, report, text) = outcome(&command.output().unwrap());
+    println!("{text}");
+
+    for row in report["tables"][0]["rows"].as_array().unwrap() {
+        let metric = |name: &str| row["snapshots"][name].as_f64().unwrap();
+        assert!(metric("active_s") >= 0.8 * metric("observed_s"), "snapshots paused: {}", row["snapshots"]);
+        assert!(metric("bytes") >= 2e6 * metric("completed"), "the values were compressed: {}", row["snapshots"]);
+    }
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn snapshots_that_saturate_the_log_disk_need_a_second_one() {
+    // The rate is in bits per second.
+    let parameters = ["rate=64M", "burstiness=0.01"].map(str::to_owned);
+    let log = SlowDisk::new(2, &[("rate", &parameters)]);
+    let second = SlowDisk::new(2, &[("rate", &parameters)]);
+
+    let text = compare_snapshots(&log, &second);
+    assert!(text.contains(" for snapshots. Snapshots need a separate disk: "), "{text}");
+}
+
+#[test]
+fn snapshots_can_share_a_disk_that_serves_requests_in_parallel() {
+    let log = SlowDisk::parallel(25);
+    let second = SlowDisk::parallel(25);
+
+    let text = compare_snapshots(&log, &second);
+    assert!(text.contains(" for both the log and snapshots. A separate disk for snapshots shows no "), "{text}");
+}

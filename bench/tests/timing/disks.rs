@@ -20,7 +20,7 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     let text = String::from_utf8(output.stdout).unwrap();
     let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("zoo.cfg ");
     assert!(text.lines().count() <= 30 && text.lines().all(fits), "{text}");
-    assert!(text.starts_with("This disk commits a write in ") && !text.contains("best"), "{text}");
+    assert!(text.starts_with("This disk (") && !text.contains("best"), "{text}");
 
     let report: Value = serde_json::from_slice(&std::fs::read(dir.path().join("report.json")).unwrap()).unwrap();
     let (table, row) = (&report["tables"][0], &report["tables"][0]["rows"][0]);

@@ -20,6 +20,15 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// A disk of 2 GiB that takes `write_ms` for each write request. `filters` are nbdkit's, each with its `key=value` parameters.
     pub fn new(write_ms: u64, filters: &[(&str, &[String])]) -> SlowDisk {
+        SlowDisk::with_threads(1, write_ms, filters)
+    }
+
+    /// A disk whose write requests take `write_ms` each, but do not wait for each other.
+    pub fn parallel(write_ms: u64) -> SlowDisk {
+        SlowDisk::with_threads(16, write_ms, &[])
+    }
+
+    fn with_threads(threads: usize, write_ms: u64, filters: &[(&str, &[String])]) -> SlowDisk {
         isolate_mounts();
         let dir = temp_dir();
         let mut disk = SlowDisk { at: dir.path().join("mounted"), servers: Vec::new(), dir };
@@ -27,7 +36,7 @@ impl SlowDisk {
         [&fuse, &disk.at].into_iter().for_each(|dir| fs::create_dir(dir).expect("the build directory is writable"));
 
         let mut nbdkit = external("nbdkit");
-        nbdkit.args(["--exit-with-parent", "--threads=1", "-U", "socket", "-P", "nbdkit.pid"]);
+        nbdkit.args(["--exit-with-parent", &format!("--threads={threads}"), "-U", "socket", "-P", "nbdkit.pid"]);
         nbdkit.args(filters.iter().map(|(name, _)| format!("--filter={name}")));
         nbdkit.args(["--filter=delay", "memory", "2G", &format!("delay-write={write_ms}ms")]);
         disk.serve(nbdkit.args(filters.iter().flat_map(|(_, parameters)| *parameters)), "nbdkit.pid");

@@ -22,7 +22,7 @@ exec "$program" "$@"
 "#;
 
 /// Lines of a verdict with these words need more writes or rounds than the short run here has.
-const OF_LONG_RUNS: [&str; 3] = ["This disk commits ", "The default settings ", "zoo.cfg    "];
+const OF_LONG_RUNS: [&str; 3] = ["This disk (", "The default settings ", "zoo.cfg    "];
 const PROGRAMS: [&str; 4] = ["corral-server", "corral-bench", "corral-cli", "corral-tool"];
 
 #[test]

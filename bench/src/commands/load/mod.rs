@@ -29,6 +29,7 @@ pub(crate) mod search;
 pub(crate) mod server_environment;
 pub(crate) mod server_timings;
 pub(crate) mod slow_writes;
+pub(crate) mod snapshots;
 pub(crate) mod stalls;
 pub(crate) mod workload;
 

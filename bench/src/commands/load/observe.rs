@@ -7,6 +7,7 @@
 use super::server_environment::ServerEnvironment;
 use super::server_timings::{self, ServerTimings};
 use super::slow_writes::{self, SlowWrite};
+use super::snapshots::SnapshotActivity;
 use corral_net::Endpoint;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
@@ -64,6 +65,9 @@ pub(crate) struct Server {
     pub timings: ServerTimings,
     /// Its slowest writes, slowest first.
     pub slowest_writes: Vec<SlowWrite>,
+    /// Its snapshots, which only `disks` reports.
+    #[serde(skip)]
+    pub snapshots: Option<SnapshotActivity>,
     /// Its other metrics.
     pub metrics: Map<String, Value>,
 }
@@ -207,6 +211,7 @@ pub(crate) fn compare(server: &mut Server, before: &Reading, after: &Reading, se
     server.refused_words.extend_from_slice(&after.refused_words);
     server.slowest_writes = slow_writes::between(&before.slow, &after.slow);
     if started_at(before, after, seconds).is_none() {
+        server.snapshots = SnapshotActivity::between(&before.metrics, &after.metrics);
         server.metrics = over_the_window(&before.metrics, &after.metrics);
         server.timings = ServerTimings::between(&before.timings, &after.timings);
     }

@@ -15,10 +15,10 @@ use super::table::{NONE, Table, number};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
 use crate::cli::numbers::{counted, grouped};
 use crate::commands::disks::analysis::modes;
-use crate::commands::disks::plan::noise;
+use crate::commands::disks::plan::{Criterion, noise};
 use crate::commands::disks::{self, DirReport, DisksReport, Figures, NO_ROLLOVER, Phase, TimeSeries};
 use crate::commands::load::events::Event;
-use crate::report::model::{Conclusion, DisksModel};
+use crate::report::model::{Conclusion, DisksModel, snapshots};
 use crate::statistics::percentiles::points;
 use maud::html;
 use serde_json::Value;
@@ -69,7 +69,7 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
     lead.remarks.extend((!words.is_empty()).then(|| ("Legend", format!("{}.", words.join(". ")))));
     Page {
         origin: environment::origin("disks", &disks.environment),
-        verdict: model.conclusion.headline,
+        verdict: model.conclusion.recommendation.unwrap_or(model.conclusion.headline),
         lead,
         summary: Vec::new(),
         warnings: model.warnings.iter().map(|warning| sentence(warning)).collect(),
@@ -107,33 +107,57 @@ impl Comparison<'_> {
         [Some(load), nodes, noise].into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
+    /// The tail metric by which the winner beat its fastest rival. `None` if speed decided.
+    fn deciding_tail(&self) -> Option<Criterion> {
+        let winner = self.table.row(self.table.winner?)?;
+        let rival = self.disks.eligible(self.table).into_iter().find(|row| row.cell != winner.cell)?;
+        if !self.table.longer_tail.contains(&rival.cell) {
+            return None;
+        }
+
+        let rule = self.disks.rule(self.table);
+        rule.gap(rival, winner).map(|gap| gap.criterion.max(rule.criterion))
+    }
+
     fn section(&self) -> Section {
-        let charted = &self.table.rows[..self.table.rows.len().min(CHARTED)];
+        let deciding = self.deciding_tail().unwrap_or(Criterion::Median);
+        let metrics = [deciding, if deciding == Criterion::Median { Criterion::P99 } else { Criterion::Median }];
+        let mut charted: Vec<&disks::Row> = self.table.rows.iter().collect();
+        if deciding != Criterion::Median {
+            charted.sort_by_key(|row| (!self.is_winner(row), latency(row, deciding).map(|(_, us, _)| us as u64)));
+        }
+        charted.truncate(CHARTED);
+
+        let latencies = |row| metrics.into_iter().filter_map(move |metric| latency(row, metric));
+        let names: Vec<&str> = charted.iter().copied().take(1).flat_map(latencies).map(|(name, ..)| name).collect();
         let spread = |middle: f64, rounds: &[f64]| Spread {
             middle,
             low: rounds.iter().copied().fold(middle, f64::min),
             high: rounds.iter().copied().fold(middle, f64::max),
         };
-        let only = |value: Option<f64>| value.map(|value| spread(value, &[]));
-        let by_rate = self.table.compares_throughput();
+        let by_rate = self.table.compares_throughput() && deciding == Criterion::Median;
         let row = |it: &disks::Row| {
             let (marks, text) = if by_rate {
                 let at = spread(it.figures.ops_per_s, &it.rounds.ops_per_s);
                 (vec![at], format!("{} writes/s ({} to {})", short(at.middle), short(at.low), short(at.high)))
             } else {
-                let at = spread(it.figures.p50_us, &it.rounds.p50_us);
-                let text = format!("p50 {} ({} to {})", time(at.middle), time(at.low), time(at.high));
-                let Figures { p99_us, p99_9_us, .. } = it.figures;
-                let more = [("p99", p99_us), ("p99.9", p99_9_us)].into_iter();
-                let more = more.filter_map(|(name, us)| us.map(|us| format!(", {name} {}", time(us))));
-                (
-                    std::iter::once(at).chain([only(p99_us), only(p99_9_us)].into_iter().flatten()).collect(),
-                    text + &more.collect::<String>(),
-                )
+                let mut marks = Vec::new();
+                let mut texts = Vec::new();
+                for (name, us, rounds) in metrics.into_iter().filter_map(|metric| latency(it, metric)) {
+                    if marks.is_empty() {
+                        let at = spread(us, rounds);
+                        texts.push(format!("{name} {} ({} to {})", time(us), time(at.low), time(at.high)));
+                        marks.push(at);
+                    } else {
+                        texts.push(format!("{name} {}", time(us)));
+                        marks.push(spread(us, &[]));
+                    }
+                }
+                (marks, texts.join(", "))
             };
             Row { name: self.disks.full_name(it.cell), rank: self.rank(it), text, marks }
         };
-        let rows: Vec<Row<Vec<Spread>>> = charted.iter().map(row).collect();
+        let rows: Vec<Row<Vec<Spread>>> = charted.into_iter().map(row).collect();
         let ends = rows.iter().flat_map(|row| &row.marks).flat_map(|it| [it.low, it.high]);
         let parameters = &self.disks.parameters;
         let rounds = format!("{} of {}", counted(parameters.rounds, "round", "rounds"), parameters.duration_in_words());
@@ -157,20 +181,16 @@ impl Comparison<'_> {
             let floor = floors.into_iter().reduce(f64::min).filter(|_| self.table.closed() == Some((1, 1)));
             let axis = Axis::log(ends.chain(floor));
             (
-                html! { "Write latency over " (rounds) ". The band spans the lowest to the highest per-round \
-                median. " (pace) },
-                rows::dots(
-                    &rows,
-                    &["p50", "p99", "p99.9"],
-                    &axis,
-                    time,
-                    floor.map(|us| (us, format!("{name} {}", time(us)))),
-                ),
+                html! {
+                    "Write latency over " (rounds) ". The number is the " (names.first().unwrap_or(&"p50"))
+                    ", and the band spans its lowest to its highest value in a round. " (pace)
+                },
+                rows::dots(&rows, &names, &axis, time, floor.map(|us| (us, format!("{name} {}", time(us))))),
             )
         };
         Section {
             heading: self.load(),
-            about,
+            about: html! { (about) @for text in snapshots::coverage(self.disks, self.table) { " " (text) } },
             chart,
             numbers: Some(self.figures()),
             is_open: self.table.rows.len() <= OPEN,
@@ -293,6 +313,18 @@ impl Comparison<'_> {
     }
 }
 
+/// A metric of a row: its name, its value in µs, and its value in each round.
+fn latency(row: &disks::Row, metric: Criterion) -> Option<(&'static str, f64, &[f64])> {
+    let disks::Row { figures, rounds, .. } = row;
+    Some(match (metric, figures.corrected_p99_us) {
+        (Criterion::Median, _) => ("p50", figures.p50_us, &rounds.p50_us),
+        (Criterion::Mean, _) => ("corrected mean", figures.corrected_mean_us?, &rounds.corrected_mean_us),
+        (Criterion::P99, Some(us)) => ("corrected p99", us, &rounds.corrected_p99_us),
+        // Reports of earlier versions have no corrected latencies.
+        (Criterion::P99, None) => ("p99", figures.p99_us?, &[]),
+    })
+}
+
 /// How a configuration did over time, with its stalls.
 fn over_time(disks: &DisksReport, it: &TimeSeries) -> [Option<Section>; 2] {
     let name = disks.full_name(it.cell);
@@ -309,8 +341,9 @@ fn over_time(disks: &DisksReport, it: &TimeSeries) -> [Option<Section>; 2] {
 
 /// The metrics and the sentences below the headline.
 fn lead(model: &DisksModel<'_>) -> Lead {
-    let Conclusion { caveats, details, .. } = &model.conclusion;
-    let remarks = [("Caveat", caveats.join(" ")), ("Result", details.join(" "))];
+    let Conclusion { recommendation, headline, caveats, details } = &model.conclusion;
+    let summary = if recommendation.is_some() { format!("{headline}.") } else { String::new() };
+    let remarks = [("Summary", summary), ("Caveat", caveats.join(" ")), ("Result", details.join(" "))];
     let remarks = remarks.into_iter().filter(|(_, text)| !text.is_empty()).chain(model.remarks.clone()).collect();
     let Some((_, disks::Row { cell, figures: it, .. })) = model.subject else {
         return Lead { figures: Vec::new(), remarks };
@@ -399,4 +432,20 @@ fn dir_reports(disks: &DisksReport) -> Vec<(String, String)> {
     let busy =
         disks.cpu_busy_percent.map(|percent| ("CPU utilization".to_owned(), format!("{percent} % before the run")));
     disks.dir_reports.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).chain(busy).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::model::tests::{in_dir, measured};
+
+    #[test]
+    fn the_main_chart_leads_with_the_winner_and_the_metric_that_decided() {
+        for (stall_us, expected) in [(250_000.0, "/b: corrected p99 1.04"), (500.0, "/a: p50 416")] {
+            let report = measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(400.0, stall_us), (1_000.0, 2_000.0)])]);
+            let chart = Comparison { disks: &report, table: &report.tables[0] }.section().chart.into_string();
+            let first_row = chart.split("<title>").nth(1).unwrap();
+            assert!(first_row.starts_with(expected), "{first_row}");
+        }
+    }
 }

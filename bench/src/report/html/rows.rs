@@ -13,7 +13,9 @@ use maud::{Markup, html};
 /// Labels on an axis. More would touch each other on a phone.
 const TICKS: usize = 5;
 /// Room for the label of a mark, as a part of the width of a phone.
-const LABEL_WIDTH: f64 = 0.12;
+const LABEL_WIDTH: f64 = 0.17;
+/// A label that is centred further right would leave the page.
+const LABEL_POSITION_MAX: f64 = 0.92;
 /// Additional height of the row that has these labels.
 const LABEL_HEIGHT: u32 = 14;
 
@@ -120,13 +122,18 @@ pub(crate) fn dots(
 
 /// The place of each mark's name: above the mark, or as far to the right as the name before it needs.
 fn label_positions(marks: &[Spread], axis: &Axis) -> Vec<f64> {
+    let mut positions: Vec<f64> = marks.iter().map(|mark| axis.at(mark.middle)).collect();
+    let mut ascending: Vec<&mut f64> = positions.iter_mut().collect();
+    ascending.sort_by(|a, b| a.total_cmp(b));
+
     let mut free_from = 0.0;
-    let position = |mark: &Spread| {
-        let position = axis.at(mark.middle).max(free_from);
-        free_from = position + LABEL_WIDTH;
-        position
-    };
-    marks.iter().map(position).collect()
+    for position in ascending {
+        *position = position.max(free_from);
+        free_from = *position + LABEL_WIDTH;
+    }
+
+    let excess = positions.iter().fold(0.0, |excess, position| (position - LABEL_POSITION_MAX).max(excess));
+    positions.iter().map(|position| if *position > 0.5 { position - excess } else { *position }).collect()
 }
 
 /// The shape of the nth mark.
@@ -254,7 +261,7 @@ mod tests {
         let positions = label_positions(&[100.0, 110.0, 120.0, 900.0].map(mark), &Axis::exactly(0.0, 1000.0, false));
         assert_eq!(
             positions.iter().map(|position| (position * 100.0).round()).collect::<Vec<_>>(),
-            [10.0, 22.0, 34.0, 90.0]
+            [10.0, 27.0, 44.0, 90.0]
         );
     }
 

@@ -5,7 +5,8 @@
 //!
 //! **Not here**: the decisions that it states ([`crate::commands::disks::analysis::decision`]).
 
-use crate::cli::numbers::{listed, short};
+use super::recommendation;
+use crate::cli::numbers::{counted, listed, short};
 use crate::commands::disks::analysis::decision::Reservation;
 use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
 use crate::commands::disks::plan::Criterion;
@@ -20,7 +21,9 @@ const OTHER_LOADS: usize = 2;
 /// The result of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Conclusion {
-    /// The answer, without a full stop.
+    /// Which of several disks to use, without a full stop. It comes first.
+    pub recommendation: Option<String>,
+    /// The main result, without a full stop.
     pub headline: String,
     /// Sentences about what speaks against it.
     pub caveats: Vec<String>,
@@ -39,6 +42,12 @@ impl Conclusion {
             (None, None) if report.has_figures() => only("No durable configuration was measured"),
             (None, None) => only("Nothing was measured"),
         };
+        if subject.is_none() && report.has_figures() && report.hosts.is_empty() {
+            conclusion
+                .details
+                .extend(recommendation::devices(report).map(|names| format!("The run measured {names}.")));
+        }
+
         let best = report
             .deciding_tables()
             .first()
@@ -65,10 +74,16 @@ impl Writer<'_> {
     fn conclusion(&self, main: &Table, row: &Row) -> Conclusion {
         let (cells, rival) = (&self.report.cells, self.rival(main, row));
         let is_one_disk = main.rows.iter().all(|other| cells[other.cell].shares_dirs(&cells[row.cell]));
+        let recommendation = recommendation::sentence(self.report);
         let mut sentences = match rival {
             Some(rival) if !cells[rival.cell].shares_dirs(&cells[row.cell]) => vec![self.versus(main, row, rival)],
             _ => {
-                let subject = if is_one_disk { "This disk".to_owned() } else { self.name(row.cell) };
+                let subject = match recommendation::devices(self.report) {
+                    _ if !is_one_disk => self.name(row.cell),
+                    Some(hosts) if !self.report.hosts.is_empty() => format!("This disk on {hosts}"),
+                    Some(devices) if recommendation.is_none() => format!("This disk ({devices})"),
+                    _ => "This disk".to_owned(),
+                };
                 [format!("{subject} {}", self.commits(main, row))]
                     .into_iter()
                     .chain(rival.map(|rival| self.settings(main, row, rival)))
@@ -81,7 +96,13 @@ impl Writer<'_> {
         sentences.splice(0..0, self.snapshots(row.cell));
         let others = self.report.deciding_tables().into_iter().filter(|table| !std::ptr::eq(*table, main));
         sentences.extend(others.filter_map(|table| self.other_load(table, row.cell)).take(OTHER_LOADS));
-        let against_zookeeper = self.against_zookeeper();
+        let mut against_zookeeper = self.against_zookeeper();
+        if recommendation.is_none()
+            && let Some((headline, _)) = &mut against_zookeeper
+            && let Some(devices) = recommendation::devices(self.report)
+        {
+            *headline += &format!(", on {devices}");
+        }
         if against_zookeeper.is_some() && rival.is_none() {
             sentences.clear();
         }
@@ -93,7 +114,7 @@ impl Writer<'_> {
         details.extend(seconds.map(|seconds| {
             format!("Stalls and throttling that do not occur within {} s of load need --steady.", short(seconds.ceil()))
         }));
-        Conclusion { headline, caveats: self.caveats(main, row), details }
+        Conclusion { recommendation, headline, caveats: self.caveats(main, row), details }
     }
 
     /// The alternative that a reader would ask about: the fastest cell on another disk, else the default, else the fastest other cell.
@@ -246,6 +267,10 @@ impl Writer<'_> {
                 table.title(),
                 factor(ratio)
             ),
+            Reservation::Errors(table, count) => {
+                let writes = counted(count as usize, "write", "writes");
+                format!("At {}, {writes} failed with {name}; the latencies omit failed writes.", table.title())
+            }
             Reservation::Retried => {
                 format!("A measurement of {name} failed and was repeated; find the cause before you rely on it.")
             }

@@ -4,6 +4,8 @@
 
 pub(crate) mod best;
 mod conclusion;
+mod recommendation;
+pub(crate) mod snapshots;
 #[cfg(test)]
 pub(crate) mod tests;
 

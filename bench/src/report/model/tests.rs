@@ -11,6 +11,7 @@ use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Cell, Criterion, Scenario, Server, once};
 use crate::commands::disks::{DirReport, DisksReport, Table};
 use crate::host::storage::Storage;
+use corral_engine::disk::filesystem::FileSystem;
 
 const SCENARIO: Scenario = Scenario { nodes: 0, noise: Noise::None };
 
@@ -54,7 +55,7 @@ fn two_disks(latencies: [(f64, f64); 2]) -> DisksReport {
 }
 
 fn text(report: &DisksReport) -> String {
-    let Conclusion { headline, caveats, details } = DisksModel::new(report, time).conclusion;
+    let Conclusion { headline, caveats, details, .. } = DisksModel::new(report, time).conclusion;
     [vec![headline], caveats, details].concat().join("|")
 }
 
@@ -208,4 +209,38 @@ fn one_long_stall_is_a_caveat() {
     let mut report = two_disks([(100.0, 200.0), (50_000.0, 60_000.0)]);
     report.tables[0].rows[0].figures.max_us = 500_000.0;
     assert!(text(&report.concluded()).contains("|The slowest write of /a took 500 ms, against 60 ms for /b.|"));
+}
+
+/// The conclusion if the directories are on `/dev/vd0`, `/dev/vd1` and so on.
+fn on_devices(mut report: DisksReport) -> Conclusion {
+    for (index, dir_report) in report.dir_reports.iter_mut().enumerate() {
+        let device = format!("/dev/vd{index}");
+        dir_report.file_system =
+            Some(FileSystem { dir: String::new(), kind: "ext4".into(), device, options: String::new() });
+    }
+    DisksModel::new(&report.concluded(), time).conclusion
+}
+
+#[test]
+fn the_first_sentence_names_the_choice_and_its_device() {
+    let clear = on_devices(two_disks([(400.0, 250_000.0), (1_000.0, 2_000.0)]));
+    assert_eq!(clear.recommendation.unwrap(), "Use /b (on /dev/vd1)");
+
+    let tie = on_devices(two_disks([(100.0, 900.0); 2])).recommendation.unwrap();
+    assert!(tie.ends_with("although it has no clear lead"), "{tie}");
+
+    let single = on_devices(unranked(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]));
+    assert_eq!(single.recommendation, None);
+    assert!(single.headline.starts_with("This disk (/dev/vd0) commits "), "{single:?}");
+}
+
+#[test]
+fn a_few_failed_writes_are_a_caveat_and_many_prevent_a_verdict() {
+    let mut report = two_disks([(100.0, 200.0), (900.0, 999.0)]);
+    report.tables[0].rows[0].figures.errors = 3;
+    let few = text(&report.clone().concluded());
+    assert!(few.contains("|At 1x1, 3 writes failed with /a"), "{few}");
+
+    report.tables[0].rows[0].figures.errors = 300;
+    assert_concludes(report, None, "There is no recommendation, because /a was not measured completely (300 writes");
 }

@@ -11,7 +11,7 @@ use crate::commands::disks::plan::{Load, once};
 use crate::commands::disks::{Row, Standing, Table};
 use crate::commands::load::slow_writes;
 use crate::commands::load::stalls::ENOUGH;
-use crate::report::model::DisksModel;
+use crate::report::model::{DisksModel, snapshots};
 use std::fmt::{Arguments, Write};
 
 pub(super) const CORRECTED: &str = "p99 with stalls counted by their duration";
@@ -170,6 +170,11 @@ impl DisksModel<'_> {
             };
             let label = if table.is_contested(&self.report.cells) { "winner (*)" } else { "result" };
             line(label, format_args!("{}: {} ({what})", table.title(), self.report.name(*winner)));
+        }
+        for table in &self.report.tables {
+            for sentence in snapshots::coverage(self.report, table) {
+                line("snapshots", format_args!("{}: {sentence}", table.title()));
+            }
         }
         for (topic, text) in &self.remarks {
             line(&topic.to_lowercase(), format_args!("{text}"));

@@ -11,7 +11,7 @@ use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::plan::once;
 use crate::commands::disks::{Row, Table};
 use crate::report::model::Conclusion;
-use crate::report::model::DisksModel;
+use crate::report::model::{DisksModel, snapshots};
 use corral_table::{elided, printable};
 use std::path::PathBuf;
 
@@ -47,12 +47,14 @@ impl DisksModel<'_> {
     }
 
     pub(super) fn conclusion_lines(&self) -> Vec<String> {
-        let Conclusion { headline, caveats, details } = &self.conclusion;
+        let Conclusion { recommendation, headline, caveats, details } = &self.conclusion;
+        let answer = match recommendation {
+            Some(recommendation) => format!("{recommendation}. {headline}."),
+            None => format!("{headline}."),
+        };
+
         // The caveats come before the details, which are the first to be cut.
-        [format!("{headline}."), [&caveats[..], details].concat().join(" ")]
-            .iter()
-            .flat_map(|text| wrapped("", text))
-            .collect()
+        [answer, [&caveats[..], details].concat().join(" ")].iter().flat_map(|text| wrapped("", text)).collect()
     }
 
     /// The first `count` tables with at most `rows_max` rows each, and their legend.
@@ -69,8 +71,7 @@ impl DisksModel<'_> {
         for (table, rows) in &shown {
             let has_ratios = table.winner.is_some() && table.rows.len() > 1;
             let ratio = if has_ratios { "vs best (95% CI)" } else { "" };
-            text.blank_row();
-            text.row(&head(table), ["p50 us", "p99 us", "corr p99", "p99.9 us", "max us", "writes/s", ratio]);
+            text.row(&table_stub(table), ["p50 us", "p99 us", "corr p99", "p99.9 us", "max us", "writes/s", ratio]);
             for row in rows {
                 let name = if has_letters { names.lettered(row.cell) } else { names.plain(row.cell) };
                 let rest = [grouped(row.figures.ops_per_s, 0), table.versus_best(row, '-').unwrap_or_default()];
@@ -91,7 +92,20 @@ impl DisksModel<'_> {
         };
         let legend: Vec<String> = self.legend(&shown).into_iter().chain([more]).chain(dirs).collect();
         let legend = limited(packed(&legend), LEGEND_MAX);
-        text.to_string().lines().map(str::to_owned).chain([String::new()]).chain(legend).collect()
+
+        // All tables were laid out as one, so that their columns align.
+        let text = text.to_string();
+        let mut laid_out = text.lines().map(str::to_owned);
+        let mut lines = Vec::new();
+        for (table, rows) in &shown {
+            lines.push(String::new());
+            lines.extend(titled(&head(table), &laid_out.next().unwrap_or_default()));
+            lines.extend(laid_out.by_ref().take(rows.len()));
+            lines.extend(wrapped("", &snapshots::coverage(self.report, table).join(" ")));
+        }
+        lines.push(String::new());
+        lines.extend(legend);
+        lines
     }
 
     /// At most `count` rows in the order of the table. Those that the conclusion is about have priority, then the durable ones.
@@ -139,6 +153,18 @@ impl DisksModel<'_> {
             (all.len() < count).then(|| format!("{:LABEL$}and {} more; see --verbose", "WARNING", count - all.len()));
         all.into_iter().flatten().chain(more).collect()
     }
+}
+
+/// The first cell of a table's header. A title with a scenario is too long for it.
+fn table_stub(table: &Table) -> String {
+    if table.title() == table.load { head(table) } else { String::new() }
+}
+
+/// The `header` of a table, below its `title` unless it contains all of that.
+fn titled(title: &str, header: &str) -> Vec<String> {
+    let mut lines = if header.starts_with(title) { Vec::new() } else { wrapped("", title) };
+    lines.push(header.to_owned());
+    lines
 }
 
 /// Breaks a text into lines at spaces, indented behind a label unless that is empty.
@@ -215,6 +241,15 @@ mod tests {
         }
         let verbose = render(&report(), true, None);
         assert!(verbose.lines().next() == text.lines().next() && verbose.contains("\nwinner (*) "), "{verbose}");
+    }
+
+    #[test]
+    fn a_long_title_is_not_truncated() {
+        let mut report = measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 900.0); 2])]);
+        report.tables[0].nodes = 50_000;
+        report.tables[0].noise = "snapshots".into();
+        let text = summary(&report);
+        assert!(text.contains("\n1x1, 50,000 nodes, during snapshots (closed loop)\n"), "{text}");
     }
 
     #[test]

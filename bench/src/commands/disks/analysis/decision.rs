@@ -34,6 +34,8 @@ pub(crate) enum Reservation<'a> {
     Declined(&'a Table, f64),
     /// One of its measurements had to be repeated.
     Retried,
+    /// So many of its writes failed, which were too few to rule it out.
+    Errors(&'a Table, u64),
     SlowMember(String),
 }
 
@@ -220,7 +222,9 @@ impl DisksReport {
         let slow_member = slow_member
             .or_else(|| stalling_host(|it| it.device_recurring_max_us))
             .or_else(|| stalling_host(|it| it.device_max_us));
-        [stalls.or(long_stall), slower, declined, retried, slow_member.map(Reservation::SlowMember)]
+        let errors = rows().find(|(_, row)| row.figures.errors > 0);
+        let errors = errors.map(|(table, row)| Reservation::Errors(table, row.figures.errors));
+        [errors, stalls.or(long_stall), slower, declined, retried, slow_member.map(Reservation::SlowMember)]
             .into_iter()
             .flatten()
             .collect()

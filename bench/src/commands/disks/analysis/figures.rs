@@ -5,10 +5,12 @@
 //!
 //! **Not here**: running, the comparison of cells ([`crate::statistics`]), formatting.
 
+use super::snapshots;
 use crate::commands::disks::plan::Load;
 use crate::commands::load::budget::Part;
 use crate::commands::load::report::{Kind, Outcome};
 use crate::commands::load::slow_writes::{SlowWrite, slowest};
+use crate::commands::load::snapshots::SnapshotActivity;
 use crate::commands::load::stalls::behind;
 use crate::host::origin::Origin;
 use crate::statistics::histogram::histogram;
@@ -38,6 +40,7 @@ pub(crate) struct Round {
     pub limit: Option<String>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     log_segments: Option<u64>,
+    snapshots: Option<SnapshotActivity>,
 }
 
 /// Reported by the server for one round: the p50 of the stage `log`, and the device's part of it (write and flush), as
@@ -100,6 +103,7 @@ impl Round {
             problems: loads.iter().flat_map(|load| load.report.validity_warnings()).collect(),
             limit: loads.iter().find_map(|load| load.report.limit()),
             log_segments,
+            snapshots: snapshots::during(loads),
             ..round
         }
     }
@@ -148,6 +152,7 @@ pub(crate) struct Series {
     slowest_writes: Vec<SlowWrite>,
     problems: BTreeMap<Kind, u64>,
     log_segments: Option<u64>,
+    snapshots: Vec<SnapshotActivity>,
 }
 
 /// CPU time in µs that a mean needs. The system counts it in steps of 10 ms, and less than ten of them are mostly luck.
@@ -166,6 +171,7 @@ impl Series {
         round.origins.into_iter().for_each(|(origin, count)| *self.origins.entry(origin).or_default() += count);
         self.errors += round.errors;
         self.cpu = (self.cpu.0 + round.cpu.0, self.cpu.1 + round.cpu.1);
+        self.snapshots.extend(round.snapshots);
         self.parts.extend(round.parts);
         self.slowest_writes = slowest(std::mem::take(&mut self.slowest_writes).into_iter().chain(round.slowest_writes));
         round.problems.into_iter().for_each(|kind| *self.problems.entry(kind).or_default() += 1);
@@ -228,6 +234,7 @@ impl Series {
             slowest_writes: self.slowest_writes.clone(),
             problems: self.problems.clone(),
             log_segments: self.log_segments,
+            snapshots: SnapshotActivity::total(self.snapshots.iter().copied()),
         })
     }
 
@@ -299,6 +306,8 @@ pub(crate) struct Figures {
     pub problems: BTreeMap<Kind, u64>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     pub log_segments: Option<u64>,
+    /// The snapshots during all rounds; `None` if the servers did not report them.
+    pub snapshots: Option<SnapshotActivity>,
 }
 
 /// The caveat for a row whose loads included no segment rollover.

@@ -13,4 +13,5 @@ pub(crate) mod names;
 pub(crate) mod ranking;
 pub(crate) mod report;
 pub(crate) mod rule;
+pub(crate) mod snapshots;
 pub(crate) mod steady;

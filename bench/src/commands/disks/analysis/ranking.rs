@@ -7,6 +7,7 @@
 use super::directory::DirReport;
 use super::figures::{Row, Series};
 use super::rule::{Evidence, MATERIAL, Rule, looks_slower};
+use super::snapshots;
 use crate::cli::numbers::grouped;
 use crate::cli::output::as_text;
 use crate::commands::disks::plan::noise::{self, Noise};
@@ -79,7 +80,7 @@ pub(crate) struct Table {
     pub noise: String,
     /// The load, as on the command line: `16x64` or `5000/s`.
     pub load: String,
-    /// The quota or the load generator that limited a durable cell. The cells are not compared then.
+    /// Why the cells are not compared: a quota or the load generator limited one, or it took too few snapshots.
     pub limit: Option<String>,
     /// The best durable cell, as an index into the report's cells.
     pub winner: Option<usize>,
@@ -152,7 +153,14 @@ impl Table {
         let mut rows: Vec<Row> = results.iter().filter_map(row).collect();
         rows.sort_by(|a, b| a.figures.time_us(load).total_cmp(&b.figures.time_us(load)));
         let mut durable = results.iter().filter(|(cell, _)| cells[*cell].why_not_durable.is_none());
-        let limit = durable.find_map(|(_, series)| series.limit()).cloned();
+        let mut limit = durable.find_map(|(_, series)| series.limit()).cloned();
+        if limit.is_none() && scenario.noise == Noise::Snapshots {
+            limit = rows
+                .iter()
+                .filter(|row| cells[row.cell].is_corral && cells[row.cell].why_not_durable.is_none())
+                .find_map(|row| snapshots::why_insufficient(row.figures.snapshots, row.rounds.p50_us.len()));
+        }
+
         Table {
             nodes: scenario.nodes,
             noise: scenario.noise.name().to_owned(),

@@ -161,7 +161,7 @@ const WARNINGS: [(Kind, &str); 6] = [
     (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),
     (Kind::SharedCores, "the servers and the load generator competed for CPUs, so the servers may be faster"),
     (Kind::Outage, "no reply arrived for more than a second"),
-    (Kind::Errors, "more writes failed than succeeded"),
+    (Kind::Errors, "too many writes failed"),
 ];
 
 impl DisksReport {
@@ -190,9 +190,7 @@ impl DisksReport {
                 lines.push(format!("{} was not reached by {}", table.load, missed.join("; ")));
             }
             // Failed writes are not in the latencies, so a cell could win with them.
-            for Row { cell, figures, .. } in
-                table.rows.iter().filter(|row| row.figures.errors * 100 > row.figures.writes)
-            {
+            for Row { cell, figures, .. } in table.rows.iter().filter(|row| row.figures.errors > 0) {
                 let (errors, load, name) = (figures.errors, &table.load, self.name(*cell));
                 lines
                     .push(format!("{errors} writes failed under {load} with {name}, and {} succeeded", figures.writes));
@@ -256,6 +254,7 @@ impl DisksReport {
         let corral = self.advice.as_ref()?.cell;
         let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));
         let peers = rows.map(|row| row.cell).filter(|cell| self.cells[*cell].zookeeper_settings().is_some());
+        let peers = peers.filter(|cell| self.why_unreliable(*cell).is_none());
         let (ours, theirs) = (&self.cells[corral], |cell: &usize| &self.cells[*cell]);
         let distance = |cell: &usize| (theirs(cell).log_dirs != ours.log_dirs, theirs(cell).data_dir != ours.data_dir);
         Some((corral, peers.min_by_key(distance)?))

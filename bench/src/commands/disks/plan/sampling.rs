@@ -37,6 +37,11 @@ impl Sampling {
         Sampling { min: share.min(MAIN_LOAD_MAX).clamp(self.min, self.max), ..self }
     }
 
+    /// How much longer to run a load that has enough writes, but no complete snapshot. `None` at the time limit.
+    pub(crate) fn extension(self, elapsed: Duration) -> Option<Duration> {
+        (elapsed < self.max).then(|| elapsed.saturating_mul(2).min(self.max - elapsed))
+    }
+
     /// How much longer to run the load, after it has completed `writes` in `elapsed`. `None` if the measurement is complete.
     pub(crate) fn next(self, writes: u64, elapsed: Duration) -> Option<Duration> {
         if elapsed.is_zero() {

@@ -14,9 +14,10 @@
 
 use super::servers::Servers;
 use super::testbed::Testbed;
-use crate::commands::disks::analysis::figures;
 use crate::commands::disks::analysis::hosts::MemberSample;
 use crate::commands::disks::analysis::steady::{self, TimeSeries};
+use crate::commands::disks::analysis::{figures, snapshots};
+use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::sampling::Sampling;
 use crate::commands::disks::plan::{Cell, Load, Scenario, Server};
@@ -146,7 +147,14 @@ pub(crate) fn measure(
         };
         let (mut outcomes, mut samples, mut ops, mut elapsed) = (Vec::new(), Vec::new(), 0, Duration::ZERO);
         let ended = servers.with_noise(scenario.noise, cell, || {
-            while let Some(duration) = sampling.next(ops, elapsed).filter(|_| !stop.load(Relaxed)) {
+            while !stop.load(Relaxed) {
+                let mut next = sampling.next(ops, elapsed);
+                if scenario.noise == Noise::Snapshots && snapshots::during(&outcomes).is_none_or(|it| it.completed == 0)
+                {
+                    next = next.or(sampling.extension(elapsed));
+                }
+                let Some(duration) = next else { break };
+
                 let (outcome, members) = servers.observe(|| run(&LoadOptions { duration, ..load_options.clone() }))?;
                 samples.extend(members);
                 elapsed += duration;

@@ -19,8 +19,10 @@ use std::time::{Duration, Instant};
 
 /// Time limit for servers until they serve clients.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Writes between two snapshots, if they are to disturb the measurement: so few that one follows the other.
-const SNAP_COUNT: u32 = 1000;
+/// The lowest `snapCount`. The next snapshot becomes due while one is running, so they run back to back.
+const SNAP_COUNT: u32 = 2;
+/// ZooKeeper rolls its log whenever a snapshot is due, so a lower count would measure the creation of log files.
+const ZOOKEEPER_SNAP_COUNT: u32 = 1000;
 const FOUR_LETTER_WORDS: &str = "srvr,envi,conf,mntr,hist,slow";
 
 /// The place of a server in its ensemble.
@@ -69,7 +71,8 @@ impl Member {
     pub(super) fn start(cell: &Cell, scenario: Scenario, seat: Option<&Seat>) -> Result<Member, String> {
         let mut settings = cell.settings();
         if scenario.noise == Noise::Snapshots {
-            settings.push(format!("snapCount={SNAP_COUNT}"));
+            let count = if matches!(cell.server, Server::Apache(_)) { ZOOKEEPER_SNAP_COUNT } else { SNAP_COUNT };
+            settings.push(format!("snapCount={count}"));
         }
         settings.extend(seat.iter().flat_map(|seat| seat.settings()));
         let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);

@@ -1,0 +1,29 @@
+//! Describes how much of a load was covered by snapshots, and how much they wrote.
+
+use crate::cli::numbers::short;
+use crate::commands::disks::plan::noise::Noise;
+use crate::commands::disks::{DisksReport, Table};
+
+/// One sentence for Corral's rows of `table`, and one for ZooKeeper's. Empty without `--noise snapshots`.
+pub(crate) fn coverage(report: &DisksReport, table: &Table) -> Vec<String> {
+    if table.noise != Noise::Snapshots.name() {
+        return Vec::new();
+    }
+
+    let sentence = |(subject, is_zookeeper): (&str, bool)| {
+        let rows =
+            table.rows.iter().filter(|row| report.cells[row.cell].zookeeper_settings().is_some() == is_zookeeper);
+        let activities = rows.filter_map(|row| row.figures.snapshots);
+        let percent = range(activities.clone().map(|it| f64::from(it.coverage_percent())))?;
+        let megabytes = range(activities.filter_map(|it| Some(it.bytes? as f64 / 1e6)));
+        let written = megabytes.map(|megabytes| format!(" and wrote {megabytes} MB per configuration"));
+        Some(format!("{subject} covered {percent} % of the time{}.", written.unwrap_or_default()))
+    };
+    [("Snapshots", false), ("ZooKeeper's snapshots", true)].into_iter().filter_map(sentence).collect()
+}
+
+fn range(values: impl Iterator<Item = f64> + Clone) -> Option<String> {
+    let low = short(values.clone().reduce(f64::min)?);
+    let high = short(values.reduce(f64::max)?);
+    Some(if low == high { low } else { format!("{low} to {high}") })
+}
