@@ -13,7 +13,7 @@
 //! With `--reuse`, a run marks its tree once it is filled, and keeps it. A later run adopts the tree by creating the lock of the
 //! same name, which only one session can do.
 //!
-//! **Invariants**: a lock exists before the nodes that it protects. Another run's nodes are removed only if they have no
+//! **Invariants**: a lock exists before the nodes that it protects. Another run is removed only if it has no
 //! lock and [`super::ownership`] proves their origin, and a root only if a run created it. A reusable tree is complete:
 //! its marker is created last, and removed before any key. Nothing above an existing root needs to be accessible.
 //!

@@ -1,6 +1,6 @@
 //! Reconstructs the tree as it was before a capture.
 //!
-//! A node existed if the first request that changes it is not a successful create, and so did its ancestors. A node that
+//! A node existed if the first request that changes it is not a successful create, as did its ancestors. A node that
 //! is only read existed too, unless the replies say otherwise or an ancestor is created later. The first reply gives a
 //! node the size of its value and the number of its children. Placeholders stand in for children that no request names.
 //!
