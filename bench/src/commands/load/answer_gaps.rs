@@ -60,6 +60,56 @@ impl Silence {
     }
 }
 
+/// The milliseconds in which one server had a request in flight and sent no reply. An idle server is not unresponsive.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Unresponsiveness {
+    replies: Silence,
+    /// One bit for each millisecond in which a request was in flight.
+    in_flight: Vec<u64>,
+}
+
+impl Unresponsiveness {
+    /// For the time from `from` to `end`, in ns.
+    pub(crate) fn new(from: u64, end: u64) -> Unresponsiveness {
+        let replies = Silence::new(from, end);
+        Unresponsiveness { in_flight: vec![0; replies.record_reply.len()], replies }
+    }
+
+    /// Records a reply at `now`.
+    pub(crate) fn on_reply(&mut self, now: u64) {
+        self.replies.on_reply(now);
+    }
+
+    /// Records that a request was in flight from `sent` to `now`.
+    pub(crate) fn on_wait(&mut self, sent: u64, now: u64) {
+        let mut ms = sent.saturating_sub(self.replies.from).div_ceil(MS);
+        let end_ms = now.min(self.replies.end).saturating_sub(self.replies.from) / MS;
+
+        while ms < end_ms {
+            let bits = (64 - ms % 64).min(end_ms - ms);
+            self.in_flight[ms as usize / 64] |= (u64::MAX >> (64 - bits)) << (ms % 64);
+            ms += bits;
+        }
+    }
+
+    /// Adds the requests of another thread for the same time.
+    pub(crate) fn add(&mut self, other: &Unresponsiveness) {
+        self.replies.add(&other.replies);
+        for (mine, theirs) in self.in_flight.iter_mut().zip(&other.in_flight) {
+            *mine |= theirs;
+        }
+    }
+
+    /// The longest unresponsive period, in ms.
+    pub(crate) fn longest_ms(&self) -> u64 {
+        let mut responsive = self.replies.clone();
+        for (word, in_flight) in responsive.record_reply.iter_mut().zip(&self.in_flight) {
+            *word |= !in_flight;
+        }
+        responsive.longest_ms()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,5 +133,19 @@ mod tests {
         assert_eq!(sum.longest_ms(), 50, "the rest of an interrupted run is no silence");
         one.on_reply(end + 10_000 * MS);
         assert_eq!(Silence::new(7, 7).longest_ms(), 0);
+    }
+
+    #[test]
+    fn a_server_is_unresponsive_only_while_a_request_waits_and_no_thread_gets_a_reply() {
+        let mut gaps = Unresponsiveness::new(0, 1000 * MS);
+        assert_eq!(gaps.longest_ms(), 0);
+
+        gaps.on_wait(300 * MS, 5000 * MS);
+        assert_eq!(gaps.longest_ms(), 700);
+
+        let mut other = Unresponsiveness::new(0, 1000 * MS);
+        other.on_reply(800 * MS);
+        gaps.add(&other);
+        assert_eq!(gaps.longest_ms(), 500);
     }
 }

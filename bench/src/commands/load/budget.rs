@@ -22,7 +22,7 @@ pub(crate) struct Part {
 /// The parts of `mean_us`, the mean latency of a write. Empty if the server does not report its stages, or if they are
 /// longer than the whole: the server also counts a few writes before and after the measured time.
 pub(crate) fn parts(mean_us: f64, inside: &ServerTimings) -> Vec<Part> {
-    if inside.is_empty() || inside.mean_us() > mean_us {
+    if !inside.is_complete() || inside.mean_us() > mean_us {
         return Vec::new();
     }
     let mut parts = vec![("client_and_network", mean_us - inside.mean_us())];

@@ -186,6 +186,13 @@ impl Client {
         self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
     }
 
+    /// Attributes what is counted next to this client's current host, if there are several.
+    pub(crate) fn select_server(&self, context: &mut Context) {
+        if context.hosts.len() > 1 {
+            context.tally.select_server(self.host % context.hosts.len());
+        }
+    }
+
     /// True if there is a connection, ready or not.
     pub(crate) fn is_connected(&self) -> bool {
         self.connection.is_some()

@@ -44,32 +44,46 @@ pub(crate) fn outliers(host: SocketAddr, server: &Server, begin: Timestamp, seco
     slow.take(OUTLIERS).filter_map(event).collect()
 }
 
-/// The state of a server that events are read from.
+/// What a server last reported. `None` if it has never reported that value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct State {
-    role: String,
-    snapshots: u64,
-    segments: u64,
+    role: Option<String>,
+    snapshots: Option<u64>,
+    segments: Option<u64>,
 }
 
 impl State {
     fn parse(mntr: &str) -> State {
-        let value =
-            |name: &str| mntr.lines().find_map(|line| line.strip_prefix(name)).map(str::trim).unwrap_or_default();
-        let role = value("zk_server_state\t");
-        State {
-            role: if role.is_empty() { "not serving" } else { role }.to_owned(),
-            snapshots: value("zk_cnt_snapshottime\t").parse().unwrap_or(0),
-            segments: value("zk_log_segments\t").parse().unwrap_or(0),
-        }
+        let mut state = State::default();
+        state.update(mntr);
+        state
     }
 
-    /// What happened between the state `before` and this one. The counters of a restarted server begin again.
-    fn since(&self, before: &State) -> Vec<&str> {
+    /// Applies a reply to `mntr`, and returns the events that it shows. A value that is missing, as after a timeout,
+    /// keeps its previous state.
+    fn update(&mut self, mntr: &str) -> Vec<String> {
+        let value =
+            |name: &str| mntr.split_inclusive('\n').find_map(|line| line.strip_prefix(name)?.strip_suffix('\n'));
         let mut events = Vec::new();
-        events.extend((self.role != before.role).then_some(&*self.role));
-        events.extend((self.snapshots > before.snapshots).then_some("snapshot"));
-        events.extend((self.segments > before.segments).then_some("log segment"));
+
+        let role =
+            if mntr.contains("not currently serving") { Some("not serving") } else { value("zk_server_state\t") };
+        if let Some(role) = role {
+            let previous = self.role.replace(role.to_owned());
+            if previous.is_some_and(|previous| previous != role) {
+                events.push(role.to_owned());
+            }
+        }
+
+        for (counter, name, event) in [
+            (&mut self.snapshots, "zk_cnt_snapshottime\t", "snapshot"),
+            (&mut self.segments, "zk_log_segments\t", "log segment"),
+        ] {
+            let Some(count) = value(name).and_then(|text| text.parse().ok()) else { continue };
+            if counter.replace(count).is_some_and(|previous| count > previous) {
+                events.push(event.to_owned());
+            }
+        }
         events
     }
 }
@@ -92,11 +106,11 @@ impl EventFinder {
     /// Adds what has happened since the last call, unless that was before the measured time.
     pub(crate) fn poll(&mut self, at_s: f64) {
         for (position, mntr) in ask(&self.hosts, "mntr", TIMEOUT).iter().enumerate() {
-            let (now, server) = (State::parse(mntr), self.hosts[position].address.to_string());
-            let event = |what: &str| Event { at_s, server: server.clone(), what: what.to_owned() };
-            let events = now.since(&self.states[position]).into_iter().map(event);
-            self.events.extend(events.filter(|event| event.at_s > 0.0));
-            self.states[position] = now;
+            for what in self.states[position].update(mntr) {
+                if at_s > 0.0 {
+                    self.events.push(Event { at_s, server: self.hosts[position].address.to_string(), what });
+                }
+            }
         }
     }
 }
@@ -132,17 +146,25 @@ mod tests {
         assert!(events(100.0, "2026-01-02T03:04:06Z").is_empty(), "that was before the measured time");
     }
 
+    fn mntr(role: &str, snapshots: u64, segments: u64) -> String {
+        format!("zk_server_state\t{role}\nzk_cnt_snapshottime\t{snapshots}\nzk_log_segments\t{segments}\n")
+    }
+
     #[test]
     fn differences_are_events() {
-        let state = |role: &str, snapshots, segments| {
-            State::parse(&format!(
-                "zk_server_state\t{role}\nzk_cnt_snapshottime\t{snapshots}\nzk_log_segments\t{segments}\n"
-            ))
-        };
-        let before = state("follower", 1, 4);
-        assert!(before.since(&before).is_empty());
-        assert_eq!(state("leader", 2, 5).since(&before), ["leader", "snapshot", "log segment"]);
-        assert_eq!(State::parse("").since(&before), ["not serving"]);
-        assert_eq!(state("follower", 0, 0).since(&State::parse("")), ["follower"]);
+        let mut state = State::parse(&mntr("follower", 1, 4));
+        assert_eq!(state.update(&mntr("leader", 2, 5)), ["leader", "snapshot", "log segment"]);
+        assert_eq!(state.update("This ZooKeeper instance is not currently serving requests\n"), ["not serving"]);
+        assert_eq!(state.update(&mntr("follower", 2, 5)), ["follower"]);
+    }
+
+    #[test]
+    fn a_missing_or_truncated_reply_is_no_event() {
+        let mut state = State::parse("");
+        let complete = mntr("leader", 12, 34);
+        for length in 0..complete.len() {
+            assert!(state.update(&complete[..length]).is_empty());
+            assert!(state.update(&complete).is_empty());
+        }
     }
 }

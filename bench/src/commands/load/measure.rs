@@ -5,13 +5,14 @@
 //! would hide the worst cases. Throughput counts the replies that *came* inside the window.
 //!
 //! **Invariants**: every request that was due inside the window is counted once in [`Requests`]. All except
-//! the refused ones are in the latencies. Recording does not allocate, except once for each interval.
+//! the refused ones are in the latencies. Recording does not allocate, except once for each interval and server.
 //! Latencies are in nanoseconds with three significant digits. Only the report converts them.
 //!
 //! **Not here**: the clock, formatting.
 
 use super::answer_gaps::Silence;
 use super::intervals::{Interval, IntervalRecorder, Window};
+use super::server_tally::ServerTally;
 use super::stalls::Waits;
 use super::workload::Operation;
 use crate::statistics::histogram::{histogram, text, texts};
@@ -120,6 +121,12 @@ pub(crate) struct Tally {
     pub reconnects: u64,
     /// One entry for each load thread.
     pub threads: Vec<ThreadTime>,
+    /// The counters of each server, in the order of the hosts. Empty if there is only one.
+    #[serde(default)]
+    pub servers: Vec<ServerTally>,
+    /// The index that [`Tally::select_server`] has set.
+    #[serde(skip)]
+    selected_server: usize,
     #[serde(skip)]
     intervals: IntervalRecorder,
 }
@@ -144,12 +151,44 @@ impl Tally {
             connection_errors: Kinds::new(),
             reconnects: 0,
             threads: Vec::new(),
+            servers: Vec::new(),
+            selected_server: 0,
             intervals: IntervalRecorder::new(window, interval),
+        }
+    }
+
+    /// Attributes everything that is counted from now on to the host with this index.
+    pub(crate) fn select_server(&mut self, index: usize) {
+        if index >= self.servers.len() {
+            self.servers.resize_with(index + 1, || ServerTally::new(self.window));
+        }
+        self.selected_server = index;
+    }
+
+    fn server(&mut self) -> Option<&mut ServerTally> {
+        self.servers.get_mut(self.selected_server)
+    }
+
+    /// Counts a request that got no reply for the selected server.
+    fn count_missing_reply(&mut self, request: &InFlight, now: u64) {
+        let is_measured = self.window.contains(request.intended);
+        if let Some(server) = self.server() {
+            server.gaps.on_wait(request.sent, now);
+            server.errors += u64::from(is_measured);
+        }
+    }
+
+    /// Records that the selected server has replied, with or without an error.
+    fn record_reply(&mut self, request: &InFlight, now: u64) {
+        if let Some(server) = self.server() {
+            server.gaps.on_wait(request.sent, now);
+            server.gaps.on_reply(now);
         }
     }
 
     /// Counts a reply without an error.
     pub(crate) fn answered(&mut self, request: &InFlight, now: u64) {
+        self.record_reply(request, now);
         if self.window.contains(now) {
             self.completed += 1;
             self.carried_over += u64::from(request.intended < self.window.from);
@@ -193,17 +232,23 @@ impl Tally {
 
     /// Counts a reply with an error code.
     pub(crate) fn refused(&mut self, request: &InFlight, code: i32, now: u64) {
+        self.record_reply(request, now);
         self.intervals.at(now).errors += 1;
         if self.window.contains(request.intended) {
             self.requests.due += 1;
             self.requests.refused += 1;
             self.refused.saturating_record(now.saturating_sub(request.intended));
             count(&mut self.errors, &code_kind(code));
+            if let Some(server) = self.server() {
+                server.requests += 1;
+                server.errors += 1;
+            }
         }
     }
 
     /// Counts a request whose connection was lost because of an error of this `kind`.
     pub(crate) fn lost(&mut self, request: &InFlight, kind: &str, now: u64) {
+        self.count_missing_reply(request, now);
         self.intervals.at(now).errors += 1;
         if self.window.contains(request.intended) {
             self.requests.due += 1;
@@ -215,6 +260,7 @@ impl Tally {
 
     /// Counts a request that is still in flight when the run ends.
     pub(crate) fn unanswered(&mut self, request: &InFlight, now: u64) {
+        self.count_missing_reply(request, now);
         if self.window.contains(request.intended) {
             self.intervals.at(now).errors += 1;
             self.requests.due += 1;
@@ -234,6 +280,9 @@ impl Tally {
             self.waits.record(intended, waited);
             self.requests.due += count;
             self.requests.unsent += count;
+            if let Some(server) = self.server() {
+                server.record(operation, waited, count);
+            }
         }
     }
 
@@ -248,6 +297,9 @@ impl Tally {
     pub(crate) fn connection_failed(&mut self, kind: &str, now: u64) {
         if self.window.contains(now) {
             count(&mut self.connection_errors, kind);
+            if let Some(server) = self.server() {
+                server.connection_errors += 1;
+            }
         }
     }
 
@@ -256,6 +308,9 @@ impl Tally {
         self.from_intended[request.operation as usize].saturating_record(latency);
         self.intervals.at(now).latencies.saturating_record(latency);
         self.waits.record(request.intended, latency);
+        if let Some(server) = self.server() {
+            server.record(request.operation, latency, 1);
+        }
         if self.open_loop && request.operation != Operation::Event {
             self.from_send.saturating_record(now.saturating_sub(request.sent));
         }
@@ -295,6 +350,11 @@ impl Tally {
         self.silence.add(&other.silence);
         self.reconnects += other.reconnects;
         self.threads.extend(&other.threads);
+
+        for (index, server) in other.servers.iter().enumerate() {
+            self.select_server(index);
+            self.servers[index].add(server);
+        }
     }
 }
 
@@ -403,5 +463,23 @@ mod tests {
         assert_eq!(code_kind(-101), "no_node");
         assert_eq!(code_kind(-114), "invalid_acl");
         assert_eq!(code_kind(-99), "code_-99");
+    }
+
+    #[test]
+    fn the_counters_of_each_server_survive_the_exchange_between_workers() {
+        let mut worker = tally();
+        worker.select_server(0);
+        worker.answered(&request(1_100), 1_200);
+        worker.select_server(2);
+        worker.refused(&request(1_200), -101, 1_210);
+        worker.lost(&request(1_300), "connection_loss", 1_900);
+        worker.unsent(1_400, Operation::Get, 3, 5_000);
+
+        let mut sum = tally();
+        sum.add(&worker);
+        sum.add(&serde_json::from_str(&serde_json::to_string(&worker).unwrap()).unwrap());
+
+        let counts: Vec<_> = sum.servers.iter().map(|server| (server.requests, server.errors)).collect();
+        assert_eq!(counts, [(2, 0), (0, 0), (10, 4)]);
     }
 }

@@ -45,11 +45,13 @@ mod ownership;
 mod rendezvous;
 mod result;
 mod run;
+mod server_tally;
 mod setup;
 mod source;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod threshold;
 mod time_series;
 mod timers;
 mod worker;
@@ -68,6 +70,7 @@ use options::LoadOptions;
 use progress::Progress;
 use rendezvous::Rendezvous;
 use report::Outcome;
+use report::checks::Check;
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use setup::{SetupError, create_nodes};
@@ -77,7 +80,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use threshold::Objective;
 use workload::Workload;
 
 /// Exit codes of a load that has measured something. They are documented in the options.
@@ -111,9 +114,10 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     let hgrm = options.run.hgrm.as_deref().map(output::create).transpose()?;
     let page = options.run.html.as_deref().map(PageFile::open).transpose()?;
     make_room(options)?;
-    let done = match options.p99 {
-        Some(bound) => find_rate(options, bound, &stop, output, page),
-        None => load_once(options, &stop, output, hgrm, page),
+    let done = if options.sweep {
+        find_rate(options, &stop, output, page)
+    } else {
+        load_once(options, &stop, output, hgrm, page)
     };
     match done {
         Err(Failure::Other(why)) if stop.load(Relaxed) => {
@@ -171,6 +175,7 @@ fn load_once(
     out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
     report.warnings.extend(warnings);
     report.warnings.extend(options.recording.as_ref().and_then(|recording| recording.warning()));
+    report.conditions = options.fail_if.iter().map(|threshold| Check::of_run(threshold, &report)).collect();
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
@@ -184,6 +189,11 @@ fn load_once(
         print_stderr(&format!("NOT VALID: {why}"));
         return Ok(NOT_VALID);
     }
+    if !report.interrupted
+        && let Some(verdict) = report.gate()
+    {
+        return Ok(verdict.report());
+    }
     let worst = report.quota().or(report.problems.iter().max_by_key(|problem| problem.kind.is_failure()));
     Ok(match worst {
         _ if report.interrupted => INTERRUPTED,
@@ -196,18 +206,19 @@ fn load_once(
     })
 }
 
-/// Searches the highest rate with a p99 latency within `bound`. Returns the exit code.
+/// Searches the highest rate that meets the objective. Returns the exit code.
 fn find_rate(
     options: &LoadOptions,
-    bound: Duration,
     stop: &Arc<AtomicBool>,
     output: Output,
     page: Option<PageFile>,
 ) -> Result<u8, Failure> {
-    let search = |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, bound, &run.progress, stop));
+    let objective = Objective { p99: options.p99, thresholds: options.fail_if.clone() };
+    let search =
+        |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, &objective, &run.progress, stop));
     let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
     report.incomplete = out_of_space.filter(|_| report.interrupted).or(server_failed.clone()).or(report.incomplete);
-    report.warnings = warnings;
+    report.warnings.extend(warnings);
     output.write(&report.table(), &report).and(page.map_or(Ok(()), |page| page.write(&report)))?;
     match server_failed {
         Some(why) => Err(why.into()),

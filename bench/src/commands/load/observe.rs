@@ -54,6 +54,8 @@ pub(crate) struct Server {
     pub address: String,
     pub version: Option<String>,
     pub mode: Option<String>,
+    /// Its mode after the run, if it replied.
+    pub final_mode: Option<String>,
     /// All its settings, as it resolved them. Empty if it does not tell.
     pub settings: BTreeMap<String, String>,
     /// Its host and the storage of its log. `None` in reports of versions that did not ask.
@@ -162,6 +164,17 @@ pub(crate) fn identify(host: &Endpoint) -> Server {
         refused_words: refused(["envi", "conf"], [&envi, &conf]),
         ..Server::default()
     }
+}
+
+/// Asks the servers for their modes again after a run, which reveals a leader change.
+pub(crate) fn read_final_modes(hosts: &[Endpoint], servers: &mut [Server]) {
+    thread::scope(|scope| {
+        for (host, server) in hosts.iter().zip(servers).filter(|(_, server)| server.mode.is_some()) {
+            scope.spawn(move || {
+                server.final_mode = Srvr::query(host, TIMEOUT).unwrap_or_default().mode().map(str::to_owned);
+            });
+        }
+    });
 }
 
 /// Reads the reply to `conf`. After the settings, it has the sizes of directories and the members of an ensemble.

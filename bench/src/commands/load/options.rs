@@ -6,10 +6,12 @@
 
 use super::plan::Arrivals;
 use super::replay::Recording;
+use super::threshold::Threshold;
 use super::workload::layout::Layout;
 use super::workload::values::ValueSizes;
 use super::workload::{KeyChoice, Mix, Shape};
 use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
+use crate::cli::condition::Metric;
 use clap::Args;
 use corral_server::cli::client_options::ClientOptions;
 use std::path::PathBuf;
@@ -36,10 +38,13 @@ Exit codes:
   0    the results are valid
   1    nothing was measured
   2    invalid options
-  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, a worker is missing, or
-       the run was stopped because the volume of --dir ran low on space
-  4    FAILED: no replies for a long time, or more errors than successes; with --sweep, no rate met the p99 limit
-  130  interrupted; the report covers the time up to the interrupt")]
+  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, a worker is missing,
+       over 1 % of the requests failed, or the run was stopped because the volume of --dir ran low on space
+  4    FAILED: a server stopped replying, or more errors than successes; with --sweep, no rate met the objective
+  130  interrupted; the report covers the time up to the interrupt
+
+With --fail-if, a single run exits as compare does: with 0 if it passes, 1 if a condition holds, and 3 if it cannot \
+decide, because it is NOT VALID, has FAILED or lacks a metric.")]
 pub(crate) struct LoadOptions {
     /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
     /// a node), create, sequential, ephemeral (create and delete), watch (one connection creates nodes, and
@@ -87,14 +92,20 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, hide_possible_values = true)]
     pub arrivals: Option<Arrivals>,
 
-    /// Search for the highest rate that the servers sustain within the --p99 limit. Each step runs for --duration; the
+    /// Search for the highest rate that the servers sustain within --p99 and --fail-if. Each step runs for --duration; the
     /// first step uses --rate [default: 1000]
-    #[arg(long, requires = "p99", conflicts_with_all = ["hgrm", "hlog"])]
+    #[arg(long, conflicts_with_all = ["hgrm", "hlog"])]
     pub sweep: bool,
 
     /// With --sweep: the limit for the p99 latency
     #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
     pub p99: Option<Duration>,
+
+    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000'; may be repeated.
+    /// The latencies are p50, p90, p99, p99.9 and max, of all requests or of one operation. With --sweep, a rate fails
+    /// if a condition holds
+    #[arg(long, value_name = "CONDITION", conflicts_with = "clean")]
+    pub fail_if: Vec<Threshold>,
 
     /// Length of the measurement
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
@@ -270,6 +281,12 @@ impl LoadOptions {
         }
         if self.arrivals.is_some() && self.rate.is_none() && !self.sweep {
             return Err("--arrivals needs --rate or --sweep".into());
+        }
+        if self.sweep && self.p99.is_none() && self.fail_if.is_empty() {
+            return Err("--sweep needs an objective: add --p99 or --fail-if".into());
+        }
+        if self.sweep && self.fail_if.iter().any(|threshold| threshold.metric == Metric::Ops) {
+            return Err("--sweep chooses the rate itself: remove the --fail-if condition on ops".into());
         }
         if self.duration.is_zero() {
             return Err("--duration must be greater than 0".into());

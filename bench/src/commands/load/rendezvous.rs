@@ -288,6 +288,7 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     let mut settings = serde_json::to_value(parameters).expect("parameters are JSON");
     settings["workers"] = json!(count);
     settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
+    settings["fail_if"] = options.fail_if.iter().map(|threshold| threshold.text.as_str()).collect();
     if options.sweep {
         settings["arrivals"] = json!(options.arrivals.unwrap_or(Arrivals::Constant).name());
     }

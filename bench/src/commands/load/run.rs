@@ -318,6 +318,7 @@ impl Prepared<'_> {
         let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
         worker_pool.join(&mut tally)?;
         let record = watch.map(Watch::end).unwrap_or_default();
+        observe::read_final_modes(hosts, &mut servers);
         let mut incomplete = None;
         if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));

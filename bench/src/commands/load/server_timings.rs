@@ -57,7 +57,7 @@ impl Distribution {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ServerTimings {
-    /// The stages of a write, in order.
+    /// The stages of a write that the server measured, in order.
     pub stages: Vec<Distribution>,
     /// All other histograms that have entries.
     pub other: Vec<Distribution>,
@@ -84,9 +84,10 @@ impl ServerTimings {
             let distribution = between.and_then(|between| Distribution::of(name, &between));
             found.extend(distribution.map(|it| ((it.name.clone(), it.unit.clone()), it)));
         }
+        found.retain(|_, distribution| distribution.count > 0);
         let stages =
             STAGES.iter().filter_map(|stage| found.remove(&(format!("stage_{stage}"), "us".to_owned()))).collect();
-        ServerTimings { stages, other: found.into_values().filter(|it| it.count > 0).collect() }
+        ServerTimings { stages, other: found.into_values().collect() }
     }
 
     /// The median of the histogram `name`, in µs.
@@ -97,6 +98,11 @@ impl ServerTimings {
     /// True if the server reported no writes.
     pub(crate) fn is_empty(&self) -> bool {
         self.stages.iter().all(|stage| stage.count == 0)
+    }
+
+    /// True if the stages add up to a write's time in the server. A follower does not time what it forwards.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.stages.iter().any(|stage| stage.name == "stage_log" && stage.count > 0)
     }
 
     /// The mean time of a write in the server, in µs: the sum of the means of its stages.
@@ -122,10 +128,12 @@ impl ServerTimings {
         table.row("writes in server us", ["% of mean", "mean", "p50", "p99", "p99.9", "max"]);
         for stage in &self.stages {
             let [mean, p50, p99, p99_9, max] = cells(stage);
-            let share = format!("{:.1}", 100.0 * stage.mean / whole);
+            let share = if self.is_complete() { format!("{:.1}", 100.0 * stage.mean / whole) } else { "-".to_owned() };
             table.row(stage.name.trim_start_matches("stage_"), [&share, &mean, &p50, &p99, &p99_9, &max]);
         }
-        table.row("sum of the means", ["100.0", &format!("{whole:.2}")]);
+        if self.is_complete() {
+            table.row("sum of the means", ["100.0", &format!("{whole:.2}")]);
+        }
         if !self.other.is_empty() {
             table.blank_row();
             table.row("disk I/O", ["count", "mean", "p50", "p99", "p99.9", "max"]);
@@ -135,7 +143,9 @@ impl ServerTimings {
             let name = format!("{} {}", it.name.replace('_', " "), it.unit);
             table.row(&name, [&it.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
         }
-        table.to_string()
+
+        let note = if self.is_complete() { "" } else { "only the leader measures all stages of a write\n" };
+        format!("{note}{table}")
     }
 }
 
@@ -165,5 +175,15 @@ mod tests {
         let none =
             ServerTimings::between(&parse(""), &parse("hist is not executed because it is not in the whitelist.\n"));
         assert!(none.is_empty() && none.table().is_empty());
+    }
+
+    #[test]
+    fn a_stage_that_a_follower_does_not_measure_is_not_zero() {
+        let before = parse("zk_stage_log_ns\t\nzk_stage_reply_ns\t\n");
+        let after = parse("zk_stage_log_ns\t\nzk_stage_reply_ns\t80:3\n");
+        let timings = ServerTimings::between(&before, &after);
+
+        assert_eq!(timings.p50_us("stage_log"), None);
+        assert!(!timings.table().contains("sum of the means"));
     }
 }

@@ -1,4 +1,4 @@
-//! `corral-bench load --sweep`: the highest rate that a server sustains within a bound for its p99 latency.
+//! `corral-bench load --sweep`: the highest rate that a server sustains within an objective for latency and errors.
 //!
 //! Every step is a whole load in an open loop, on the same nodes. Several workers take the same steps without further
 //! coordination, because each decides from the combined result of all.
@@ -12,17 +12,17 @@ use super::report::Outcome;
 use super::report::sweep::{Point, SweepReport};
 use super::run::Prepared;
 use super::search;
+use super::threshold::Objective;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 /// The rate of the first step if `--rate` does not give one.
 const FIRST: f64 = 1_000.0;
 
-/// Searches the highest rate at which the p99 stays within `bound`.
+/// Searches the highest rate that meets the `objective`.
 pub(crate) fn sweep(
     prepared: &Prepared<'_>,
     options: &LoadOptions,
-    bound: Duration,
+    objective: &Objective,
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<SweepReport, String> {
@@ -30,31 +30,40 @@ pub(crate) fn sweep(
     let (mut servers, mut incomplete) = (Vec::new(), None);
     while let Some(rate) = search::next(&steps, options.rate.unwrap_or(FIRST)) {
         let seed = options.seed.wrapping_add(points.len() as u64);
-        let report = match prepared.load(&LoadOptions { seed, ..options.at_rate(rate, bound) }) {
-            Ok(Outcome { report, .. }) => report,
-            Err(why) if points.is_empty() => return Err(why),
-            // The steps so far are still reported.
-            Err(_) if stop.load(Relaxed) => {
-                interrupted = true;
-                break;
-            }
-            Err(why) => {
-                incomplete = Some(why);
-                break;
-            }
-        };
+        let report =
+            match prepared.load(&LoadOptions { seed, ..options.at_rate(rate, objective.highest_latency_limit()) }) {
+                Ok(Outcome { report, .. }) => report,
+                Err(why) if points.is_empty() => return Err(why),
+                // The steps so far are still reported.
+                Err(_) if stop.load(Relaxed) => {
+                    interrupted = true;
+                    break;
+                }
+                Err(why) => {
+                    incomplete = Some(why);
+                    break;
+                }
+            };
         servers = report.servers.iter().cloned().map(Server::identity).collect();
         interrupted = report.interrupted || stop.load(Relaxed);
         incomplete = report.missing_workers().filter(|_| !interrupted).map(str::to_owned);
         if interrupted || incomplete.is_some() {
             break;
         }
-        let point = Point::new(&report, rate, bound);
+        let point = Point::new(&report, rate, objective);
+        if points.is_empty()
+            && report.ops > 0
+            && let Some(check) = point.conditions.iter().find(|check| check.value.is_none())
+        {
+            // A lower rate would not produce the missing operation either.
+            incomplete = Some(check.describe());
+            break;
+        }
         progress.print_above(&point.line());
         steps.push((rate, point.held));
         points.push(point);
     }
     let environment = prepared.environment(options);
-    let report = SweepReport::new(search::bounds(&steps), bound, points, interrupted, environment);
+    let report = SweepReport::new(search::bounds(&steps), objective, points, interrupted, environment);
     Ok(SweepReport { incomplete, servers, ..report })
 }

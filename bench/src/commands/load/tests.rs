@@ -14,6 +14,7 @@ use super::report::sweep::{Point, SweepReport};
 use super::report::{self, Environment, IntervalSample, Kind, Latency, LoadReport, Measured, Outcome, Parameters};
 use super::search;
 use super::source::Source;
+use super::threshold::Objective;
 use super::workload::Workload;
 use super::workload::generator::RequestGenerator;
 use crate::host::origin::Record;
@@ -232,11 +233,11 @@ fn a_sweep_finds_the_capacity_of_the_server() {
             busy_until = sent.max(busy_until) + 5;
             busy_until
         });
-        let point = Point::new(&report, rate, bound);
+        let point = Point::new(&report, rate, &Objective::p99(bound));
         steps.push((rate, point.held));
         points.push(point);
     }
-    let report = SweepReport::new(search::bounds(&steps), bound, points, false, ENVIRONMENT.clone());
+    let report = SweepReport::new(search::bounds(&steps), &Objective::p99(bound), points, false, ENVIRONMENT.clone());
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
     assert!(report.table().contains("requests/s at p99 <= 500,000 us"), "{}", report.table());
 }
@@ -254,7 +255,7 @@ fn a_growing_backlog_is_valid_but_not_sustained() {
         free_at = sent.max(free_at) + 4;
         free_at
     });
-    let point = report::sweep::Point::new(&report, 300.0, Duration::from_secs(1));
+    let point = report::sweep::Point::new(&report, 300.0, &Objective::p99(Duration::from_secs(1)));
     assert_eq!((problems(&report), point.held), (vec![], false));
 }
 
@@ -263,7 +264,11 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
     let bound = Duration::from_millis(100);
     let step = |outstanding: usize| {
         let arguments = format!("--duration 1s --rate 4000 --connections 1 --outstanding {outstanding}");
-        let point = report::sweep::Point::new(&run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, bound);
+        let point = report::sweep::Point::new(
+            &run(&arguments, Faults::default(), |sent| sent + 30),
+            4_000.0,
+            &Objective::p99(bound),
+        );
         (point.held, point.limit)
     };
     assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));

@@ -227,6 +227,7 @@ impl Worker {
             self.report_intervals(job, self.context.clock.now());
         }
         for client in &mut self.clients {
+            client.select_server(&mut self.context);
             client.give_up(&mut self.context);
         }
         self.context.tally.threads.extend(used);
@@ -272,6 +273,7 @@ impl Worker {
     ) -> Result<(), ClientError> {
         let Worker { clients, context, arrivals, checks, .. } = self;
         let client = &mut clients[slot];
+        client.select_server(context);
         let was_ready = client.is_ready();
         let done = act(client, context).inspect_err(|error| client.lose(error, context));
         // The granted session timeout may be shorter than the requested one. Otherwise the time of the next check

@@ -4,43 +4,10 @@
 //!
 //! **Not here**: finding the change ([`crate::statistics::change`]).
 
+use crate::cli::condition::{Expression, Metric};
 use crate::statistics::change::Change;
 use std::fmt;
 use std::str::FromStr;
-
-/// A figure that is compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names say it")]
-pub(crate) enum Metric {
-    P50,
-    P90,
-    P99,
-    CorrectedP99,
-    P99_9,
-    /// It only serves as a bound.
-    Max,
-    Ops,
-}
-
-impl Metric {
-    /// Those that are compared, in the order of the table.
-    pub(crate) const ALL: [Metric; 6] =
-        [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
-}
-
-impl fmt::Display for Metric {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Metric::P50 => "p50",
-            Metric::P90 => "p90",
-            Metric::P99 => "p99",
-            Metric::CorrectedP99 => "corrected-p99",
-            Metric::P99_9 => "p99.9",
-            Metric::Max => "max",
-            Metric::Ops => "ops",
-        })
-    }
-}
 
 /// A limit for the change of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -48,7 +15,7 @@ pub(crate) struct Condition {
     /// The metric.
     pub metric: Metric,
     pub is_above: bool,
-    percent: f64,
+    pub percent: f64,
 }
 
 impl Condition {
@@ -81,13 +48,19 @@ impl FromStr for Condition {
 
     fn from_str(text: &str) -> Result<Condition, String> {
         let condition = || {
-            let at = text.find(['<', '>'])?;
-            let metric = Metric::ALL.into_iter().find(|metric| metric.to_string() == text[..at].trim())?;
-            let percent = text[at + 1..].trim().strip_suffix('%')?.trim().parse::<f64>().ok()?;
-            percent.is_finite().then_some(Condition { metric, is_above: text[at..].starts_with('>'), percent })
+            let expression = Expression::parse(text).filter(|expression| expression.operation.is_none())?;
+            let percent = match expression.metric {
+                Metric::Errors if expression.is_above => expression.error_percent()?,
+                Metric::Errors | Metric::Max => return None,
+                _ => expression.percent()?,
+            };
+            Some(Condition { metric: expression.metric, is_above: expression.is_above, percent })
         };
         condition().ok_or_else(|| {
-            format!("\"{text}\" is not a condition such as \"p99 > 10%\" or \"ops < -5%\" (p50, p90, p99, p99.9, ops)")
+            format!(
+                "\"{text}\" is not a condition such as \"p99 > 10%\" or \"ops < -5%\" (p50, p90, p99, p99.9, ops, \
+                 errors)"
+            )
         })
     }
 }

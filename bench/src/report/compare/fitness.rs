@@ -4,6 +4,8 @@
 //!
 //! **Not here**: reports that cannot be read ([`crate::report::saved`]).
 
+use super::errors::ErrorRates;
+use crate::commands::load::report::members;
 use crate::report::saved::{Figures, Saved};
 use std::path::Path;
 
@@ -17,6 +19,7 @@ pub(crate) struct Fit {
     pub omissions: Vec<String>,
     /// What the other reports say about themselves.
     pub warnings: Vec<String>,
+    pub errors: Option<ErrorRates>,
 }
 
 impl Fit {
@@ -25,7 +28,7 @@ impl Fit {
     /// # Errors
     /// One line if one side has none.
     pub(crate) fn of(before: Vec<(&Path, Saved)>, after: Vec<(&Path, Saved)>) -> Result<Fit, String> {
-        let mut fit = Fit::default();
+        let mut fit = Fit { errors: ErrorRates::of(&before, &after), ..Fit::default() };
         let from_before = before.len();
         let all: Vec<(&Path, Saved)> = before.into_iter().chain(after).collect();
         let why = |at: usize| {
@@ -84,7 +87,9 @@ fn why_incomplete(figures: &Figures) -> Option<String> {
 fn warnings(report: &Saved) -> Vec<String> {
     match &report.figures {
         Figures::Disks(disks) => disks.warnings.clone(),
-        Figures::Load(load) => load.omission_warning().into_iter().collect(),
+        Figures::Load(load) => {
+            members::slow(&load.by_server).map(|slowness| slowness.why).chain(load.omission_warning()).collect()
+        }
         Figures::Sweep(_) => Vec::new(),
     }
 }

@@ -2,18 +2,14 @@
 //!
 //! **Invariants**: no I/O. The gate fails closed: it passes only if all runs are valid, and every condition is refuted for every cell.
 
-use super::condition::{Condition, Metric};
+use super::advice::{Estimate, advice};
+use super::condition::Condition;
+use super::errors::ErrorRates;
 use super::subjects::{Line, Metrics, Subject};
+use crate::cli::condition::{Metric, Verdict};
 use crate::commands::disks::analysis::rule::MATERIAL;
 use crate::statistics::median;
 use corral_table::printable;
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Pass,
-    Fail(String),
-    Undecided(String),
-}
 
 /// What the gate judges.
 pub(super) struct Gate<'a> {
@@ -22,6 +18,7 @@ pub(super) struct Gate<'a> {
     pub omissions: &'a [String],
     /// The number of reports before and after the change.
     pub files: [usize; 2],
+    pub errors: Option<ErrorRates>,
 }
 
 impl Gate<'_> {
@@ -29,6 +26,11 @@ impl Gate<'_> {
     /// One line if complete and valid reports of this kind and number cannot evaluate a condition at all.
     pub(super) fn check(&self, conditions: &[Condition]) -> Result<Verdict, String> {
         let met = conditions.iter().filter_map(|condition| {
+            if condition.metric == Metric::Errors {
+                let errors = self.errors.filter(|errors| errors.after > condition.percent)?;
+                return Some(format!("{condition} holds: {}", errors.describe()));
+            }
+
             let met: Vec<String> =
                 self.subjects.iter().filter_map(|it| Some(evidence(condition, it)? + &place(it))).collect();
             (!met.is_empty()).then(|| format!("{condition} holds: {}", met.join(", ")))
@@ -37,7 +39,11 @@ impl Gate<'_> {
             return Ok(Verdict::Fail(printable(&met)));
         }
         let mut reasons = if conditions.is_empty() { Vec::new() } else { self.omissions.to_vec() };
+        reasons.extend(self.unexpected_errors(conditions));
         for condition @ Condition { metric, .. } in conditions.iter().filter(|_| self.omissions.is_empty()) {
+            if *metric == Metric::Errors && self.errors.is_some() {
+                continue;
+            }
             if self.subjects.iter().all(|it| !it.before.contains_key(metric) && !it.after.contains_key(metric)) {
                 return Err(format!("\"{condition}\" cannot be checked: the reports do not have {metric}"));
             }
@@ -62,6 +68,16 @@ impl Gate<'_> {
         })
     }
 
+    /// Says so if the error rate has risen, and no condition states what is acceptable.
+    fn unexpected_errors(&self, conditions: &[Condition]) -> Option<String> {
+        if conditions.is_empty() || conditions.iter().any(|condition| condition.metric == Metric::Errors) {
+            return None;
+        }
+
+        let errors = self.errors.filter(|errors| errors.has_risen())?;
+        Some(format!("{}; set a limit such as --fail-if 'errors > 0.1%'", errors.describe()))
+    }
+
     fn is_complete(&self, line: &Line<'_>) -> bool {
         [line.before.shown.len(), line.after.shown.len()] == self.files
     }
@@ -77,18 +93,14 @@ impl Gate<'_> {
         };
         // Stalls in a few rounds change the percentile of the run, but not that of the typical round.
         let overall = median(after.shown.clone()) / median(before.shown.clone());
-        let (low, high) = (low.min(overall), high.max(overall));
-        let is_refuted = condition.excess(change.ratio) <= 0.0
-            && condition.excess(overall) <= 0.0
-            && condition.tolerates(low)
-            && condition.tolerates(high);
-        (!is_refuted).then(|| {
-            format!(
-                "the change may be anywhere from {} to {}; use more runs or a higher limit",
-                percent(low),
-                percent(high)
-            )
-        })
+        let estimate = Estimate { ratios: [change.ratio, overall], interval: [low.min(overall), high.max(overall)] };
+        if estimate.refutes(condition) {
+            return None;
+        }
+
+        let [low, high] = estimate.interval.map(percent);
+        let advice = advice(condition, &estimate, &before.repeats, &after.repeats);
+        Some(format!("the change may be anywhere from {low} to {high}; {advice}"))
     }
 }
 
@@ -142,4 +154,78 @@ fn place(subject: &Subject) -> String {
 /// A change such as `+8.6 %`.
 pub(super) fn percent(ratio: f64) -> String {
     format!("{:+.1} %", (ratio - 1.0) * 100.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::subjects::Side;
+    use super::*;
+    use rand::SeedableRng;
+    use rand::rngs::SmallRng;
+    use rand_distr::{Distribution, LogNormal};
+
+    /// Runs whose p99 varies by 10 %, and whose throughput varies by 3 %.
+    fn side(runs: usize, p99: f64, random: &mut SmallRng) -> Metrics {
+        let mut metrics = Metrics::new();
+        for (metric, median, deviation) in [(Metric::P99, p99, 0.1), (Metric::Ops, 1.0, 0.03)] {
+            let noise = LogNormal::new(f64::ln(median), deviation).unwrap();
+            let repeats: Vec<f64> = noise.sample_iter(&mut *random).take(runs).collect();
+            metrics.insert(metric, Side { shown: repeats.clone(), repeats });
+        }
+        metrics.insert(Metric::CorrectedP99, metrics[&Metric::P99].clone());
+        metrics
+    }
+
+    fn verdict(conditions: &[&str], runs: usize, slowdown: f64, seed: u64, errors: Option<ErrorRates>) -> Verdict {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let before = side(runs, 1.0, &mut random);
+        let after = side(runs, slowdown, &mut random);
+        let subjects = [Subject { name: String::new(), before, after }];
+
+        let conditions: Vec<Condition> = conditions.iter().map(|text| text.parse().unwrap()).collect();
+        Gate { subjects: &subjects, omissions: &[], files: [runs; 2], errors }.check(&conditions).unwrap()
+    }
+
+    #[test]
+    fn the_recipe_of_the_manual_decides() {
+        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarking.md")).unwrap();
+        let line = |start| manual.lines().find_map(|line| line.strip_prefix(start)).unwrap();
+        let runs = line("for round in ").trim_end_matches("; do").split(' ').count();
+        let conditions: Vec<&str> = line("corral-bench compare ").split('\'').skip(1).step_by(2).collect();
+
+        let verdict = |slowdown, seed| verdict(&conditions, runs, slowdown, seed, None);
+        let passed = (0..1000).filter(|seed| verdict(1.0, *seed) == Verdict::Pass).count();
+        let caught = (0..1000).filter(|seed| matches!(verdict(1.4, *seed), Verdict::Fail(_))).count();
+        println!("of 1000, {passed} unchanged systems passed and {caught} regressions of 40 % failed");
+        assert!(passed >= 980);
+        assert!(caught >= 980);
+    }
+
+    #[test]
+    fn following_the_advice_decides_the_gate() {
+        let mut undecided = 0;
+        let mut passed = 0;
+        for seed in 0..500 {
+            let Verdict::Undecided(why) = verdict(&["p99 > 10%"], 4, 1.0, seed, None) else { continue };
+            undecided += 1;
+
+            let limit = why.split('\'').nth(1).expect(&why);
+            assert_eq!(verdict(&[limit], 4, 1.0, seed, None), Verdict::Pass, "{why}");
+
+            let runs = why.split(' ').skip_while(|word| *word != "about").nth(1).expect(&why).parse().unwrap();
+            passed += u32::from(verdict(&["p99 > 10%"], runs, 1.0, !seed, None) == Verdict::Pass);
+        }
+
+        println!("{passed} of {undecided} undecided gates passed with the recommended number of runs");
+        assert!(undecided > 100);
+        assert!(passed * 10 >= undecided * 8);
+    }
+
+    #[test]
+    fn new_errors_pass_only_within_an_explicit_limit() {
+        let verdict = |conditions| verdict(conditions, 8, 1.0, 1, Some(ErrorRates { before: 0.0, after: 0.5 }));
+        assert!(matches!(verdict(&["p99 > 50%"]), Verdict::Undecided(_)));
+        assert!(matches!(verdict(&["errors > 0.1%"]), Verdict::Fail(_)));
+        assert_eq!(verdict(&["errors > 0.6%"]), Verdict::Pass);
+    }
 }

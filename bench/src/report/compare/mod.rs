@@ -11,22 +11,26 @@
 //!
 //! **Not here**: comparing configurations within one run (`disks` does that).
 
+mod advice;
 mod condition;
 mod differences;
+mod errors;
 mod fitness;
 mod gate;
 mod subjects;
 mod workloads;
 
+use crate::cli::condition::Metric;
 use crate::cli::numbers::grouped;
 use crate::cli::output::{cannot_write, create, overwrite, print, print_stderr};
 use crate::report::saved::Saved;
 use crate::statistics::change::Change;
 use crate::statistics::median;
-use condition::{Condition, Metric};
+use condition::Condition;
 use corral_table::Table;
+use errors::ErrorRates;
 use fitness::Fit;
-use gate::{Gate, Verdict, percent};
+use gate::{Gate, percent};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -45,10 +49,11 @@ use workloads::Workload;
                   > 10%' or 'ops < -5%'. It holds if the change is beyond the limit and statistically significant. It is \
                   refuted if the change is within the limit, and its confidence interval excludes twice the limit. \
                   Closed loops also have corrected-p99, which counts stalls by their duration; a condition on \
-                  the p99 also holds if it holds for that.\n\n\
+                  the p99 also holds if it holds for that. 'errors > 0.1%' limits the error rate of the new runs \
+                  of `load`.\n\n\
                   Exit codes: 0 if every condition is refuted for every cell, 1 if one holds, 2 for invalid files or \
                   options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a cell or a \
-                  percentile is missing, or the runs vary too much."
+                  percentile is missing, the error rate has risen, or the runs vary too much."
 )]
 pub(crate) struct CompareOptions {
     /// JSON reports from before the change
@@ -73,10 +78,7 @@ pub(crate) struct CompareOptions {
     pub names: Option<String>,
 }
 
-/// The exit code of a gate that can neither pass nor fail.
-const UNDECIDED: u8 = 3;
-
-/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a condition that holds.
+/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a failed write.
 pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String> {
     let (before, after) = match (options.before.as_slice(), options.after.as_slice()) {
         ([before, after], []) => (std::slice::from_ref(before), std::slice::from_ref(after)),
@@ -98,21 +100,14 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
     if let Err(why) = print(&comparison.text()) {
         return Ok(Err(why));
     }
-    Ok(match verdict? {
-        Verdict::Pass => Ok(0),
-        Verdict::Fail(why) => Err(why),
-        Verdict::Undecided(why) => {
-            print_stderr(&format!("cannot decide: {why}"));
-            Ok(UNDECIDED)
-        }
-    })
+    Ok(Ok(verdict?.report()))
 }
 
 /// Whether the gate passes two reports.
 #[cfg(test)]
 pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
     let comparison = Fit::of(vec![(Path::new("a"), before)], vec![(Path::new("b"), after)]).and_then(Comparison::new);
-    comparison.and_then(|it| it.gate().check(&[condition.parse()?])) == Ok(Verdict::Pass)
+    comparison.and_then(|it| it.gate().check(&[condition.parse()?])) == Ok(crate::cli::condition::Verdict::Pass)
 }
 
 /// Writes the chart to `svg`, and prints the table.
@@ -149,13 +144,14 @@ struct Comparison {
     omissions: Vec<String>,
     /// The number of reports on each side.
     files: [usize; 2],
+    errors: Option<ErrorRates>,
     /// True if the rounds of one run on each side are the repeats.
     by_round: bool,
 }
 
 impl Comparison {
     fn new(fit: Fit) -> Result<Comparison, String> {
-        let Fit { before, after, left_out, warnings, mut omissions } = fit;
+        let Fit { before, after, left_out, warnings, mut omissions, errors } = fit;
         let (before, after) = (before.as_slice(), after.as_slice());
         let kind = |file: &Saved| file.json["benchmark"].as_str().unwrap_or_default().to_owned();
         let first = kind(&before[0]);
@@ -193,12 +189,13 @@ impl Comparison {
             subjects: both,
             omissions,
             files: [before.len(), after.len()],
+            errors,
             by_round,
         })
     }
 
     fn gate(&self) -> Gate<'_> {
-        Gate { subjects: &self.subjects, omissions: &self.omissions, files: self.files }
+        Gate { subjects: &self.subjects, omissions: &self.omissions, files: self.files, errors: self.errors }
     }
 
     /// The comparison for people. With many figures, only those that changed are listed.
@@ -212,7 +209,7 @@ impl Comparison {
         let lines: Vec<(&str, Line<'_>)> = self
             .subjects
             .iter()
-            .flat_map(|it| Metric::ALL.into_iter().filter_map(|metric| Some((it.name.as_str(), it.line(metric)?))))
+            .flat_map(|it| Metric::COMPARED.into_iter().filter_map(|metric| Some((it.name.as_str(), it.line(metric)?))))
             .collect();
         let all = || lines.iter().map(|(name, line)| (*name, line));
         // The number of figures that can be told from chance.
@@ -242,6 +239,9 @@ impl Comparison {
             above = name;
         }
         line(&format!("\n{table}"));
+        if let Some(errors) = self.errors {
+            line(&format!("\nerrors: {}", errors.describe()));
+        }
         let count = all().count();
         if listed.len() < count {
             let others = count - listed.len();

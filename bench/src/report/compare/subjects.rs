@@ -5,7 +5,7 @@
 //!
 //! **Not here**: statistics.
 
-use super::condition::Metric;
+use crate::cli::condition::Metric;
 use crate::commands::disks::Table;
 use crate::report::saved::{Figures, Saved};
 use crate::statistics::change::Change;

@@ -2,14 +2,14 @@
 //!
 //! **Not here**: drawing.
 
-use super::numbers::{listed, percentile, sentence, short, time};
+use super::numbers::{SPACE, listed, sentence, short};
 use super::page::{Lead, Page, Section};
 use super::rows::Rank;
-use super::table::{Table, number};
-use super::{budget, curves, environment, slow_writes, stalls, time_series};
+use super::table::{Table, duration};
+use super::{budget, conditions, curves, environment, members, slow_writes, stalls, time_series};
 use crate::cli::numbers::counted;
 use crate::commands::load::observe::Server;
-use crate::commands::load::report::{Environment, Latency, LoadReport, Parameters, Steadiness};
+use crate::commands::load::report::{Environment, Kind, Latency, LoadReport, Steadiness, Topic};
 use crate::statistics::percentiles::points;
 use maud::html;
 use serde_json::Value;
@@ -18,17 +18,27 @@ use serde_json::Value;
 pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
     let about = html! { "The fraction of requests that took at most this time. The curve ends where fewer \
     than ten were slower." };
-    let sections = [
-        Some(latency(load)),
-        curves::section("Tail latency", about, vec![("all requests".into(), true, points(&load.percentiles_us))], 1),
-        time_series::section("Over time", steadiness(load), &load.intervals, &load.events),
+    let tail = vec![("all requests".into(), true, points(&load.percentiles_us))];
+    let has_silent_member = load.silent_members().next().is_some();
+    let mut results = [
+        (Topic::Conditions, conditions::of_run(&load.conditions)),
+        (Topic::Latency, Some(latency(load))),
+        (Topic::Latency, curves::section("Tail latency", about, tail, 1)),
+        (Topic::Members, members::section("Servers".into(), &load.by_server, has_silent_member)),
+        (Topic::Throughput, time_series::section("Over time", steadiness(load), &load.intervals, &load.events)),
+    ];
+
+    // The evidence for the headline comes first.
+    let (main_topic, headline) = load.headline();
+    results.sort_by_key(|(topic, _)| *topic != main_topic);
+
+    let details = [
         stalls::section("", &load.longest_stalls),
         budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
         slow_writes::section("", load.servers.iter().flat_map(|server| &server.slowest_writes)),
         environment::findings(&load.environment.machine),
         Some(environment::section(&load.environment.machine, servers(&load.servers, &load.environment), json)),
     ];
-    let (verdict, summary) = verdict(load);
     let interrupted =
         load.interrupted.then(|| "The run was interrupted. The results cover only the time before that.".to_owned());
     let problems = load.problems.iter().map(|problem| {
@@ -36,43 +46,32 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
         let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
         sentence(&format!("{what}: {}", problem.why))
     });
-    let warnings = load.warnings.iter().map(|warning| sentence(warning));
+    let warnings = load.warnings.iter().filter(|warning| **warning != headline).map(|warning| sentence(warning));
     Page {
         origin: environment::origin("load", &load.environment.machine),
-        verdict,
+        verdict: title(&headline),
         lead: Lead::default(),
-        summary,
+        summary: summary(load),
         warnings: problems.chain(interrupted).chain(warnings).collect(),
-        sections: sections.into_iter().flatten().collect(),
+        sections: results.into_iter().map(|(_, section)| section).chain(details).flatten().collect(),
         command: load.command.clone(),
     }
 }
 
-/// What the workload consists of.
-pub(super) fn operations(parameters: &Parameters) -> &'static str {
-    match parameters.workload.as_str() {
-        "set" | "create" | "sequential" => "writes",
-        "get" => "reads",
-        _ => "operations",
+/// A headline with the typography of a page.
+fn title(headline: &str) -> String {
+    let mut title = String::new();
+    for word in sentence(headline).trim_end_matches('.').split(' ') {
+        match word.trim_end_matches([',', ')', ';']) {
+            "us" | "ms" | "s" | "%" => title += &format!("{SPACE}{}", word.replace('u', "µ")),
+            _ => title += &format!(" {word}"),
+        }
     }
+    title.trim_start().to_owned()
 }
 
-fn verdict(load: &LoadReport) -> (String, Vec<String>) {
+fn summary(load: &LoadReport) -> Vec<String> {
     let p = &load.environment.parameters;
-    let operations = operations(p);
-    let Some(done) = Some(load.ops_per_s).filter(|done| *done > 0.0) else {
-        return (format!("No {operations} succeeded"), vec![]);
-    };
-    // A short run has no p99, and perhaps nothing but a longest latency.
-    let it = &load.latency_us;
-    let high = [(it.p99, percentile(100.0)), (it.p90, percentile(10.0)), (it.max, "all".to_owned())];
-    let within = high.into_iter().find_map(|(us, share)| Some(format!(", {share} of them within {}", time(us?))));
-    let verdict = match p.rate {
-        Some(rate) if done < rate * 0.99 => {
-            format!("The server completed {} of the requested {} {operations} per second", short(done), short(rate))
-        }
-        _ => format!("{} {operations} per second{}", short(done), within.unwrap_or_default()),
-    };
     let connections = counted(p.connections, "connection", "connections");
     let pace = match p.rate {
         Some(rate) => format!("open loop: {} requests per second scheduled over {connections}", short(rate)),
@@ -93,7 +92,7 @@ fn verdict(load: &LoadReport) -> (String, Vec<String>) {
     }
     let advice = load.servers.iter().find_map(Server::why_no_breakdown);
     summary.extend(advice.map(|advice| format!("To see where the time went in the server, {advice}.")));
-    (verdict, summary)
+    summary
 }
 
 fn latency(load: &LoadReport) -> Section {
@@ -105,7 +104,7 @@ fn latency(load: &LoadReport) -> Section {
     rows.push((all.to_owned(), &load.latency_us));
     rows.extend(load.latency_from_send_us.iter().map(|latency| ("all, from the send time".to_owned(), latency)));
     let row = |(name, it): (String, &Latency)| {
-        let figures = [it.p50, it.p90, it.p99, it.p99_9, it.max].map(|us| number(us, 1));
+        let figures = [it.p50, it.p90, it.p99, it.p99_9, it.max].map(duration);
         (name == all, std::iter::once(name).chain(figures).collect())
     };
     Section {
@@ -113,8 +112,8 @@ fn latency(load: &LoadReport) -> Section {
         about: html! {},
         chart: html! {},
         numbers: Some(Table {
-            caption: "Latency in µs".into(),
-            head: ["requests", "p50 µs", "p90 µs", "p99 µs", "p99.9 µs", "max µs"].map(str::to_owned).to_vec(),
+            caption: "Latency percentiles".into(),
+            head: ["requests", "p50", "p90", "p99", "p99.9", "max"].map(str::to_owned).to_vec(),
             rows: rows.into_iter().map(row).collect(),
         }),
         is_open: true,
@@ -123,6 +122,10 @@ fn latency(load: &LoadReport) -> Section {
 
 /// Whether the latency stayed the same.
 fn steadiness(load: &LoadReport) -> String {
+    if load.problems.iter().any(|problem| problem.kind == Kind::Outage) {
+        return "The run was not steady: it included an outage.".to_owned();
+    }
+
     match load.steadiness {
         Some(it @ Steadiness { change: None, .. }) => match it.words() {
             Some(words) => format!("The run was not steady: {words}."),
@@ -162,9 +165,12 @@ mod tests {
 
     fn headline(change: impl FnOnce(&mut Value)) -> String {
         let mut report = serde_json::to_value(report(Some(500.0), |_| ())).unwrap();
+        report["longest_silence_ms"] = json!(2);
+        report["problems"] = json!([]);
+        report["environment"]["storage"] = json!(null);
         change(&mut report);
         let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
-        super::verdict(&load).0.replace('\u{202f}', " ")
+        super::page(&load, &report).verdict.replace('\u{202f}', " ")
     }
 
     #[test]
@@ -182,9 +188,9 @@ mod tests {
         let without = |names: &'static [&str]| {
             headline(move |report| names.iter().for_each(|name| report["latency_us"][*name] = json!(null)))
         };
-        assert_eq!(without(&[]), "500 operations per second, 99 % of them within 990 µs");
-        assert_eq!(without(&["p99"]), "500 operations per second, 90 % of them within 900 µs");
-        assert_eq!(without(&["p99", "p90"]), "500 operations per second, all of them within 1 ms");
-        assert_eq!(headline(|report| report["ops_per_s"] = json!(0.0)), "No operations succeeded");
+        assert_eq!(without(&[]), "500 operations per second, 99 % of them within 990 µs, on h:2181");
+        assert_eq!(without(&["p99"]), "500 operations per second, 90 % of them within 900 µs, on h:2181");
+        assert_eq!(without(&["p99", "p90"]), "500 operations per second, all of them within 1 ms, on h:2181");
+        assert_eq!(headline(|report| report["ops_per_s"] = json!(0.0)), "No operations succeeded on h:2181");
     }
 }

@@ -18,6 +18,7 @@
 mod axis;
 mod budget;
 pub(crate) mod card;
+mod conditions;
 mod curves;
 mod disks;
 mod environment;
@@ -25,6 +26,7 @@ mod hosts;
 mod lines;
 mod load;
 mod matrix;
+mod members;
 mod numbers;
 mod page;
 mod rates;

@@ -4,7 +4,7 @@
 
 use super::numbers::{sentence, short, time};
 use super::page::{Lead, Page};
-use super::{environment, load, rates};
+use super::{conditions, environment, load, members, rates};
 use crate::cli::numbers::counted;
 use crate::commands::load::report::sweep::{Point, SweepReport};
 use crate::statistics::median;
@@ -13,16 +13,17 @@ use serde_json::Value;
 /// The page of a report.
 pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     let parameters = &sweep.environment.parameters;
-    let operations = load::operations(parameters);
-    let bound = time(sweep.p99_bound_us);
+    let operations = parameters.operations();
+    let objective = sweep.objective(|us| format!("a p99 within {}", time(us))).replace("<=", "≤");
+    let subject = sweep.environment.subject();
     let verdict = match sweep.sustained_per_s {
-        _ if sweep.why_not_valid().is_some() => format!("The server's limit with a p99 within {bound} was not found"),
-        Some(rate) => format!("The server sustains {} {operations} per second with a p99 within {bound}", short(rate)),
-        None => format!("No tested rate of {operations} had a p99 within {bound}"),
+        _ if sweep.why_not_valid().is_some() => format!("The limit of {subject} with {objective} was not found"),
+        Some(rate) => format!("{} {operations} per second are sustained with {objective} on {subject}", short(rate)),
+        None => format!("No tested rate of {operations} had {objective} on {subject}"),
     };
     let broken = sweep
         .broken_per_s
-        .map(|rate| format!("At {} per second, the p99 exceeded the limit or the rate was not reached.", short(rate)));
+        .map(|rate| format!("At {} per second, a limit was exceeded or the rate was not reached.", short(rate)));
     let loads = counted(sweep.points.len(), "load", "loads");
     let connections = counted(parameters.connections, "connection", "connections");
     let summary = format!("Found with {loads} over {connections}, on {}.", parameters.tree_in_words());
@@ -52,9 +53,14 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     let mut loads = sweep.points.clone();
     loads.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
     let points = loads.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).filter_map(point);
-    let curves = vec![("This server".to_owned(), true, points.collect())];
+    let curves = vec![(subject, true, points.collect())];
+    let servers = sweep.limiting_step().and_then(|step| {
+        members::section(format!("Servers at {} per second", short(step.asked_per_s)), &step.by_server, false)
+    });
     let sections = [
-        rates::section(curves, Some(sweep.p99_bound_us)),
+        conditions::of_sweep(&loads),
+        rates::section(curves, sweep.p99_bound_us),
+        servers,
         environment::findings(&sweep.environment.machine),
         Some(environment::section(&sweep.environment.machine, load::servers(&sweep.servers, &sweep.environment), json)),
     ];

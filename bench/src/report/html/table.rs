@@ -5,6 +5,7 @@
 //! **Not here**: the numbers.
 
 use super::axis::Axis;
+use super::numbers::time;
 use crate::cli::numbers::grouped;
 use maud::{Markup, html};
 
@@ -53,6 +54,11 @@ fn stacked(cell: &str) -> Markup {
 /// A number for a table.
 pub(crate) fn number(value: Option<f64>, decimals: usize) -> String {
     value.map_or(NONE.to_owned(), |value| grouped(value, decimals))
+}
+
+/// A time with its unit, for a table whose values span orders of magnitude.
+pub(crate) fn duration(us: Option<f64>) -> String {
+    us.map_or(NONE.to_owned(), time)
 }
 
 fn scrolling(caption: &str, content: &Markup) -> Markup {

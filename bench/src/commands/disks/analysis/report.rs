@@ -155,7 +155,7 @@ const WRITES_FOR_P99_9: f64 = 10_000.0;
 const MARGIN: f64 = 1.2;
 
 /// What the load generator can say about a measurement. The asked rate is a matter of single cells.
-const WARNINGS: [(Kind, &str); 6] = [
+const WARNINGS: [(Kind, &str); 7] = [
     (Kind::Quota, "a cgroup quota throttled the run"),
     (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
     (Kind::GeneratorLate, "the load generator sent writes late, and the delay is included in their latencies"),

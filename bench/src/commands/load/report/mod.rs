@@ -5,8 +5,11 @@
 //!
 //! **Not here**: measuring, writing ([`crate::cli::output`]), the page ([`crate::report::html`]).
 
+pub(crate) mod checks;
+pub(crate) mod members;
 pub(crate) mod sweep;
 
+mod headline;
 mod latency;
 mod long_stalls;
 mod steadiness;
@@ -14,6 +17,7 @@ mod table;
 mod tail;
 mod verdict;
 
+pub(crate) use headline::Topic;
 pub(crate) use latency::Latency;
 pub(crate) use long_stalls::LongStall;
 pub(crate) use steadiness::Steadiness;
@@ -38,10 +42,12 @@ use crate::statistics::histogram::histogram;
 use crate::statistics::latencies::{Distribution, Weight, counts, p99_and_mean_us};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::{percentiles, tenths};
+use checks::Check;
 use corral_engine::disk::filesystem::FileSystem;
 use hdrhistogram::Histogram;
 use jiff::Timestamp;
 use long_stalls::Known;
+use members::Member;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tail::Stalls;
@@ -281,6 +287,12 @@ pub(crate) struct LoadReport {
     pub generator: Generator,
     /// CPU time per operation.
     pub cpu_us_per_op: CpuPerOp,
+    /// The results of `--fail-if`.
+    #[serde(default)]
+    pub conditions: Vec<Check>,
+    /// What the clients of each server saw. Empty if there is only one server.
+    #[serde(default)]
+    pub by_server: Vec<Member>,
     pub servers: Vec<Server>,
     /// Where the time of a write goes ([`crate::commands::load::budget`]). Only for one server, and if all requests are writes of one kind.
     pub budget: Vec<Part>,
@@ -393,6 +405,8 @@ impl Outcome {
                 lateness_us: is_open.then(|| Latency::of(&tally.lateness)),
             },
             cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
+            conditions: Vec::new(),
+            by_server: Member::all(&environment.hosts, &servers, &tally.servers),
             servers,
             steadiness: Steadiness::of(&interval_samples, seconds, !is_open),
             stalled_time: (!is_open).then(|| StalledTime::of(&all)),
@@ -448,7 +462,7 @@ impl LoadReport {
     }
 
     fn find_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = members::warnings(&self.by_server);
         if self.environment.machine.build_profile == "debug" {
             warnings.push("this is a debug build, so the results are meaningless: use cargo build --release".into());
         }

@@ -1,21 +1,23 @@
 //! The report of a sweep: the sustained rate, and the latency over the throughput.
 
+use super::checks::Check;
+use super::members::{self, Member};
 use super::{Environment, Latency, LoadReport, Parameters};
 use crate::cli::command_line;
-use crate::cli::numbers::{cell, grouped, rate};
+use crate::cli::numbers::{cell, grouped, listed, rate};
 use crate::cli::output::SCHEMA;
 use crate::commands::load::observe::Server;
+use crate::commands::load::threshold::Objective;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
-use std::time::Duration;
 
 /// One step of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Point {
     pub asked_per_s: f64,
     pub ops_per_s: f64,
-    /// True if the p99 was within the bound, the rate was achieved, and the server did not fail.
+    /// True if the objective was met, the rate was achieved, and the server did not fail.
     pub held: bool,
     /// True if the load generator was the limit, or sent requests too late.
     pub generator_was_limit: bool,
@@ -25,12 +27,29 @@ pub(crate) struct Point {
     pub errors: u64,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     pub log_segments: Option<u64>,
+    /// The results of `--fail-if`.
+    #[serde(default)]
+    pub conditions: Vec<Check>,
+    /// A row for each of several servers.
+    #[serde(default)]
+    pub by_server: Vec<Member>,
+    /// Outages and other failures of the servers.
+    #[serde(default)]
+    pub failures: Vec<String>,
 }
 
 impl Point {
     /// The point of a load with this asked `rate`.
-    pub(crate) fn new(report: &LoadReport, rate: f64, bound: Duration) -> Point {
-        let is_within = report.latency_us.p99_or_max().is_some_and(|us| us <= bound.as_secs_f64() * 1e6);
+    pub(crate) fn new(report: &LoadReport, rate: f64, objective: &Objective) -> Point {
+        let conditions: Vec<Check> =
+            objective.thresholds.iter().map(|threshold| Check::of_step(threshold, report)).collect();
+        let meets_p99 = objective
+            .p99
+            .is_none_or(|limit| report.latency_us.p99_or_max().is_some_and(|us| us <= limit.as_secs_f64() * 1e6));
+        let is_within = meets_p99 && conditions.iter().all(Check::passes);
+        let failures = report.problems.iter().filter(|problem| problem.kind.is_failure());
+
+        let bound = objective.lowest_latency_limit();
         let Parameters { connections, outstanding, .. } = report.environment.parameters;
         // The server met the bound for the requests that it received, and more of them could have been in flight within it.
         let from_send_us = report.latency_from_send_us.as_ref().and_then(Latency::p99_or_max);
@@ -51,13 +70,25 @@ impl Point {
             latency_us: report.latency_us.clone(),
             errors: report.errors.total,
             log_segments: report.log_segments(),
+            conditions,
+            by_server: report.by_server.clone(),
+            failures: failures.map(|problem| problem.why.clone()).collect(),
+        }
+    }
+
+    /// `pass` or `fail`, with the condition that failed the step.
+    fn verdict(&self) -> String {
+        match self.conditions.iter().find(|check| !check.passes()) {
+            Some(check) => format!("fail: {}", check.describe()),
+            None if self.held => "pass".to_owned(),
+            None => "fail".to_owned(),
         }
     }
 
     /// The point as one line.
     pub(crate) fn line(&self) -> String {
         let Latency { p50, p99, .. } = self.latency_us;
-        let verdict = if self.held { "pass" } else { "fail" };
+        let verdict = self.verdict();
         format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.asked_per_s), cell(p50, 0), cell(p99, 0))
     }
 }
@@ -74,7 +105,11 @@ pub(crate) struct SweepReport {
     /// Always `open`.
     #[serde(rename = "loop")]
     pub loop_kind: String,
-    pub p99_bound_us: f64,
+    /// The limit of `--p99`, if it was given.
+    pub p99_bound_us: Option<f64>,
+    /// The conditions of `--fail-if`.
+    #[serde(default)]
+    pub fail_if: Vec<String>,
     /// The highest rate that held the bound; `None` if no rate did.
     pub sustained_per_s: Option<f64>,
     /// The lowest rate above it that broke the bound; `None` if the search found none.
@@ -100,18 +135,19 @@ impl SweepReport {
     /// The report of the steps `points`, between whose rates the limit lies.
     pub(crate) fn new(
         (sustained_per_s, broken_per_s): (Option<f64>, Option<f64>),
-        bound: Duration,
+        objective: &Objective,
         points: Vec<Point>,
         interrupted: bool,
         environment: Environment,
     ) -> SweepReport {
         let at_limit = |point: &&Point| Some(point.asked_per_s) == broken_per_s && !point.held;
-        SweepReport {
+        let mut report = SweepReport {
             benchmark: "sweep".to_owned(),
             schema: SCHEMA,
             command: command_line::repeat(environment.parameters.seed),
             loop_kind: "open".to_owned(),
-            p99_bound_us: bound.as_secs_f64() * 1e6,
+            p99_bound_us: objective.p99.map(|limit| limit.as_secs_f64() * 1e6),
+            fail_if: objective.thresholds.iter().map(|threshold| threshold.text.clone()).collect(),
             sustained_per_s,
             broken_per_s,
             generator_was_limit: points.iter().filter(at_limit).any(|point| point.generator_was_limit),
@@ -121,7 +157,36 @@ impl SweepReport {
             servers: Vec::new(),
             points,
             environment,
+        };
+        report.warnings = report.server_warnings();
+        report
+    }
+
+    /// The step that shows what limits the rate: the last failure at the lowest failing rate, or else the last step.
+    pub(crate) fn limiting_step(&self) -> Option<&Point> {
+        let failed = self.points.iter().rfind(|point| Some(point.asked_per_s) == self.broken_per_s && !point.held);
+        failed.or(self.points.last())
+    }
+
+    /// The failures in all steps, and the members that stand out in the limiting one.
+    fn server_warnings(&self) -> Vec<String> {
+        let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.asked_per_s));
+
+        let mut warnings = Vec::new();
+        for point in &self.points {
+            warnings.extend(point.failures.iter().map(|why| at_rate(point, why)));
         }
+        if let Some(point) = self.limiting_step() {
+            warnings.extend(members::warnings(&point.by_server).iter().map(|why| at_rate(point, why)));
+        }
+        warnings.dedup();
+        warnings
+    }
+
+    /// What a rate had to meet, such as `set.p99 <= 5ms and errors <= 0.1%`. `p99` describes the limit of `--p99`.
+    pub(crate) fn objective(&self, p99: fn(f64) -> String) -> String {
+        let conditions = self.fail_if.iter().map(|condition| condition.replace('>', "<="));
+        listed(&self.p99_bound_us.map(p99).into_iter().chain(conditions).collect::<Vec<_>>())
     }
 
     /// Why the search has not found the limit of the server. `None` if its result is valid.
@@ -140,7 +205,7 @@ impl SweepReport {
     /// The result in one sentence.
     pub(crate) fn verdict(&self) -> String {
         let what = &self.environment.parameters.workload;
-        let within = format!("p99 <= {} us", grouped(self.p99_bound_us, 0));
+        let within = self.objective(|us| format!("p99 <= {} us", grouped(us, 0)));
         if let Some(why) = self.why_not_valid() {
             return format!("NOT VALID: the server's limit at {within} was not found: {why}");
         }
@@ -159,9 +224,9 @@ impl SweepReport {
         at_rate.peek().is_some() && at_rate.all(|point| point.log_segments == Some(0))
     }
 
-    /// The report for people: the steps by rate, then the verdict.
+    /// The report for people: the verdict, then the steps by rate.
     pub(crate) fn table(&self) -> String {
-        let mut table = Table::new().align_left(&[]);
+        let mut table = Table::new().align_left(&[7]);
         table.row("target/s", ["achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors"]);
         let mut points: Vec<&Point> = self.points.iter().collect();
         points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
@@ -169,11 +234,14 @@ impl SweepReport {
             let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
             let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(|figure| cell(figure, 0));
             let (asked, ops, errors) = (rate(point.asked_per_s), rate(point.ops_per_s), point.errors.to_string());
-            table.row(&asked, [&*ops, &p50, &p99, &p99_9, &max, &errors, if point.held { "pass" } else { "fail" }]);
+            table.row(&asked, [&*ops, &p50, &p99, &p99_9, &max, &errors, &point.verdict()]);
         }
-        let mut out = table.to_string();
+        let mut out = format!("{}: {}\n\n{table}", self.environment.subject(), self.verdict());
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         line("");
+        if let Some(point) = self.limiting_step().filter(|point| !point.by_server.is_empty()) {
+            line(&format!("at {} requests/s\n{}", rate(point.asked_per_s), members::table(&point.by_server)));
+        }
         for server in &self.servers {
             line(&format!("{:<11} {}", "server", server.address));
             server.lines().iter().for_each(|(label, text)| line(&format!("  {label:<9} {text}")));
@@ -182,7 +250,7 @@ impl SweepReport {
         if self.interrupted && self.incomplete.is_none() {
             line("INTERRUPTED: the search did not finish");
         }
-        line(&format!("measured on {}\n{}", self.environment.parameters.tree_in_words(), self.verdict()));
+        line(&format!("measured on {}", self.environment.parameters.tree_in_words()));
         if self.is_short() && self.why_not_valid().is_none() {
             line(
                 "the runs at this rate included no segment rollover, which raises tail latency: a longer --duration \
@@ -197,10 +265,11 @@ impl SweepReport {
 mod tests {
     use super::super::tests::report;
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn a_search_that_the_generator_limited_has_one_verdict() {
-        let (bound, report) = (Duration::from_millis(5), report(Some(500.0), |_| ()));
+        let (bound, report) = (&Objective::p99(Duration::from_millis(5)), report(Some(500.0), |_| ()));
         let table = |generator_was_limit| {
             let failed = Point { held: false, generator_was_limit, ..Point::new(&report, 520.0, bound) };
             SweepReport::new((Some(500.0), Some(520.0)), bound, vec![failed], false, report.environment.clone()).table()
@@ -213,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_search_with_short_loads_says_so() {
-        let bound = Duration::from_millis(5);
+        let bound = &Objective::p99(Duration::from_millis(5));
         let mut report = report(Some(500.0), |_| ());
         let mut found = |segments: Option<u64>| {
             let metrics = segments.map(|segments| ("zk_log_segments".to_owned(), segments.into()));
@@ -225,6 +294,19 @@ mod tests {
         for (segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
             let table = found(segments);
             assert_eq!(table.contains("a longer --duration may find a lower rate"), is_short, "{table}");
+        }
+    }
+
+    #[test]
+    fn conditions_are_the_objective_of_a_step() {
+        let mut report = report(Some(500.0), |_| ());
+        report.problems.clear();
+
+        for (condition, held) in
+            [("set.p99.9 > 5ms", true), ("get.p50 > 100us", false), ("errors > 0.1%", false), ("list.p50 > 1s", false)]
+        {
+            let objective = Objective { p99: None, thresholds: vec![condition.parse().unwrap()] };
+            assert_eq!(Point::new(&report, 500.0, &objective).held, held, "{condition}");
         }
     }
 }

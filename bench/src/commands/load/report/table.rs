@@ -1,8 +1,8 @@
 //! The terminal report of a load.
 
 use super::latency::Latency;
-use super::long_stalls;
 use super::{Errors, LoadReport};
+use super::{long_stalls, members};
 use crate::cli::numbers::{cell, counted, grouped, rate};
 use crate::commands::load::measure::Kinds;
 use crate::commands::load::slow_writes;
@@ -20,6 +20,11 @@ impl LoadReport {
         let mut line = |name: &str, text: &str| {
             writeln!(out, "{name:<11} {text}").expect("a string grows");
         };
+        let (_, headline) = self.headline();
+        line("result", &headline);
+        for check in &self.conditions {
+            line("fail if", &check.describe());
+        }
         for problem in &self.problems {
             line(if problem.kind.is_failure() { "FAILED" } else { "NOT VALID" }, &problem.why);
         }
@@ -27,7 +32,7 @@ impl LoadReport {
             let text = format!("after {:.1} of {:.1} s; the results cover only that time", self.seconds, p.duration_s);
             line("INTERRUPTED", &text);
         }
-        for warning in &self.warnings {
+        for warning in self.warnings.iter().filter(|warning| **warning != headline) {
             line("WARNING", warning);
         }
         let what = match (p.read_ratio, p.multi_size) {
@@ -81,6 +86,7 @@ impl LoadReport {
             line("workers", &self.environment.workers.join("; "));
         }
         let steady = match self.steadiness {
+            Some(_) if self.had_outage() || self.silent_members().next().is_some() => "; the latency was not steady",
             Some(steadiness) if steadiness.is_steady() => "; the latency was steady",
             Some(_) => "; the latency was not steady",
             None => "",
@@ -89,6 +95,9 @@ impl LoadReport {
         self.put_counts(&mut out);
         out.push('\n');
         self.put_latencies(&mut out);
+        if !self.by_server.is_empty() {
+            write!(out, "\n{}", members::table(&self.by_server)).expect("a string grows");
+        }
         if !self.longest_stalls.is_empty() {
             write!(out, "\n{}", long_stalls::table(&self.longest_stalls)).expect("a string grows");
         }
@@ -123,8 +132,12 @@ impl LoadReport {
         };
         let mut speed = format!("{} ({} loop)", grouped(self.ops_per_s, 0), self.loop_kind);
         if let (Some(asked), Some(share)) = (self.environment.parameters.rate, self.achieved_share) {
-            speed =
-                format!("{} (open loop): {:.1} % of the target {}", rate(self.ops_per_s), share * 100.0, rate(asked));
+            let events_per_s = self.events_per_s();
+            let achieved = rate(self.ops_per_s - events_per_s);
+            speed = format!("{achieved} (open loop): {:.1} % of the target {}", share * 100.0, rate(asked));
+            if events_per_s > 0.0 {
+                speed += &format!(", plus {} watch events/s", rate(events_per_s));
+            }
         }
         line("ops/s", &speed);
         let r = &self.requests;

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: the exit codes ([`crate::commands::load`]).
 
+use super::members::Member;
 use super::{Latency, LoadReport, Parameters};
 use crate::cli::numbers::{grouped, rate};
 use crate::commands::load::measure::Requests;
@@ -19,6 +20,8 @@ const LATE_US: f64 = 1_000.0;
 const LATE_SHARE: f64 = 0.1;
 /// The share of the asked rate that must be achieved.
 const ACHIEVED_SHARE: f64 = 0.99;
+/// A run is not valid if a higher percentage of its requests failed.
+const ERROR_PERCENT_MAX: f64 = 1.0;
 /// With this share of `--outstanding` in flight on average, requests often have to wait for a free slot.
 const FULL_SHARE: f64 = 0.8;
 /// A time without any reply is an outage if it lasts longer than this, and longer than it takes until this
@@ -38,7 +41,9 @@ pub(crate) enum Kind {
     SharedCores,
     /// Fewer requests were answered than were to be.
     MissedRate,
-    /// No connection got a reply for a long time.
+    /// More than 1 % of the requests failed.
+    ErrorRate,
+    /// One server or all of them did not reply for a long time.
     Outage,
     /// More requests failed than succeeded, or none succeeded.
     Errors,
@@ -86,19 +91,21 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
         let (errors, ops) = (grouped(report.errors.total as f64, 0), grouped(report.ops as f64, 0));
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
     }
-    let outage_ms = match (&parameters.replay, parameters.rate) {
-        (Some(recording), _) => OUTAGE_MS + recording.pause_ms,
-        (None, Some(rate)) => OUTAGE_MS.max(OUTAGE_REQUESTS * 1e3 / rate),
-        (None, None) => OUTAGE_MS,
-    };
-    if report.longest_silence_ms as f64 > outage_ms {
+    if report.had_outage() {
         add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(report.longest_silence_ms as f64, 0)));
+    }
+    for member in report.silent_members() {
+        add(Kind::Outage, member.describe_gap());
     }
     // A reply counts however late it arrives.
     let Requests { due, answered, .. } = report.requests;
     if let Some(asked) = parameters.rate.filter(|_| report.falls_short(answered as f64)) {
         let (asked, share) = (rate(asked), answered as f64 * 100.0 / due as f64);
         add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
+    } else if let Some(percent) = report.excessive_error_percent()
+        && report.errors.total <= report.ops
+    {
+        add(Kind::ErrorRate, format!("{percent:.1} % of the {} requests failed", grouped(due as f64, 0)));
     }
     if let Some(share) = report.generator.cpu_share.filter(|share| *share >= BUSY_SHARE) {
         let why = format!(
@@ -123,6 +130,33 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
 }
 
 impl LoadReport {
+    /// The percentage of the requests that failed; `None` if none was due.
+    pub(super) fn error_percent(&self) -> Option<f64> {
+        (self.requests.due > 0).then(|| 100.0 * self.errors.total as f64 / self.requests.due as f64)
+    }
+
+    /// The same, if it makes the run invalid.
+    pub(super) fn excessive_error_percent(&self) -> Option<f64> {
+        self.error_percent().filter(|percent| *percent > ERROR_PERCENT_MAX)
+    }
+
+    /// True if no connection got a reply for much longer than the schedule explains.
+    pub(super) fn had_outage(&self) -> bool {
+        let parameters = &self.environment.parameters;
+        let outage_ms = match (&parameters.replay, parameters.rate) {
+            (Some(recording), _) => OUTAGE_MS + recording.pause_ms,
+            (None, Some(rate)) => OUTAGE_MS.max(OUTAGE_REQUESTS * 1e3 / rate),
+            (None, None) => OUTAGE_MS,
+        };
+        self.longest_silence_ms as f64 > outage_ms
+    }
+
+    /// The members that stopped replying for longer than an outage of the whole ensemble explains.
+    pub(crate) fn silent_members(&self) -> impl Iterator<Item = &Member> {
+        let shared_ms = if self.had_outage() { self.longest_silence_ms } else { 0 };
+        self.by_server.iter().filter(move |member| member.longest_gap_ms.saturating_sub(shared_ms) as f64 > OUTAGE_MS)
+    }
+
     /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
     pub(crate) fn was_throttled(&mut self, why: Option<String>) {
         if let Some(why) = why {
@@ -154,9 +188,11 @@ impl LoadReport {
         let (parameters, median_s) = (&self.environment.parameters, self.latency_us.p50.unwrap_or(0.0) / 1e6);
         // Without a warm-up, no replies make up for the requests in flight at the end. A growing backlog ends at twice the median.
         let in_flight_s = if parameters.warmup_s < median_s { 1.5 * median_s } else { 0.0 };
-        parameters.rate.is_some_and(|rate| {
-            self.falls_short(self.ops as f64) && self.requests.due as f64 > self.ops as f64 + rate * in_flight_s
-        })
+        // A request that has failed is no longer waiting.
+        let finished = self.ops as f64 + self.requests.refused as f64 + self.requests.lost as f64;
+        parameters
+            .rate
+            .is_some_and(|rate| self.falls_short(finished) && self.requests.due as f64 > finished + rate * in_flight_s)
     }
 
     /// A warning if an open loop did not keep its schedule.
@@ -256,5 +292,18 @@ mod tests {
     fn silence_is_an_outage_only_if_requests_were_due() {
         let of = |rate| report(rate, |_| {}).problems.iter().any(|problem| problem.kind == Kind::Outage);
         assert_eq!([of(None), of(Some(500.0)), of(Some(0.5))], [true, true, false]);
+    }
+
+    #[test]
+    fn errors_invalidate_a_closed_loop() {
+        let is_invalid =
+            |count| report(None, |tally| lost(tally, count)).validity_warnings().contains(&Kind::ErrorRate);
+        assert!(is_invalid(10));
+        assert!(!is_invalid(5));
+    }
+
+    #[test]
+    fn lost_requests_are_no_backlog() {
+        assert_eq!(report(Some(500.0), |tally| lost(tally, 100)).backlog_warning(), None);
     }
 }

@@ -1,0 +1,111 @@
+//! The syntax and the exit codes of `--fail-if`, which `load` and `compare` share.
+//!
+//! **Not here**: what a limit means. It is an absolute value in `load`, and a relative change in `compare`.
+
+use super::output::print_stderr;
+use std::fmt;
+
+/// A metric that a condition can limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Metric {
+    P50,
+    P90,
+    P99,
+    CorrectedP99,
+    P99_9,
+    Max,
+    /// Successful operations per second.
+    Ops,
+    /// The percentage of requests that failed.
+    Errors,
+}
+
+impl Metric {
+    /// The metrics whose relative change `compare` reports, in the order of its table.
+    pub(crate) const COMPARED: [Metric; 6] =
+        [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
+
+    fn parse(name: &str) -> Option<Metric> {
+        Metric::COMPARED.into_iter().chain([Metric::Max, Metric::Errors]).find(|metric| metric.to_string() == name)
+    }
+
+    pub(crate) fn is_latency(self) -> bool {
+        !matches!(self, Metric::Ops | Metric::Errors)
+    }
+}
+
+impl fmt::Display for Metric {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Metric::P50 => "p50",
+            Metric::P90 => "p90",
+            Metric::P99 => "p99",
+            Metric::CorrectedP99 => "corrected-p99",
+            Metric::P99_9 => "p99.9",
+            Metric::Max => "max",
+            Metric::Ops => "ops",
+            Metric::Errors => "errors",
+        })
+    }
+}
+
+/// The parts of `[OPERATION.]METRIC > LIMIT` or `[OPERATION.]METRIC < LIMIT`.
+pub(crate) struct Expression<'a> {
+    pub operation: Option<&'a str>,
+    pub metric: Metric,
+    pub is_above: bool,
+    pub limit: &'a str,
+}
+
+impl Expression<'_> {
+    pub(crate) fn parse(text: &str) -> Option<Expression<'_>> {
+        let (name, limit) = text.split_once(['<', '>'])?;
+        let is_above = text[name.len()..].starts_with('>');
+
+        // The name p99.9 has a dot of its own.
+        let (operation, metric) = match Metric::parse(name.trim()) {
+            Some(metric) => (None, metric),
+            None => {
+                let (operation, metric) = name.trim().split_once('.')?;
+                (Some(operation), Metric::parse(metric)?)
+            }
+        };
+
+        Some(Expression { operation, metric, is_above, limit: limit.trim() })
+    }
+
+    /// The limit, if it is a percentage.
+    pub(crate) fn percent(&self) -> Option<f64> {
+        self.limit.strip_suffix('%')?.trim().parse().ok().filter(|percent: &f64| percent.is_finite())
+    }
+
+    /// The limit, if it is a percentage that an error rate can exceed.
+    pub(crate) fn error_percent(&self) -> Option<f64> {
+        self.percent().filter(|percent| (0.0..100.0).contains(percent))
+    }
+}
+
+/// The result of all conditions, with the reason if it is not a pass.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Pass,
+    Fail(String),
+    Undecided(String),
+}
+
+impl Verdict {
+    /// Prints the reason, and returns the exit code.
+    pub(crate) fn report(&self) -> u8 {
+        match self {
+            Verdict::Pass => 0,
+            Verdict::Fail(why) => {
+                print_stderr(why);
+                1
+            }
+            Verdict::Undecided(why) => {
+                print_stderr(&format!("cannot decide: {why}"));
+                3
+            }
+        }
+    }
+}

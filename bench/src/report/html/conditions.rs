@@ -1,0 +1,63 @@
+//! The charts of `--fail-if`: each measured value against its limit.
+
+use super::axis::Axis;
+use super::numbers::{short, time};
+use super::page::Section;
+use super::rows::{self, Rank, Row, Spread};
+use crate::commands::load::report::checks::{Check, Unit};
+use crate::commands::load::report::sweep::Point;
+use maud::{Markup, html};
+
+/// The section of a single run.
+pub(super) fn of_run(checks: &[Check]) -> Option<Section> {
+    let charts = checks.iter().map(|check| chart(&check.describe(), check, vec![(check.metric.clone(), vec![check])]));
+    section("The run fails if a condition holds.", charts.collect())
+}
+
+/// The section of a sweep whose `points` are sorted by rate.
+pub(super) fn of_sweep(points: &[Point]) -> Option<Section> {
+    let charts = points.first()?.conditions.iter().enumerate().map(|(index, check)| {
+        let rates = points.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).map(|steps| {
+            let checks = steps.iter().filter_map(|step| step.conditions.get(index)).collect();
+            (format!("{}/s", short(steps[0].asked_per_s)), checks)
+        });
+        chart(&check.condition, check, rates.collect())
+    });
+    section("Each row is a target rate, with the median and the range of its repeats.", charts.collect())
+}
+
+fn section(about: &str, charts: Vec<Markup>) -> Option<Section> {
+    if charts.is_empty() {
+        return None;
+    }
+
+    Some(Section {
+        heading: "Conditions".into(),
+        about: html! { (about) },
+        chart: html! { @for chart in charts { (chart) } },
+        numbers: None,
+        is_open: false,
+    })
+}
+
+/// One row for each named group of results, and a line at the limit of `condition`.
+fn chart(title: &str, condition: &Check, groups: Vec<(String, Vec<&Check>)>) -> Markup {
+    let format = if condition.unit == Unit::Us { time } else { condition.unit.formatter() };
+    let row = |(name, checks): (String, Vec<&Check>)| {
+        let values: Vec<f64> = checks.iter().filter_map(|check| check.value).collect();
+        let low = values.iter().copied().reduce(f64::min)?;
+        let high = values.iter().copied().reduce(f64::max)?;
+        let middle = crate::statistics::median(values);
+        Some(Row { name, rank: Rank::Other, text: format(middle), marks: vec![Spread { middle, low, high }] })
+    };
+
+    let rows: Vec<_> = groups.into_iter().filter_map(row).collect();
+    let values = rows.iter().flat_map(|row| [row.marks[0].low, row.marks[0].high]).chain([condition.limit]);
+    let axis = if condition.unit == Unit::Us && rows.len() > 1 { Axis::log(values) } else { Axis::linear(values) };
+    let limit = (condition.limit, format!("limit: {}", format(condition.limit)));
+
+    html! {
+        h3 { (title) }
+        @if !rows.is_empty() { (rows::dots(&rows, &[], &axis, format, Some(limit))) }
+    }
+}
