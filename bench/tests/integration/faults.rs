@@ -42,6 +42,24 @@ fn refused_requests_do_not_improve_the_latency() {
 }
 
 #[test]
+fn errors_are_attributed_to_their_server_and_fail_a_condition() {
+    let healthy = Stub::start(&[]);
+    let faulty = Stub::by_request(|nth| (nth >= 40).then_some(Fault::Refuse(ErrorCode::NoAuth)));
+    let arguments = "--duration 100ms --rate 1000 --connections 2 --fail-if errors>0.1% --json -";
+    let output = load(&[&healthy, &faulty], arguments).output().unwrap();
+
+    let table = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{table}");
+    assert!(table.contains("errors > 0.1% holds (errors: 10 %)"), "{table}");
+    assert!(table.contains(&format!("{} had 10 failed requests", faulty.address)), "{table}");
+
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["by_server"][0]["requests"], 50);
+    assert_eq!(report["by_server"][0]["errors"], 0);
+    assert!(crate::page(&report).contains("Results by server"));
+}
+
+#[test]
 fn connections_are_limited_by_the_hard_limit_of_open_files_only() {
     let stub = Stub::start(&[]);
     let limited = |limit: &str| {
