@@ -162,7 +162,7 @@ const WARNINGS: [(Kind, &str); 7] = [
     (Kind::SharedCores, "the servers and the load generator competed for CPUs, so the servers may be faster"),
     (Kind::Outage, "no reply arrived for more than a second"),
     (Kind::ErrorRate, "more than 1 % of the writes failed"),
-    (Kind::Errors, "too many writes failed"),
+    (Kind::Errors, "more writes failed than succeeded"),
 ];
 
 impl DisksReport {

@@ -99,7 +99,6 @@ impl Member {
 
 /// The evidence that a member is slow.
 pub(crate) struct Slowness<'a> {
-    pub member: &'a Member,
     pub operation: &'a str,
     pub why: String,
 }
@@ -135,7 +134,7 @@ impl SlowRule {
             time(fastest_us),
             fastest.host
         );
-        Some(Slowness { member, operation, why })
+        Some(Slowness { operation, why })
     }
 }
 
