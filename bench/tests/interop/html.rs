@@ -88,3 +88,29 @@ fn check(page: &Path) -> Vec<Value> {
     let headings = browser.evaluate("[...document.querySelectorAll('h2')].map(it => it.textContent)");
     headings.as_array().unwrap().clone()
 }
+
+#[test]
+fn a_table_of_slow_disks_fits_a_laptop_screen() {
+    let dir = temp_dir();
+    let mut disks = bench("disks --log-io pwrite --log-sync dsync,fsync --load 1x1 --rounds 1 --no-html --json -");
+    let (_, mut report, _) = outcome(&disks.args(TINY).current_dir(dir.path()).output().unwrap());
+    report["cells"][0]["mode"] = json!("uring-buffered/fdatasync log.pipelineDepth=2");
+    for row in report["tables"][0]["rows"].as_array_mut().unwrap() {
+        for metric in ["p50", "p99", "p99_9", "max"] {
+            row[format!("{metric}_us")] = json!(186_250.0);
+        }
+        for metric in ["p99", "p99_9"] {
+            row[format!("{metric}_interval_us")] = json!([138_005.0, 1_255_863.0]);
+            row[format!("{metric}_stalls")] = json!(10);
+        }
+    }
+    std::fs::write(dir.path().join("slow.json"), report.to_string()).unwrap();
+    run(dir.path(), &["report", "slow.json"]);
+
+    let mut browser = Browser::start();
+    browser.open(&format!("file://{}", dir.path().join("slow.html").display()), 1100, "light");
+    let overflowing = browser.evaluate(
+        "[...document.querySelectorAll('.scroll')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.ariaLabel)",
+    );
+    assert_eq!(overflowing, json!([]));
+}
