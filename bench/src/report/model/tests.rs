@@ -244,3 +244,15 @@ fn a_few_failed_writes_are_a_caveat_and_many_prevent_a_verdict() {
     report.tables[0].rows[0].figures.errors = 300;
     assert_concludes(report, None, "There is no recommendation, because /a was not measured completely (300 writes");
 }
+
+#[test]
+fn a_small_gain_does_not_justify_a_disk_for_snapshots() {
+    let with = |shared_us| {
+        let cells = [in_dir("/a"), Cell { data_dir: "/b".into(), ..in_dir("/a") }];
+        let mut report = unranked(&cells, &[("1x1", &[(shared_us, 200.0), (100.0, 200.0)])]);
+        report.tables[0].noise = Noise::Snapshots.name().into();
+        report
+    };
+    assert_concludes(with(106.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
+    assert_concludes(with(124.0), Some(1), "Snapshots need a separate disk: ");
+}

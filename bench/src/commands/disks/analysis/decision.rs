@@ -18,6 +18,8 @@ use crate::statistics::median;
 
 /// From this factor on, a cell has declined during the run.
 const DECLINE: f64 = 1.3;
+/// A second disk for snapshots must make writes at least this many times as fast, unless it prevents stalls.
+const SECOND_DISK_GAIN_MIN: f64 = 1.1;
 /// A single stall of this length is worth a caveat, because a short run cannot tell how often it recurs.
 const LONG_STALL_US: f64 = 250_000.0;
 
@@ -146,7 +148,7 @@ impl DisksReport {
         for table in &tables {
             let Some(rows) = pool.iter().map(|cell| table.row(*cell)).collect() else { continue };
             let best = self.rule(table).best(rows);
-            pool.retain(|cell| best.iter().any(|row| row.cell == *cell));
+            pool.retain(|cell| best.iter().any(|row| self.can_replace(table, *cell, row)));
         }
         let mut pool = Vec::from_iter(pool.into_iter().map(|cell| (cell, lines(&self.cells[cell]))));
         let fewest = pool.iter().map(|(_, lines)| lines.len()).min()?;
@@ -154,9 +156,33 @@ impl DisksReport {
         let pool = Vec::from_iter(pool.into_iter().map(|(cell, lines)| (self.reservations(cell).len(), cell, lines)));
         let (_, cell, zoo_cfg) = pool.iter().min_by_key(|(reservations, ..)| *reservations)?.clone();
         let equal = pool.into_iter().filter(|(reservations, ..)| *reservations == 0).map(|(.., lines)| lines);
-        let is_best = |table: &&Table| self.rule(table).best(self.eligible(table)).iter().any(|row| row.cell == cell);
+        let is_best = |table: &&Table| {
+            self.rule(table).best(self.eligible(table)).iter().any(|row| self.can_replace(table, cell, row))
+        };
         let alternatives = once(equal.filter(|other| *other != zoo_cfg && !self.has_too_few_rounds()));
         Some(Advice { cell, zoo_cfg, is_best_everywhere: tables.iter().all(is_best), alternatives })
+    }
+
+    /// True if `cell` is that of `best`, or differs only in that it saves the disk for snapshots at little cost.
+    fn can_replace(&self, table: &Table, cell: usize, best: &Row) -> bool {
+        if cell == best.cell {
+            return true;
+        }
+
+        let own = &self.cells[cell];
+        let other = &self.cells[best.cell];
+        let saves_disk = own.log_dirs == other.log_dirs
+            && own.mode == other.mode
+            && own.log_dirs.contains(&own.data_dir)
+            && own.data_dir != other.data_dir;
+        if !saves_disk {
+            return false;
+        }
+
+        let Some(row) = table.row(cell) else { return false };
+        let rule = self.rule(table);
+        let is_as_steady = rule.gap(row, best).is_none_or(|gap| gap.evidence == Evidence::Weak);
+        is_as_steady && rule.ratio(row, best).is_some_and(|it| it.ratio < SECOND_DISK_GAIN_MIN)
     }
 
     /// Why the run cannot recommend `best`, or any other cell.
