@@ -19,8 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const BATCH_REQUESTS: usize = 256;
 const BATCH_BYTES: usize = 128 << 10;
-/// The number of paths that are in memory while a tree is filled.
+/// The most nodes, and bytes of their values, that are in memory while a tree is filled.
 const CHUNK: usize = 8 * BATCH_REQUESTS;
+const CHUNK_BYTES: usize = 8 * BATCH_BYTES;
 /// How often a node is listed before its removal fails. Late requests of a load can still add children.
 const LISTINGS_MAX: usize = 3;
 
@@ -46,8 +47,17 @@ pub(crate) fn create_nodes(
     let mut session = hosts.session();
     let mut nodes = workload.nodes(connections).peekable();
     while nodes.peek().is_some() {
-        let chunk: Vec<(String, &[u8])> = nodes.by_ref().take(CHUNK).collect();
-        let create = |index: usize| workload.create(&chunk[index].0, chunk[index].1);
+        let mut chunk = Vec::new();
+        let mut bytes = 0;
+        while chunk.len() < CHUNK
+            && bytes < CHUNK_BYTES
+            && let Some((path, value)) = nodes.next()
+        {
+            bytes += value.len();
+            chunk.push((path, value));
+        }
+
+        let create = |index: usize| workload.create(&chunk[index].0, &chunk[index].1);
         // A node exists already if only the reply to its creation was lost.
         in_batches(&mut session, stop, chunk.len(), create, &[ErrorCode::NodeExists])?;
         progress.advance(chunk.len());

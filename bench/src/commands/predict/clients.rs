@@ -94,7 +94,7 @@ impl Clients {
         };
         put_frame(&mut hello, |out| request.encode(out));
         clients.iter().for_each(|client| client.requests.send(hello.clone(), &clock, &costs));
-        let nodes: Vec<(String, &[u8])> = workload.nodes(clients.len()).collect();
+        let nodes: Vec<(String, Vec<u8>)> = workload.nodes(clients.len()).collect();
         let nodes = nodes.iter().map(|(path, value)| workload.create(path, value));
         let nodes = std::iter::once(workload.create(workload.root(), &[])).chain(nodes);
         let preparation = (1..).zip(nodes).map(|(xid, request)| frame(Xid(xid), &request)).collect();

@@ -5,6 +5,7 @@
 //! **Not here**: reports that cannot be read ([`crate::report::saved`]).
 
 use super::errors::ErrorRates;
+use super::inputs;
 use crate::commands::load::report::members;
 use crate::report::saved::{Figures, Saved};
 use std::path::Path;
@@ -57,6 +58,9 @@ impl Fit {
                 return Err(format!("no run from {name} the change can be compared: {}", fit.left_out.join("; ")));
             }
         }
+
+        let reports: Vec<_> = fit.before.iter().chain(&fit.after).map(|report| &report.json).collect();
+        fit.warnings.extend(inputs::warnings(&reports));
         Ok(fit)
     }
 }

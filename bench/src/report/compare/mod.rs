@@ -17,6 +17,7 @@ mod differences;
 mod errors;
 mod fitness;
 mod gate;
+mod inputs;
 mod subjects;
 mod workloads;
 

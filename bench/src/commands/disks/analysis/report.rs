@@ -62,6 +62,8 @@ pub(crate) struct Parameters {
     pub workload: Option<String>,
     pub tree: Layout,
     pub value_size: usize,
+    /// False in the reports of versions whose values repeated across nodes.
+    pub incompressible_values: bool,
     pub seed: u64,
     pub rank_by: Criterion,
 }
@@ -468,6 +470,7 @@ pub(crate) mod tests {
                 duration_s: 1.0,
                 warmup_s: 0.5,
                 value_size: 100,
+                incompressible_values: true,
                 seed: 17,
                 ..Parameters::default()
             },

@@ -270,6 +270,7 @@ impl<'a> Comparison<'a> {
                 workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
                 tree: options.tree,
                 value_size: options.value_size,
+                incompressible_values: true,
                 rank_by: options.rank_by,
                 seed,
             },

@@ -9,6 +9,8 @@ use crate::commands::load::workload::{Operation, Workload};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{AddWatchMode, CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, OpCode, Request};
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
 use std::sync::Arc;
 
 /// The requests of one connection.
@@ -23,12 +25,23 @@ pub(crate) struct Player {
     path: String,
     /// The encoded operations of a multi.
     multi: Vec<u8>,
+    value: Vec<u8>,
+    rng: SmallRng,
 }
 
 impl Player {
     /// Plays connection number `connection` from `begin` on.
     pub(crate) fn new(recording: Arc<Recording>, connection: usize, begin: u64) -> Player {
-        Player { recording, connection, played: 0, begin, path: String::new(), multi: Vec::new() }
+        Player {
+            recording,
+            connection,
+            played: 0,
+            begin,
+            path: String::new(),
+            multi: Vec::new(),
+            value: Vec::new(),
+            rng: SmallRng::seed_from_u64(connection as u64),
+        }
     }
 
     fn step(&self) -> Option<&Step> {
@@ -42,16 +55,16 @@ impl Player {
 
     /// Takes the next request, with its operation.
     pub(crate) fn next<'a>(&'a mut self, workload: &'a Workload) -> Option<(Operation, Request<'a>)> {
-        let Player { recording, connection, played, path, multi, .. } = self;
+        let Player { recording, connection, played, path, multi, value, rng, .. } = self;
         let Step { op, parts, .. } = recording.connections[*connection].get(*played)?;
         *played += 1;
         multi.clear();
         for part in parts {
             below(workload.root(), part, path);
-            encode(part, path, workload.value(*played, part.size), multi);
+            encode(part, path, workload.value(part.size, rng, value), multi);
         }
         below(workload.root(), op, path);
-        let value = workload.value(*played, op.size);
+        let value = workload.value(op.size, rng, value);
         let request = match op.code {
             OpCode::Multi => Request::Multi(MultiRequest::from_encoded(parts.len(), multi)),
             OpCode::MultiRead => Request::MultiRead(MultiReadRequest::from_encoded(parts.len(), multi)),

@@ -133,6 +133,9 @@ pub(crate) struct Parameters {
     pub connections: usize,
     pub outstanding: usize,
     pub value_size: String,
+    /// False in the reports of versions whose values repeated across nodes.
+    #[serde(default)]
+    pub incompressible_values: bool,
     #[serde(default)]
     pub tree: Layout,
     pub keys: usize,
@@ -162,6 +165,7 @@ impl Parameters {
             connections: options.connections,
             outstanding: options.outstanding(),
             value_size: options.value_size.to_string(),
+            incompressible_values: true,
             tree: options.tree,
             keys: workload.keys(),
             distribution: options.distribution.name().to_owned(),
@@ -509,6 +513,7 @@ pub(crate) mod tests {
             connections: 4,
             outstanding: 8,
             value_size: "100".into(),
+            incompressible_values: true,
             tree: Layout::Flat,
             keys: 1000,
             distribution: "uniform".into(),

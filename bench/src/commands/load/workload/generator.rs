@@ -31,6 +31,7 @@ pub(crate) struct RequestGenerator {
     exists: bool,
     /// The encoded operations of a multi.
     multi: Vec<u8>,
+    value: Vec<u8>,
 }
 
 impl RequestGenerator {
@@ -42,7 +43,15 @@ impl RequestGenerator {
             false => format!("{}/{seed:x}-", workload.connection_parent(index)),
         };
         let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
-        RequestGenerator { rng, path: Vec::new(), stem, created: 0, exists: false, multi: Vec::new() }
+        RequestGenerator {
+            rng,
+            path: Vec::new(),
+            stem,
+            created: 0,
+            exists: false,
+            multi: Vec::new(),
+            value: Vec::new(),
+        }
     }
 
     /// Returns the next request, with its operation. `intended` is the time when it was due.
@@ -69,7 +78,7 @@ impl RequestGenerator {
             }
             Mix::Set | Mix::Mixed => {
                 let key = workload.some_key(rng);
-                (Operation::Set, Request::SetData(write(workload, key, &mut self.rng, &mut self.path)))
+                (Operation::Set, Request::SetData(write(workload, key, &mut self.rng, &mut self.path, &mut self.value)))
             }
             Mix::Multi | Mix::Production => {
                 self.multi.clear();
@@ -96,16 +105,16 @@ impl RequestGenerator {
 
     /// Encodes a multi that sets keys anywhere in the tree.
     fn encode_sets(&mut self, workload: &Workload) {
-        let RequestGenerator { rng, path, multi, .. } = self;
+        let RequestGenerator { rng, path, multi, value, .. } = self;
         for _ in 0..workload.shape.multi_size {
-            MultiOp::SetData(write(workload, workload.some_key(rng), rng, path)).encode_into(multi);
+            MultiOp::SetData(write(workload, workload.some_key(rng), rng, path, value)).encode_into(multi);
         }
     }
 
     /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set, and a
     /// size of one has only the set.
     fn encode_table_update(&mut self, workload: &Workload) {
-        let RequestGenerator { rng, path, multi, .. } = self;
+        let RequestGenerator { rng, path, multi, value, .. } = self;
         let (paths, size, key) = (&workload.paths, workload.shape.multi_size, workload.some_key(rng));
         let (checks, pairs) = (usize::from(size > 1), size.saturating_sub(2) / 2);
         if checks > 0 {
@@ -113,13 +122,13 @@ impl RequestGenerator {
             MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
         }
         for _ in 0..size - checks - 2 * pairs {
-            MultiOp::SetData(write(workload, key, rng, path)).encode_into(multi);
+            MultiOp::SetData(write(workload, key, rng, path, value)).encode_into(multi);
         }
         for _ in 0..pairs {
             paths.put_key(paths.in_same_table(key, rng.random_range(0..TABLE_KEYS)), path);
             let path = text(path);
             MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
-            MultiOp::Create(workload.create_as(path, workload.some_value(rng), 0)).encode_into(multi);
+            MultiOp::Create(workload.create_as(path, workload.some_value(rng, value), 0)).encode_into(multi);
         }
     }
 
@@ -137,7 +146,7 @@ impl RequestGenerator {
         if let Some(due) = due {
             write!(self.path, "-{due}").expect("a vector grows");
         }
-        let value = workload.some_value(&mut self.rng);
+        let value = workload.some_value(&mut self.rng, &mut self.value);
         (Operation::Create, Request::Create(workload.create_as(text(&self.path), value, flags)))
     }
 
@@ -152,9 +161,15 @@ pub(crate) fn due_time(path: &str) -> Option<u64> {
     path.rsplit_once('-')?.1.parse().ok()
 }
 
-fn write<'a>(workload: &'a Workload, key: usize, rng: &mut SmallRng, path: &'a mut Vec<u8>) -> SetDataRequest<'a> {
+fn write<'a>(
+    workload: &'a Workload,
+    key: usize,
+    rng: &mut SmallRng,
+    path: &'a mut Vec<u8>,
+    value: &'a mut Vec<u8>,
+) -> SetDataRequest<'a> {
     workload.paths.put_key(key, path);
-    SetDataRequest { path: text(path), data: Some(workload.some_value(rng)), version: -1 }
+    SetDataRequest { path: text(path), data: Some(workload.some_value(rng, value)), version: -1 }
 }
 
 fn text(path: &[u8]) -> &str {
@@ -209,6 +224,22 @@ mod tests {
         assert_eq!(paths.len(), 7);
         assert_eq!(paths.first().unwrap(), "/r/00000/00000");
         assert!(values.len() > 900, "values differ from each other");
+    }
+
+    #[test]
+    fn no_byte_sequence_repeats_across_values() {
+        let workload = Workload::new(shape(Mix::Set, 2_000), "/r");
+        let mut bytes: Vec<u8> = workload.nodes(2).flat_map(|(_, value)| value).collect();
+        for index in 0..2 {
+            let mut generator = RequestGenerator::new(&workload, index, 1);
+            for _ in 0..1_000 {
+                let (_, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
+                bytes.extend_from_slice(set.data.unwrap());
+            }
+        }
+
+        let distinct: BTreeSet<&[u8]> = bytes.windows(6).collect();
+        assert_eq!(distinct.len(), bytes.windows(6).len());
     }
 
     #[test]

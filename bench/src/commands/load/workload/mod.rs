@@ -1,14 +1,15 @@
 //! The requests of a load: which operation, on which node, with which value.
 //!
-//! All threads share one [`Workload`], which never changes. It has the [`layout`] of the tree, and a pool of
-//! random bytes from which values are cut. The bytes are random so that compression in a disk or file system
-//! gains nothing. Each connection has its own [`generator`].
+//! All threads share one [`Workload`], which never changes. It has the [`layout`] of the tree, and the [`payload`]
+//! from which incompressible values are derived. Each connection has its own [`generator`].
 //!
 //! **Not here**: the time of a request ([`super::plan`]), creating and removing the nodes ([`super::setup`]).
 
 pub(crate) mod generator;
 pub(crate) mod layout;
 pub(crate) mod values;
+
+mod payload;
 
 use super::footprint::Footprint;
 use super::replay::Recording;
@@ -17,8 +18,9 @@ use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::CreateRequest;
 use corral_proto::{Acl, AclList, Request};
 use layout::{Layout, Paths};
+use payload::Payloads;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 use rand_distr::{Distribution, Zipf};
 use std::sync::Arc;
 use values::ValueSizes;
@@ -148,8 +150,6 @@ impl Operation {
     }
 }
 
-/// Random bytes in the pool beyond the size of one value. The start of a value moves within this range.
-const POOL_SLACK: usize = 1 << 16;
 /// The exponent of the Zipf distribution, as in YCSB.
 const ZIPF_EXPONENT: f64 = 0.99;
 
@@ -180,7 +180,7 @@ pub(crate) struct Workload {
     shape: Shape,
     paths: Paths,
     zipf: Option<Zipf<f64>>,
-    pool: Vec<u8>,
+    payloads: Payloads,
     /// The encoded ACL of the nodes.
     acl: Vec<u8>,
 }
@@ -190,15 +190,14 @@ impl Workload {
     pub(crate) fn new(shape: Shape, root: &str) -> Workload {
         let has_keys = shape.mix.needs_keys() || shape.tree == Layout::Deep;
         let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
-        let mut pool = vec![0; shape.values.max() + POOL_SLACK];
-        SmallRng::seed_from_u64(shape.seed).fill_bytes(&mut pool);
+        let payloads = Payloads::new(shape.values.max(), shape.seed);
         let acl = match &shape.identity {
             None => AclList::OPEN.encoded().to_vec(),
             Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
         };
         let is_zipf = shape.key_choice == KeyChoice::Zipf && paths.keys > 0;
         let zipf = is_zipf.then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
-        Workload { shape, paths, zipf, pool, acl }
+        Workload { shape, paths, zipf, payloads, acl }
     }
 
     /// The recording that is played, if one is.
@@ -238,7 +237,11 @@ impl Workload {
     /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
     pub(crate) fn tree_description(&self) -> String {
         let access = if self.identity().is_some() { "restricted" } else { "open" };
-        format!("{}, values of {} bytes, {access}", self.shape.tree.in_words(self.keys()), self.shape.values)
+        format!(
+            "{}, incompressible values of {} bytes, {access}",
+            self.shape.tree.in_words(self.keys()),
+            self.shape.values
+        )
     }
 
     /// True if a successful reply to this operation is left out of the results.
@@ -261,24 +264,35 @@ impl Workload {
         (index >= self.senders(usize::MAX)).then(parent)
     }
 
-    /// A value for the request number `nth`.
-    pub(crate) fn value(&self, nth: usize, size: usize) -> &[u8] {
-        &self.pool[nth % POOL_SLACK..][..size]
+    /// Generates a value of `size` bytes in `buffer`.
+    pub(crate) fn value<'a>(&self, size: usize, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        self.payloads.generate(size, rng, buffer)
+    }
+
+    /// The value with which node number `nth` is created before the load.
+    fn initial_value(&self, nth: usize, size: usize) -> Vec<u8> {
+        // These seeds are far from those of the connections.
+        let mut rng = SmallRng::seed_from_u64(nth as u64 | 1 << 63);
+        let mut value = Vec::new();
+        self.value(size, &mut rng, &mut value);
+        value.truncate(size);
+        value
     }
 
     /// The nodes below the root that must exist before the load, with their values, parents first: those of a recording; the
     /// keys and their ancestors; or one node for each of `connections`, which creates its nodes below that. With its own node,
     /// a list of children stays short enough to remove them.
-    pub(crate) fn nodes(&self, connections: usize) -> impl Iterator<Item = (String, &[u8])> {
+    pub(crate) fn nodes(&self, connections: usize) -> impl Iterator<Item = (String, Vec<u8>)> {
         let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
-        let recorded = recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.value(nth, *size)));
+        let recorded =
+            recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.initial_value(nth, *size)));
         let own = if self.shape.mix.needs_keys() || self.is_deep() { 0 } else { self.senders(connections) };
         let parents = self.paths.inner_nodes().chain((0..own).map(|index| self.connection_parent(index)));
         let keys = (0..self.keys()).map(|key| {
             let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
-            (self.paths.key(key), self.value(key, size))
+            (self.paths.key(key), self.initial_value(key, size))
         });
-        recorded.chain(parents.map(|path| (path, &[][..]))).chain(keys)
+        recorded.chain(parents.map(|path| (path, Vec::new()))).chain(keys)
     }
 
     fn connection_parent(&self, index: usize) -> String {
@@ -295,10 +309,8 @@ impl Workload {
         }
     }
 
-    fn some_value(&self, rng: &mut SmallRng) -> &[u8] {
-        use rand::Rng;
-        let size = self.shape.values.choose(rng);
-        &self.pool[rng.random_range(0..POOL_SLACK)..][..size]
+    fn some_value<'a>(&self, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        self.value(self.shape.values.choose(rng), rng, buffer)
     }
 
     /// A request that creates a persistent node with the workload's access rights.

@@ -1,0 +1,38 @@
+//! Warns if the compared runs did not send the same load, so that a change need not come from the servers.
+//!
+//! **Not here**: the list of all settings that differ ([`super::differences`]).
+
+use serde_json::Value;
+
+/// The parameters that define the load, and the warning for runs that differ in one.
+const WARNINGS: [(&str, &str); 1] = [(
+    "incompressible_values",
+    "only some runs wrote incompressible values, which make snapshots much larger: repeat the older runs with this \
+     version of corral-bench",
+)];
+
+/// The warnings for these reports, from both sides.
+pub(super) fn warnings(reports: &[&Value]) -> Vec<String> {
+    let differs = |name| reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name));
+    WARNINGS.into_iter().filter(|(name, _)| differs(*name)).map(|(_, warning)| warning.to_owned()).collect()
+}
+
+fn parameter<'a>(report: &'a Value, name: &str) -> &'a Value {
+    &report.get("parameters").unwrap_or(&report["environment"]["parameters"])[name]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn runs_with_and_without_incompressible_values_get_a_warning() {
+        let old = json!({"parameters": {}});
+        let new = json!({"parameters": {"incompressible_values": true}});
+        assert_eq!(warnings(&[&old, &new]).len(), 1);
+        assert_eq!(warnings(&[&json!({"environment": old}), &json!({"environment": new})]).len(), 1);
+        assert!(warnings(&[&old, &old]).is_empty());
+        assert!(warnings(&[&new, &new]).is_empty());
+    }
+}
