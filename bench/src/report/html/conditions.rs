@@ -57,7 +57,7 @@ fn chart(title: &str, condition: &Check, groups: Vec<(String, Vec<&Check>)>) -> 
     let limit = (condition.limit, format!("limit: {}", format(condition.limit)));
 
     html! {
-        h3 { (title) }
+        p { b { (title) } }
         @if !rows.is_empty() { (rows::dots(&rows, &[], &axis, format, Some(limit))) }
     }
 }

@@ -56,7 +56,7 @@ fn latency_chart(members: &[Member]) -> (String, Markup) {
         latency.into_iter().flat_map(|latency| [latency.p50, latency.p99]).flatten().collect()
     };
 
-    let about = format!("The latency of {} requests, as each server's clients saw it.", operation.unwrap_or("all"));
+    let about = format!("The p50 (dot) and p99 (ring) of {} requests on each server.", operation.unwrap_or("all"));
     (about, chart(members, &["p50", "p99"], percentiles))
 }
 

@@ -6,7 +6,7 @@ use crate::cli::numbers::{listed, short, time};
 use crate::commands::load::workload::Operation;
 
 /// A longer list of hosts is abbreviated.
-const HOSTS_NAMED: usize = 3;
+const HOSTS_NAMED: usize = 2;
 
 /// What a headline is about. A page shows the chart of that quantity first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,13 @@ impl LoadReport {
         let subject = self.environment.subject();
         let gate = self.gate();
 
-        if let Some(Verdict::Fail(why)) = &gate {
-            return (Topic::Conditions, format!("the run on {subject} failed: {why}"));
+        if let Some(Verdict::Fail(_)) = gate
+            && let Some(check) = self.conditions.iter().find(|check| check.fails())
+        {
+            let format = check.unit.formatter();
+            let value = check.value.map(format).unwrap_or_default();
+            let limit = format(check.limit);
+            return (Topic::Conditions, format!("failed: {} was {value} (limit {limit}) on {subject}", check.metric));
         }
         if let Some(fault) = self.worst_fault(&subject) {
             return fault;

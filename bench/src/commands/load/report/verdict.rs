@@ -4,7 +4,7 @@
 //!
 //! **Not here**: the exit codes ([`crate::commands::load`]).
 
-use super::members::Member;
+use super::members::{self, Member};
 use super::{Latency, LoadReport, Parameters};
 use crate::cli::numbers::{grouped, rate};
 use crate::commands::load::measure::Requests;
@@ -213,6 +213,10 @@ impl LoadReport {
     /// A warning if the percentiles of a closed loop hide its stalls.
     pub(crate) fn omission_warning(&self) -> Option<String> {
         let stalls = self.stalled_time?.warning().filter(|_| self.quota().is_none())?;
+        if members::slow(&self.by_server).next().is_some() {
+            let why = "a closed loop sends fewer requests to a slow server, so the totals understate the latency";
+            return Some(format!("{why} (coordinated omission): use --rate"));
+        }
         Some(format!("{stalls}, which the percentiles of a closed loop hide (coordinated omission): use --rate"))
     }
 
