@@ -31,7 +31,7 @@ mod report;
 mod calibration;
 
 use capture::CaptureOptions;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli::output::print_stderr;
 use commands::{capture, disks, doctor, load, powercut, predict, probe};
 use compare::CompareOptions;
@@ -45,6 +45,7 @@ use powercut::PowercutOptions;
 use predict::PredictOptions;
 use probe::ProbeOptions;
 use report::{compare, html};
+use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
@@ -108,8 +109,8 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(why) => return fail(&why, 2),
     };
-    let command = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli.command,
+    let command = match parse(arguments) {
+        Ok(command) => command,
         Err(error) => return usage::explain("corral-bench", &error),
     };
     // The outer error is an invalid option (exit code 2). The inner error is a failed measurement (exit code
@@ -135,6 +136,17 @@ fn main() -> ExitCode {
         Ok(Err(why)) => fail(&why, 1),
         Err(why) => fail(&why, 2),
     }
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
+    let matches = Cli::command().try_get_matches_from(arguments)?;
+    let mut command = Cli::from_arg_matches(&matches)?.command;
+    if let Command::Load(options) = &mut command
+        && let Some((_, matches)) = matches.subcommand()
+    {
+        options.apply_workload_file(matches);
+    }
+    Ok(command)
 }
 
 fn fail(why: &str, code: u8) -> ExitCode {

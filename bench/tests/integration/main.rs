@@ -17,6 +17,7 @@ mod report;
 mod servers;
 mod shared_ensemble;
 mod workers;
+mod workload_file;
 
 use corral_proto::request::{PathVersion, PathWatch};
 use corral_proto::response::Response;

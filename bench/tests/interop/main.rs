@@ -5,3 +5,4 @@ mod disks;
 mod ensemble;
 mod html;
 mod volumes;
+mod workload_file;

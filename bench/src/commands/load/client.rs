@@ -13,6 +13,7 @@
 use super::hosts::Hosts;
 use super::intervals::Window;
 use super::measure::{InFlight, Tally};
+use super::recipe::Recipe;
 use super::source::Source;
 use super::workload::generator::due_time;
 use super::workload::{Operation, Workload};
@@ -70,19 +71,21 @@ pub(crate) struct Context {
 pub(super) struct Pipeline {
     source: Source,
     in_flight: VecDeque<InFlight>,
+    /// The recipe in progress. It follows all requests in flight, and no other request starts until it is complete.
+    recipe: Option<Recipe>,
     /// Since when it can send; `u64::MAX` while it cannot.
     free_since: u64,
 }
 
 impl Pipeline {
     pub(super) fn new(source: Source, context: &Context) -> Pipeline {
-        Pipeline { source, in_flight: VecDeque::with_capacity(context.outstanding), free_since: u64::MAX }
+        Pipeline { source, in_flight: VecDeque::with_capacity(context.outstanding), recipe: None, free_since: u64::MAX }
     }
 
     /// True if another request may be in flight.
     fn has_capacity(&self, context: &Context) -> bool {
         let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
-        self.in_flight.len() < context.outstanding && !is_closing
+        self.in_flight.len() < context.outstanding && !is_closing && self.recipe.is_none()
     }
 
     /// Records that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
@@ -97,12 +100,23 @@ impl Pipeline {
         if now < context.window.begin {
             return;
         }
+        if let Some(recipe) = &mut self.recipe
+            && recipe.advance(now, &mut context.tally, &mut send)
+        {
+            self.recipe = None;
+            self.free_since = now;
+        }
+
         while self.has_capacity(context) {
             let next = self.source.take(&context.workload, now, context.window.end);
             let Some((intended, operation, request)) = next else { return };
             let xid = send(&request).0;
             context.tally.late(intended, now.saturating_sub(intended.max(self.free_since)));
-            self.in_flight.push_back(InFlight { intended, sent: now, xid, operation });
+            let request = InFlight { intended, sent: now, xid, operation };
+            match operation {
+                Operation::Session | Operation::Lock => self.recipe = Some(Recipe::new(request)),
+                _ => self.in_flight.push_back(request),
+            }
         }
         self.free_since = u64::MAX;
     }
@@ -116,7 +130,9 @@ impl Pipeline {
         workload: &Workload,
         tally: &mut Tally,
     ) -> Result<Operation, Option<i32>> {
-        let request = self.in_flight.pop_front().ok_or(None)?;
+        let Some(request) = self.in_flight.pop_front() else {
+            return self.recipe.as_mut().ok_or(None)?.on_reply(header, body, now, tally);
+        };
         if request.xid != header.xid.0 {
             return Err(Some(request.xid));
         }
@@ -132,6 +148,9 @@ impl Pipeline {
     /// Counts the requests in flight as lost to an error of this `kind`.
     pub(super) fn lose(&mut self, kind: &str, now: u64, context: &mut Context) {
         self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, kind, now));
+        if let Some(operation) = self.recipe.as_mut().and_then(Recipe::abort) {
+            context.tally.lost(&operation, kind, now);
+        }
         self.source.restart();
         self.free_since = u64::MAX;
     }
@@ -140,6 +159,9 @@ impl Pipeline {
     pub(super) fn give_up(&mut self, now: u64, context: &mut Context) {
         let Context { workload, window, tally, .. } = context;
         self.in_flight.drain(..).for_each(|request| tally.unanswered(&request, now));
+        if let Some(operation) = self.recipe.as_mut().and_then(Recipe::abort) {
+            tally.unanswered(&operation, now);
+        }
         self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));
     }
 }
@@ -234,11 +256,16 @@ impl Client {
                         Xid::NOTIFICATION if pipeline.source.times_events() => {
                             created_at(body).into_iter().for_each(|due| tally.event(due, now));
                         }
+                        Xid::NOTIFICATION => {
+                            if let Some(recipe) = &mut pipeline.recipe {
+                                recipe.on_notification(body);
+                            }
+                        }
                         Xid::AUTH | Xid::SET_WATCHES => {
                             *pending_setup_replies = pending_setup_replies.saturating_sub(1);
                             refused = refused.or(Some(header).filter(|header| header.error != 0));
                         }
-                        _ => {} // A ping, or an event that a recorded request asked for.
+                        _ => {} // A ping.
                     }
                     return;
                 }
@@ -303,7 +330,10 @@ impl Client {
     fn begin_session(&mut self, now: u64, context: &Context) {
         (self.connection, self.session) = (None, Session::new(context.session_timeout));
         self.pipeline.free_since = u64::MAX;
-        self.retry_at = self.pipeline.source.due(context.window.end).map_or(u64::MAX, |_| now);
+        self.pipeline.source.on_session_closed(&context.workload);
+
+        let is_needed = self.pipeline.recipe.is_some() || self.pipeline.source.due(context.window.end).is_some();
+        self.retry_at = if is_needed { now } else { u64::MAX };
     }
 
     /// When the next request is due, if the client waits only for that moment.
@@ -314,6 +344,7 @@ impl Client {
     /// True if nothing is in flight and nothing is left to send, or sending is over.
     pub(crate) fn is_done(&self, context: &Context) -> bool {
         self.pipeline.in_flight.is_empty()
+            && self.pipeline.recipe.is_none()
             && (context.outstanding == 0 || self.pipeline.source.due(context.window.end).is_none())
     }
 

@@ -42,6 +42,7 @@ mod footprint;
 mod hdr;
 mod local_servers;
 mod ownership;
+mod recipe;
 mod rendezvous;
 mod result;
 mod run;
@@ -93,6 +94,10 @@ const OTHER_DESCRIPTORS: u64 = 64;
 
 /// Runs the load and prints the report. Returns the exit code. An error is one line.
 pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
+    if options.print_workload {
+        return output::print(&options.shape().to_toml()).map(|()| 0);
+    }
+
     // The embedded server replies or fails soon. Clean-up at another server may take as long as that server
     // needs, so a second interrupt ends it.
     let second =

@@ -8,18 +8,20 @@ use super::plan::Arrivals;
 use super::replay::Recording;
 use super::threshold::Threshold;
 use super::workload::layout::Layout;
+use super::workload::model::{KeyChoice, MULTI_SIZE, MULTI_SIZE_MAX};
 use super::workload::values::ValueSizes;
-use super::workload::{KeyChoice, Mix, Shape};
+use super::workload::{Definition, Mix, Shape};
 use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
 use crate::cli::condition::Metric;
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use corral_server::cli::client_options::ClientOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most keys in a tree.
-pub(crate) const KEYS_MAX: usize = 100_000_000;
+pub(crate) use super::workload::layout::KEYS_MAX;
+
 /// The default number of keys and the default value size of the deep tree.
 pub(crate) const DEEP_KEYS: &str = "1000000";
 pub(crate) const DEEP_VALUE_SIZE: &str = "47";
@@ -48,9 +50,15 @@ decide, because it is NOT VALID, has FAILED or lacks a metric.")]
 pub(crate) struct LoadOptions {
     /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
     /// a node), create, sequential, ephemeral (create and delete), watch (one connection creates nodes, and
-    /// all others get an event for each), or production (20 % multi, 60 % get and 20 % list, on the deep tree)
-    #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
-    pub workload: Mix,
+    /// all others get an event for each), production (20 % multi, 60 % get and 20 % list, on the deep tree), session
+    /// (close the session and open a new one), lock (all connections contend for one lock), or a TOML file with your
+    /// own mix. --tree, --keys, --value-size and --distribution override the file's settings for the tree
+    #[arg(long, value_name = "NAME|FILE", default_value = "set", value_parser = Definition::parse)]
+    pub workload: Definition,
+
+    /// Print the workload as a TOML file that you can edit and pass to --workload, without running a load
+    #[arg(long, conflicts_with = "clean")]
+    pub print_workload: bool,
 
     /// Shape of the tree: flat, or deep, which resembles ClickHouse's (paths of 115 bytes and eight levels, 100 keys in each
     /// directory). On the deep tree, a multi consists of check, set, delete and create, and a list sets a watch [default: flat;
@@ -71,7 +79,7 @@ pub(crate) struct LoadOptions {
     pub read_ratio: Option<f64>,
 
     /// Operations in each transaction of the multi workload [default: 10]
-    #[arg(long, value_name = "N", value_parser = parse_count::<10_000>)]
+    #[arg(long, value_name = "N", value_parser = parse_count::<MULTI_SIZE_MAX>)]
     pub multi_size: Option<usize>,
 
     /// Number of connections, each with its own session
@@ -254,12 +262,37 @@ pub(crate) struct RunOptions {
 impl LoadOptions {
     /// The default options, for a load that is part of another benchmark.
     pub(crate) fn plain() -> LoadOptions {
+        LoadOptions::from_arguments(&["load"])
+    }
+
+    fn from_arguments(arguments: &[&str]) -> LoadOptions {
         #[derive(clap::Parser)]
         struct Plain {
             #[command(flatten)]
             load: LoadOptions,
         }
-        <Plain as clap::Parser>::parse_from(["load"]).load
+        <Plain as clap::Parser>::parse_from(arguments).load
+    }
+
+    /// Takes the settings of the tree from the workload file, except those that the command line has set.
+    pub(crate) fn apply_workload_file(&mut self, matches: &ArgMatches) {
+        let Definition::File(file) = &self.workload else { return };
+        let is_unset = |id: &str| matches.value_source(id) != Some(ValueSource::CommandLine);
+
+        if is_unset("tree") {
+            self.tree = file.tree.unwrap_or(self.tree);
+        }
+        if is_unset("distribution") {
+            self.distribution = file.key_choice.unwrap_or(self.distribution);
+        }
+
+        let defaults = LoadOptions::from_arguments(&["load", "--tree", self.tree.name()]);
+        if is_unset("keys") {
+            self.keys = file.keys.unwrap_or(defaults.keys);
+        }
+        if is_unset("value_size") {
+            self.value_size = file.values.clone().unwrap_or(defaults.value_size);
+        }
     }
 
     /// Checks the options that clap cannot check: combinations and zero durations.
@@ -273,8 +306,13 @@ impl LoadOptions {
         if self.workload == Mix::Production && self.tree != Layout::Deep {
             return Err("--workload production requires --tree deep".into());
         }
-        if self.reuse && !self.workload.needs_keys() {
-            return Err(format!("--workload {} adds nodes to the tree: run it without --reuse", self.workload.name()));
+        if self.reuse && !self.shape().preserves_tree() {
+            return Err("this workload adds nodes to the tree or changes their sizes: run it without --reuse".into());
+        }
+        if self.print_workload && self.workload == Mix::Watch {
+            return Err(
+                "a file cannot describe --workload watch, whose connections have two roles: print another".into()
+            );
         }
         if self.workload == Mix::Watch && self.connections < 2 {
             return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
@@ -324,13 +362,13 @@ impl LoadOptions {
 
     /// Operations in each multi, with the default filled in.
     pub(crate) fn multi_size(&self) -> usize {
-        self.multi_size.unwrap_or(10)
+        self.multi_size.unwrap_or(MULTI_SIZE)
     }
 
     /// The options of the workload.
     pub(crate) fn shape(&self) -> Shape {
         Shape {
-            mix: self.workload,
+            mix: self.workload.clone(),
             read_ratio: self.read_ratio(),
             tree: self.tree,
             keys: self.keys,

@@ -380,7 +380,7 @@ impl Prepared<'_> {
 /// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely
 /// reason to the error.
 pub(super) fn hint(options: &LoadOptions) -> &'static str {
-    if options.value_size.max() > 1_000_000 {
+    if options.shape().value_size_max() > 1_000_000 {
         " (are the values larger than its jute.maxbuffer, 1 MiB by default?)"
     } else {
         ""

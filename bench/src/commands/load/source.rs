@@ -71,6 +71,13 @@ impl Source {
         }
     }
 
+    /// Continues after the client has closed its session.
+    pub(crate) fn on_session_closed(&mut self, workload: &Workload) {
+        if let Source::Generated(_, generator) = self {
+            generator.on_session_closed(workload);
+        }
+    }
+
     /// True if a reply with this error is as good as one without.
     pub(crate) fn expects(&self, code: i32) -> bool {
         matches!(self, Source::Recorded(_)) && is_answer(code)
@@ -78,6 +85,6 @@ impl Source {
 
     /// True if events say how long they took ([`super::workload::Mix::Watch`]).
     pub(crate) fn times_events(&self) -> bool {
-        !matches!(self, Source::Recorded(_))
+        matches!(self, Source::Idle)
     }
 }

@@ -5,11 +5,14 @@
 use serde_json::Value;
 
 /// The parameters that define the load, and the warning for runs that differ in one.
-const WARNINGS: [(&str, &str); 1] = [(
-    "incompressible_values",
-    "only some runs wrote incompressible values, which make snapshots much larger: repeat the older runs with this \
+const WARNINGS: [(&str, &str); 2] = [
+    ("operations", "the runs have different workloads: repeat them with the same --workload file"),
+    (
+        "incompressible_values",
+        "only some runs wrote incompressible values, which make snapshots much larger: repeat the older runs with this \
      version of corral-bench",
-)];
+    ),
+];
 
 /// The warnings for these reports, from both sides.
 pub(super) fn warnings(reports: &[&Value]) -> Vec<String> {
@@ -25,6 +28,12 @@ fn parameter<'a>(report: &'a Value, name: &str) -> &'a Value {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn runs_of_different_workload_files_get_a_warning() {
+        let report = |operations: &str| json!({"environment": {"parameters": {"operations": operations}}});
+        assert_eq!(warnings(&[&report("100 % get"), &report("100 % set")]).len(), 1);
+    }
 
     #[test]
     fn runs_with_and_without_incompressible_values_get_a_warning() {

@@ -83,7 +83,7 @@ fn summary(load: &LoadReport) -> Vec<String> {
     let (size, seconds, warmup) = (&p.value_size, short(load.seconds), short(p.warmup_s));
     let mut summary = vec![
         sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes")),
-        format!("The workload is {}, on {}.", p.workload, p.tree_in_words()),
+        format!("The workload is {}, on {}.", p.workload_in_words(), p.tree_in_words()),
     ];
     if load.errors.total > 0 {
         let kinds: Vec<String> =

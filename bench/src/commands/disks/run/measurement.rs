@@ -99,7 +99,7 @@ pub(crate) fn measure(
     // All loads share the deep tree. The flat tree only takes up memory, and each load has its own hot keys beside it.
     let is_deep = options.tree == Layout::Deep;
     let mut base = LoadOptions {
-        workload: options.workload,
+        workload: options.workload.into(),
         value_size: options.value_size.into(),
         measures_writes_only: true,
         ..LoadOptions::plain()
@@ -121,8 +121,11 @@ pub(crate) fn measure(
         servers.use_segment(round.segment_used, stop).map_err(explain)?;
     }
     if is_new && is_java {
-        let warm_up =
-            if is_deep { base.clone() } else { LoadOptions { workload: options.workload, ..LoadOptions::plain() } };
+        let warm_up = if is_deep {
+            base.clone()
+        } else {
+            LoadOptions { workload: options.workload.into(), ..LoadOptions::plain() }
+        };
         run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..warm_up })?;
     }
     for (load, sampling) in loads.iter().zip(samplings) {

@@ -126,6 +126,8 @@ impl IntervalSample {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "they are the options")]
 pub(crate) struct Parameters {
+    /// The operations of a workload file, with their shares and settings.
+    pub operations: Option<String>,
     pub workload: String,
     pub read_ratio: Option<f64>,
     pub rate: Option<f64>,
@@ -158,7 +160,8 @@ impl Parameters {
     pub(crate) fn new(options: &LoadOptions, workload: &Workload) -> Parameters {
         let arrivals = options.open_loop().map(|(_, arrivals)| arrivals.name().to_owned());
         Parameters {
-            workload: options.recording.as_ref().map_or(options.workload.name(), |_| "replay").to_owned(),
+            operations: options.workload.description(),
+            workload: if options.recording.is_some() { "replay".to_owned() } else { options.workload.name() },
             read_ratio: (options.workload == Mix::Mixed).then(|| options.read_ratio()),
             rate: options.rate,
             arrivals: arrivals.filter(|_| options.recording.is_none()),
@@ -179,6 +182,11 @@ impl Parameters {
             server_settings: options.run.settings.clone(),
             replay: options.recording.as_ref().map(|recording| recording.facts.clone()),
         }
+    }
+
+    /// The name of a built-in workload, or the operations of a file.
+    pub(crate) fn workload_in_words(&self) -> &str {
+        self.operations.as_deref().unwrap_or(&self.workload)
     }
 
     /// Describes the tree, such as `a deep tree of 1,000,000 keys`.
@@ -506,6 +514,7 @@ pub(crate) mod tests {
         tally.threads.push(ThreadTime { cpu_ns: 3_250_000, core_wait_ns: None });
         change(&mut tally);
         let parameters = Parameters {
+            operations: None,
             workload: "mixed".into(),
             read_ratio: Some(0.9),
             rate,

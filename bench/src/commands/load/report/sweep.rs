@@ -204,7 +204,7 @@ impl SweepReport {
 
     /// The result in one sentence.
     pub(crate) fn verdict(&self) -> String {
-        let what = &self.environment.parameters.workload;
+        let what = self.environment.parameters.workload_in_words();
         let within = self.objective(|us| format!("p99 <= {} us", grouped(us, 0)));
         if let Some(why) = self.why_not_valid() {
             return format!("NOT VALID: the server's limit at {within} was not found: {why}");

@@ -38,7 +38,7 @@ impl LoadReport {
         let what = match (p.read_ratio, p.multi_size) {
             (Some(ratio), _) => format!("{} ({:.0} % get)", p.workload, ratio * 100.0),
             (_, Some(size)) => format!("{} ({size} operations each)", p.workload),
-            _ => p.workload.clone(),
+            _ => p.workload_in_words().to_owned(),
         };
         let choice = if p.distribution == "zipf" && p.keys > 0 { ", skewed (zipf)" } else { "" };
         line("workload", &format!("{what}, values of {} bytes, on {}{choice}", p.value_size, p.tree_in_words()));

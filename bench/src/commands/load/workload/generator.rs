@@ -8,7 +8,8 @@
 //! key creates it again, so every key exists at all times.
 
 use super::layout::TABLE_KEYS;
-use super::{Mix, Operation, PRODUCTION_LISTS, PRODUCTION_MULTIS, Workload};
+use super::model::{Action, OperationSpec};
+use super::{LOCK_PREFIX, Mix, Operation, Workload};
 use corral_proto::request::{PathVersion, PathWatch, SetDataRequest};
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
@@ -26,9 +27,12 @@ pub(crate) struct RequestGenerator {
     path: Vec<u8>,
     /// The start of a created node's path. In the deep tree, it follows the path of a random directory.
     stem: String,
+    /// The number of nodes that this connection has created, without sequential ones.
     created: u64,
-    /// The last created ephemeral node has not been deleted yet.
-    exists: bool,
+    /// How many of them, from the oldest on, have been deleted or may not exist.
+    deleted: u64,
+    /// With the number of a created node, it determines the node's directory in the deep tree.
+    directory_seed: u64,
     /// The encoded operations of a multi.
     multi: Vec<u8>,
     value: Vec<u8>,
@@ -43,12 +47,14 @@ impl RequestGenerator {
             false => format!("{}/{seed:x}-", workload.connection_parent(index)),
         };
         let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
+        let directory_seed = rng.clone().random();
         RequestGenerator {
             rng,
             path: Vec::new(),
             stem,
             created: 0,
-            exists: false,
+            deleted: 0,
+            directory_seed,
             multi: Vec::new(),
             value: Vec::new(),
         }
@@ -56,103 +62,148 @@ impl RequestGenerator {
 
     /// Returns the next request, with its operation. `intended` is the time when it was due.
     pub(crate) fn next<'a>(&'a mut self, workload: &'a Workload, intended: u64) -> (Operation, Request<'a>) {
-        let RequestGenerator { rng, path, .. } = self;
-        let mix = match workload.shape.mix {
-            Mix::Mixed if rng.random::<f64>() < workload.shape.read_ratio => Mix::Get,
-            Mix::Mixed => Mix::Set,
-            Mix::Production => match rng.random::<f64>() {
-                draw if draw < PRODUCTION_MULTIS => Mix::Multi,
-                draw if draw < PRODUCTION_MULTIS + PRODUCTION_LISTS => Mix::List,
-                _ => Mix::Get,
-            },
-            mix => mix,
-        };
-        match mix {
-            Mix::Get => {
-                workload.paths.put_key(workload.some_key(rng), path);
-                (Operation::Get, Request::GetData(PathWatch { path: text(&self.path), watch: false }))
+        let spec = workload.some_operation(&mut self.rng);
+        match spec.action {
+            Action::Get => (Operation::Get, Request::GetData(self.read(workload, spec))),
+            Action::Exists => (Operation::Exists, Request::Exists(self.read(workload, spec))),
+            Action::List => (Operation::List, Request::GetChildren(self.read(workload, spec))),
+            Action::Set => {
+                let RequestGenerator { rng, path, value, .. } = self;
+                let key = workload.some_key(spec.key_choice, rng);
+                (Operation::Set, Request::SetData(write(workload, spec, key, rng, path, value)))
             }
-            Mix::List => {
-                workload.paths.put_directory(workload.some_key(rng), path);
-                (Operation::List, Request::GetChildren(PathWatch { path: text(&self.path), watch: workload.is_deep() }))
-            }
-            Mix::Set | Mix::Mixed => {
-                let key = workload.some_key(rng);
-                (Operation::Set, Request::SetData(write(workload, key, &mut self.rng, &mut self.path, &mut self.value)))
-            }
-            Mix::Multi | Mix::Production => {
+            Action::Multi => {
                 self.multi.clear();
                 if workload.is_deep() {
-                    self.encode_table_update(workload)
+                    self.encode_table_update(workload, spec);
                 } else {
-                    self.encode_sets(workload)
+                    self.encode_sets(workload, spec);
                 }
-                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(workload.shape.multi_size, &self.multi)))
+                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi)))
             }
-            Mix::Create => self.create(workload, 0, None),
-            Mix::Sequential => self.create(workload, SEQUENTIAL, None),
-            Mix::Watch => self.create(workload, 0, Some(intended)),
-            Mix::Ephemeral if !self.exists => {
-                self.exists = true;
-                self.create(workload, EPHEMERAL, None)
+            Action::Create if spec.max_nodes.is_some_and(|max| self.created - self.deleted >= max as u64) => {
+                self.delete(workload)
             }
-            Mix::Ephemeral => {
-                self.exists = false;
-                (Operation::Delete, Request::Delete(PathVersion { path: text(&self.path), version: -1 }))
+            Action::Create => self.create(workload, spec, intended),
+            Action::Delete if self.deleted < self.created => self.delete(workload),
+            Action::Delete => {
+                let create = workload.operations.iter().find(|spec| spec.creates_named_nodes());
+                self.create(workload, create.unwrap_or(spec), intended)
             }
+            Action::Session => (Operation::Session, Request::CloseSession),
+            Action::Lock => (Operation::Lock, self.enqueue_for_lock(workload, spec)),
         }
     }
 
+    #[inline]
+    fn read(&mut self, workload: &Workload, spec: &OperationSpec) -> PathWatch<'_> {
+        let key = workload.some_key(spec.key_choice, &mut self.rng);
+        if spec.action == Action::List {
+            workload.paths.put_directory(key, &mut self.path);
+        } else {
+            workload.paths.put_key(key, &mut self.path);
+        }
+
+        let watch = spec.watch > 0.0 && self.rng.random_bool(spec.watch);
+        PathWatch { path: text(&self.path), watch }
+    }
+
+    /// The first request of the lock recipe.
+    fn enqueue_for_lock<'a>(&'a mut self, workload: &'a Workload, spec: &OperationSpec) -> Request<'a> {
+        let lock = self.rng.random_range(0..spec.locks);
+        self.path.clear();
+        write!(self.path, "{}/{LOCK_PREFIX}{lock}/contender-", workload.root()).expect("a vector grows");
+
+        let value = workload.some_value(spec, &mut self.rng, &mut self.value);
+        Request::Create(workload.create_as(text(&self.path), value, EPHEMERAL | SEQUENTIAL))
+    }
+
     /// Encodes a multi that sets keys anywhere in the tree.
-    fn encode_sets(&mut self, workload: &Workload) {
+    fn encode_sets(&mut self, workload: &Workload, spec: &OperationSpec) {
         let RequestGenerator { rng, path, multi, value, .. } = self;
-        for _ in 0..workload.shape.multi_size {
-            MultiOp::SetData(write(workload, workload.some_key(rng), rng, path, value)).encode_into(multi);
+        for _ in 0..spec.multi_size {
+            let key = workload.some_key(spec.key_choice, rng);
+            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
         }
     }
 
     /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set, and a
     /// size of one has only the set.
-    fn encode_table_update(&mut self, workload: &Workload) {
+    fn encode_table_update(&mut self, workload: &Workload, spec: &OperationSpec) {
         let RequestGenerator { rng, path, multi, value, .. } = self;
-        let (paths, size, key) = (&workload.paths, workload.shape.multi_size, workload.some_key(rng));
-        let (checks, pairs) = (usize::from(size > 1), size.saturating_sub(2) / 2);
+        let paths = &workload.paths;
+        let size = spec.multi_size;
+        let key = workload.some_key(spec.key_choice, rng);
+        let checks = usize::from(size > 1);
+        let pairs = size.saturating_sub(2) / 2;
+
         if checks > 0 {
             paths.put_directory(key, path);
             MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
         }
         for _ in 0..size - checks - 2 * pairs {
-            MultiOp::SetData(write(workload, key, rng, path, value)).encode_into(multi);
+            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
         }
         for _ in 0..pairs {
             paths.put_key(paths.in_same_table(key, rng.random_range(0..TABLE_KEYS)), path);
             let path = text(path);
             MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
-            MultiOp::Create(workload.create_as(path, workload.some_value(rng, value), 0)).encode_into(multi);
+            MultiOp::Create(workload.create_as(path, workload.some_value(spec, rng, value), 0)).encode_into(multi);
         }
     }
 
-    fn create<'a>(&'a mut self, workload: &'a Workload, flags: i32, due: Option<u64>) -> (Operation, Request<'a>) {
-        self.created += 1;
-        self.path.clear();
-        if workload.is_deep() {
-            workload.paths.put_directory(workload.some_key(&mut self.rng), &mut self.path);
+    fn create<'a>(&'a mut self, workload: &'a Workload, spec: &OperationSpec, due: u64) -> (Operation, Request<'a>) {
+        let mut flags = if spec.ephemeral { EPHEMERAL } else { 0 };
+        if spec.sequential {
+            flags |= SEQUENTIAL;
+            let number = self.rng.random();
+            self.put_stem(workload, number);
+            // The server appends its own number. The letter keeps the name apart from those that are numbered here.
+            self.path.push(b's');
+        } else {
+            self.created += 1;
+            self.put_created(workload, self.created);
         }
-        self.path.extend_from_slice(self.stem.as_bytes());
-        // The server appends the number of a sequential node.
-        if flags != SEQUENTIAL {
-            write!(self.path, "{:010}", self.created).expect("a vector grows");
-        }
-        if let Some(due) = due {
+        if workload.shape.mix == Mix::Watch {
             write!(self.path, "-{due}").expect("a vector grows");
         }
-        let value = workload.some_value(&mut self.rng, &mut self.value);
+
+        let value = workload.some_value(spec, &mut self.rng, &mut self.value);
         (Operation::Create, Request::Create(workload.create_as(text(&self.path), value, flags)))
+    }
+
+    /// Deletes the oldest node that this connection has created.
+    fn delete(&mut self, workload: &Workload) -> (Operation, Request<'_>) {
+        self.deleted += 1;
+        self.put_created(workload, self.deleted);
+        (Operation::Delete, Request::Delete(PathVersion { path: text(&self.path), version: -1 }))
+    }
+
+    /// Sets the path to that of the created node with this number. It is computed, so no paths need to be stored.
+    fn put_created(&mut self, workload: &Workload, number: u64) {
+        self.put_stem(workload, number);
+        write!(self.path, "{number:010}").expect("a vector grows");
+    }
+
+    fn put_stem(&mut self, workload: &Workload, number: u64) {
+        self.path.clear();
+        if workload.is_deep() {
+            let mut rng = SmallRng::seed_from_u64(self.directory_seed ^ number);
+            workload.paths.put_directory(workload.some_key(None, &mut rng), &mut self.path);
+        }
+        self.path.extend_from_slice(self.stem.as_bytes());
+    }
+
+    /// Forgets the created nodes if some of them may have ended with the session.
+    pub(crate) fn on_session_closed(&mut self, workload: &Workload) {
+        if workload.operations.iter().any(|spec| spec.ephemeral && spec.creates_named_nodes()) {
+            self.restart();
+        }
     }
 
     /// Continues on a new connection. Nobody knows whether the last requests were carried out.
     pub(crate) fn restart(&mut self) {
-        self.exists = false;
+        self.deleted = self.created;
     }
 }
 
@@ -163,13 +214,14 @@ pub(crate) fn due_time(path: &str) -> Option<u64> {
 
 fn write<'a>(
     workload: &'a Workload,
+    spec: &OperationSpec,
     key: usize,
     rng: &mut SmallRng,
     path: &'a mut Vec<u8>,
     value: &'a mut Vec<u8>,
 ) -> SetDataRequest<'a> {
     workload.paths.put_key(key, path);
-    SetDataRequest { path: text(path), data: Some(workload.some_value(rng, value)), version: -1 }
+    SetDataRequest { path: text(path), data: Some(workload.some_value(spec, rng, value)), version: -1 }
 }
 
 fn text(path: &[u8]) -> &str {
@@ -260,7 +312,7 @@ mod tests {
         assert!(create.1 == delete.1 && create.1 != next.1);
         assert_eq!(of(Mix::Multi)[0], (Operation::Multi, "3 writes".to_owned()));
         assert_eq!(of(Mix::List)[0], (Operation::List, "/r/00000".to_owned()));
-        assert_eq!(of(Mix::Sequential)[1], (Operation::Create, "/r/c00000/1-".to_owned()));
+        assert_eq!(of(Mix::Sequential)[1], (Operation::Create, "/r/c00000/1-s".to_owned()));
         assert_eq!(
             of(Mix::Watch).iter().map(|(_, path)| due_time(path)).collect::<Vec<_>>(),
             [Some(0), Some(1), Some(2)]

@@ -18,6 +18,8 @@ use crate::cli::numbers::grouped;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+/// The most keys in a tree.
+pub(crate) const KEYS_MAX: usize = 100_000_000;
 /// Keys in a directory of the flat tree. A server can list that many children in one reply.
 const FLAT_DIRECTORY: usize = 100_000;
 /// Keys in a directory of the deep tree.

@@ -7,8 +7,10 @@
 
 pub(crate) mod generator;
 pub(crate) mod layout;
+pub(crate) mod model;
 pub(crate) mod values;
 
+mod file;
 mod payload;
 
 use super::footprint::Footprint;
@@ -17,11 +19,14 @@ use clap::ValueEnum;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::CreateRequest;
 use corral_proto::{Acl, AclList, Request};
+use file::WorkloadFile;
 use layout::{Layout, Paths};
+use model::{Action, KeyChoice, OperationSpec};
 use payload::Payloads;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use rand_distr::{Distribution, Zipf};
+use std::fs::File;
 use std::sync::Arc;
 use values::ValueSizes;
 
@@ -48,6 +53,10 @@ pub(crate) enum Mix {
     Watch,
     /// Multis, gets, and lists with watches, on the deep tree.
     Production,
+    /// Close the session and open a new one.
+    Session,
+    /// Acquire and release one lock, for which all connections contend.
+    Lock,
 }
 
 /// The fractions of multis and of lists in [`Mix::Production`]. The other requests are gets.
@@ -55,11 +64,6 @@ pub(crate) const PRODUCTION_MULTIS: f64 = 0.2;
 const PRODUCTION_LISTS: f64 = 0.2;
 
 impl Mix {
-    /// True if the run needs existing nodes.
-    pub(crate) fn needs_keys(self) -> bool {
-        matches!(self, Mix::Set | Mix::Get | Mix::Mixed | Mix::Multi | Mix::List | Mix::Production)
-    }
-
     /// Its name on the command line and in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -73,26 +77,59 @@ impl Mix {
             Mix::Ephemeral => "ephemeral",
             Mix::Watch => "watch",
             Mix::Production => "production",
+            Mix::Session => "session",
+            Mix::Lock => "lock",
         }
     }
 }
 
-/// How the keys of requests are chosen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum KeyChoice {
-    /// All keys are equally likely.
-    Uniform,
-    /// Few keys get most of the requests.
-    Zipf,
+/// The value of `--workload`.
+#[derive(Clone, Debug)]
+pub(crate) enum Definition {
+    BuiltIn(Mix),
+    File(Arc<WorkloadFile>),
 }
 
-impl KeyChoice {
-    /// Its name on the command line and in reports.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            KeyChoice::Uniform => "uniform",
-            KeyChoice::Zipf => "zipf",
+impl Definition {
+    /// Takes the name of a built-in mix, or reads the file at this path.
+    pub(crate) fn parse(text: &str) -> Result<Definition, String> {
+        if let Ok(mix) = Mix::from_str(text, false) {
+            return Ok(mix.into());
         }
+
+        let file = File::open(text)
+            .map_err(|error| format!("expected one of {}, or a workload file: {error}", file::names::<Mix>()))?;
+        Ok(Definition::File(Arc::new(WorkloadFile::read(file)?)))
+    }
+
+    /// Its name in reports. A file is named by a checksum of its operations, which is the same for all copies.
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Definition::BuiltIn(mix) => mix.name().to_owned(),
+            Definition::File(file) => {
+                format!("file-{:08x}", crc32c::crc32c(model::describe(&file.operations).as_bytes()))
+            }
+        }
+    }
+
+    /// Describes the operations of a file; `None` for a built-in mix.
+    pub(crate) fn description(&self) -> Option<String> {
+        match self {
+            Definition::BuiltIn(_) => None,
+            Definition::File(file) => Some(model::describe(&file.operations)),
+        }
+    }
+}
+
+impl From<Mix> for Definition {
+    fn from(mix: Mix) -> Definition {
+        Definition::BuiltIn(mix)
+    }
+}
+
+impl PartialEq<Mix> for Definition {
+    fn eq(&self, other: &Mix) -> bool {
+        matches!(self, Definition::BuiltIn(mix) if mix == other)
     }
 }
 
@@ -114,11 +151,15 @@ pub(crate) enum Operation {
     Other,
     /// The arrival of a watch event. It has no request of its own.
     Event,
+    /// Closing a session and opening the next.
+    Session,
+    /// Acquiring and releasing a lock.
+    Lock,
 }
 
 impl Operation {
     /// All operations, in the order of their discriminants.
-    pub(crate) const ALL: [Operation; 11] = [
+    pub(crate) const ALL: [Operation; 13] = [
         Operation::Set,
         Operation::Get,
         Operation::Multi,
@@ -130,6 +171,8 @@ impl Operation {
         Operation::Close,
         Operation::Other,
         Operation::Event,
+        Operation::Session,
+        Operation::Lock,
     ];
 
     /// Its name in reports.
@@ -146,10 +189,14 @@ impl Operation {
             Operation::Close => "close",
             Operation::Other => "other",
             Operation::Event => "event",
+            Operation::Session => "session",
+            Operation::Lock => "lock",
         }
     }
 }
 
+/// The name of a lock's node, before its number.
+const LOCK_PREFIX: &str = "mutex-";
 /// The exponent of the Zipf distribution, as in YCSB.
 const ZIPF_EXPONENT: f64 = 0.99;
 
@@ -157,7 +204,7 @@ const ZIPF_EXPONENT: f64 = 0.99;
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "they are the options")]
 pub(crate) struct Shape {
-    pub mix: Mix,
+    pub mix: Definition,
     pub read_ratio: f64,
     pub tree: Layout,
     pub keys: usize,
@@ -174,10 +221,85 @@ pub(crate) struct Shape {
     pub recording: Option<Arc<Recording>>,
 }
 
+impl Shape {
+    /// The weighted operations. There is at least one, and all weights are positive.
+    fn operations(&self) -> Vec<OperationSpec> {
+        let mix = match &self.mix {
+            Definition::BuiltIn(mix) => *mix,
+            Definition::File(file) => return file.operations.clone(),
+        };
+
+        let plain = OperationSpec::new;
+        let multi = |weight| OperationSpec { multi_size: self.multi_size, ..plain(Action::Multi, weight) };
+        let list =
+            |weight| OperationSpec { watch: f64::from(self.tree == Layout::Deep), ..plain(Action::List, weight) };
+        let create = plain(Action::Create, 100.0);
+        let mut operations = match mix {
+            Mix::Set => vec![plain(Action::Set, 100.0)],
+            Mix::Get => vec![plain(Action::Get, 100.0)],
+            Mix::Mixed => {
+                let gets = 100.0 * self.read_ratio;
+                vec![plain(Action::Get, gets), plain(Action::Set, 100.0 - gets)]
+            }
+            Mix::Multi => vec![multi(100.0)],
+            Mix::List => vec![list(100.0)],
+            Mix::Create | Mix::Watch => vec![create],
+            Mix::Sequential => vec![OperationSpec { sequential: true, ..create }],
+            Mix::Ephemeral => vec![OperationSpec { ephemeral: true, max_nodes: Some(1), ..create }],
+            Mix::Production => {
+                let multis = 100.0 * PRODUCTION_MULTIS;
+                let lists = 100.0 * PRODUCTION_LISTS;
+                vec![multi(multis), list(lists), plain(Action::Get, 100.0 - multis - lists)]
+            }
+            Mix::Session => vec![plain(Action::Session, 100.0)],
+            Mix::Lock => vec![plain(Action::Lock, 100.0)],
+        };
+        operations.retain(|spec| spec.weight > 0.0);
+        operations
+    }
+
+    /// The size of the largest value.
+    pub(crate) fn value_size_max(&self) -> usize {
+        self.operations()
+            .iter()
+            .filter_map(|spec| spec.values.as_ref())
+            .map(ValueSizes::max)
+            .fold(self.values.max(), usize::max)
+    }
+
+    /// True if the load leaves the tree with the nodes and the value sizes that it had before.
+    pub(crate) fn preserves_tree(&self) -> bool {
+        self.operations().iter().all(|spec| {
+            let adds_nodes = matches!(spec.action, Action::Create | Action::Lock);
+            !adds_nodes && spec.values.as_ref().is_none_or(|sizes| *sizes == self.values)
+        })
+    }
+
+    /// The workload file that generates the same requests.
+    pub(crate) fn to_toml(&self) -> String {
+        let mut lines = vec![
+            "# Run this file with: corral-bench load --workload FILE".to_owned(),
+            format!("# Types of operations: {}. Weights are relative.", file::names::<Action>()),
+            "\n[tree]".to_owned(),
+            format!("shape = \"{}\"", self.tree.name()),
+            format!("keys = {}", self.keys),
+            format!("value_size = \"{}\"", self.values),
+            format!("distribution = \"{}\"", self.key_choice.name()),
+        ];
+        for spec in self.operations() {
+            lines.push(format!("\n[[operation]]\ntype = \"{}\"\nweight = {}", spec.action.name(), spec.weight));
+            lines.extend(spec.settings());
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
 /// The part of the load that all connections share.
 #[derive(Debug)]
 pub(crate) struct Workload {
     shape: Shape,
+    operations: Vec<OperationSpec>,
+    total_weight: f64,
     paths: Paths,
     zipf: Option<Zipf<f64>>,
     payloads: Payloads,
@@ -188,16 +310,18 @@ pub(crate) struct Workload {
 impl Workload {
     /// A workload on nodes below `root`.
     pub(crate) fn new(shape: Shape, root: &str) -> Workload {
-        let has_keys = shape.mix.needs_keys() || shape.tree == Layout::Deep;
+        let operations = shape.operations();
+        let total_weight = operations.iter().map(|spec| spec.weight).sum();
+
+        let has_keys = operations.iter().any(|spec| spec.action.uses_keys()) || shape.tree == Layout::Deep;
         let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
-        let payloads = Payloads::new(shape.values.max(), shape.seed);
+        let payloads = Payloads::new(shape.value_size_max(), shape.seed);
         let acl = match &shape.identity {
             None => AclList::OPEN.encoded().to_vec(),
             Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
         };
-        let is_zipf = shape.key_choice == KeyChoice::Zipf && paths.keys > 0;
-        let zipf = is_zipf.then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
-        Workload { shape, paths, zipf, payloads, acl }
+        let zipf = (paths.keys > 0).then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
+        Workload { shape, operations, total_weight, paths, zipf, payloads, acl }
     }
 
     /// The recording that is played, if one is.
@@ -286,31 +410,51 @@ impl Workload {
         let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
         let recorded =
             recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.initial_value(nth, *size)));
-        let own = if self.shape.mix.needs_keys() || self.is_deep() { 0 } else { self.senders(connections) };
+        let creates = self.operations.iter().any(|spec| spec.action == Action::Create);
+        let own = if creates && !self.is_deep() { self.senders(connections) } else { 0 };
+        let locks = self.operations.iter().filter(|spec| spec.action == Action::Lock).map(|spec| spec.locks).max();
+        let locks = (0..locks.unwrap_or(0)).map(|lock| format!("{}/{LOCK_PREFIX}{lock}", self.root()));
         let parents = self.paths.inner_nodes().chain((0..own).map(|index| self.connection_parent(index)));
         let keys = (0..self.keys()).map(|key| {
             let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
             (self.paths.key(key), self.initial_value(key, size))
         });
-        recorded.chain(parents.map(|path| (path, Vec::new()))).chain(keys)
+        recorded.chain(parents.chain(locks).map(|path| (path, Vec::new()))).chain(keys)
     }
 
     fn connection_parent(&self, index: usize) -> String {
         format!("{}/c{index:05}", self.root())
     }
 
-    /// The number of a key, chosen at random.
-    fn some_key(&self, rng: &mut SmallRng) -> usize {
-        use rand::Rng;
-        match &self.zipf {
-            None => rng.random_range(0..self.keys()),
+    /// An operation, chosen at random by weight.
+    fn some_operation(&self, rng: &mut SmallRng) -> &OperationSpec {
+        let (last, others) = self.operations.split_last().expect("a workload has an operation");
+        if others.is_empty() {
+            return last;
+        }
+
+        let mut draw = rng.random::<f64>() * self.total_weight;
+        for spec in others {
+            draw -= spec.weight;
+            if draw < 0.0 {
+                return spec;
+            }
+        }
+        last
+    }
+
+    /// The number of a key, chosen at random. `choice` overrides the distribution of the tree.
+    fn some_key(&self, choice: Option<KeyChoice>, rng: &mut SmallRng) -> usize {
+        match (choice.unwrap_or(self.shape.key_choice), &self.zipf) {
             // The distribution begins with 1.
-            Some(zipf) => (zipf.sample(rng) as usize).clamp(1, self.keys()) - 1,
+            (KeyChoice::Zipf, Some(zipf)) => (zipf.sample(rng) as usize).clamp(1, self.keys()) - 1,
+            _ => rng.random_range(0..self.keys()),
         }
     }
 
-    fn some_value<'a>(&self, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
-        self.value(self.shape.values.choose(rng), rng, buffer)
+    fn some_value<'a>(&self, spec: &OperationSpec, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        let sizes = spec.values.as_ref().unwrap_or(&self.shape.values);
+        self.value(sizes.choose(rng), rng, buffer)
     }
 
     /// A request that creates a persistent node with the workload's access rights.
@@ -331,7 +475,7 @@ pub(crate) mod tests {
     pub(crate) fn shape(mix: Mix, keys: usize) -> Shape {
         let values = ValueSizes::from(33);
         Shape {
-            mix,
+            mix: mix.into(),
             read_ratio: 0.5,
             tree: Layout::Flat,
             keys,
@@ -351,7 +495,7 @@ pub(crate) mod tests {
         let mut rng = SmallRng::seed_from_u64(1);
         let mut counts = vec![0; 1000];
         for _ in 0..100_000 {
-            counts[workload.some_key(&mut rng)] += 1;
+            counts[workload.some_key(None, &mut rng)] += 1;
         }
         // The first key has 1 / sum(n^-0.99) of the requests.
         let share = 1.0 / (1..=1000).map(|n| f64::from(n).powf(-ZIPF_EXPONENT)).sum::<f64>();

@@ -1,0 +1,189 @@
+//! Operations that take several round trips: replacing the session, and ZooKeeper's lock recipe.
+//!
+//! ```text
+//! session   Close ─ Reconnect
+//! lock      Enqueue ─ List ─┬─ Release
+//!                      │    └─ Watch ─ Wait ─┐
+//!                      └─────────────────────┘
+//! ```
+//!
+//! **Invariants**: a recipe is counted once, as one operation. A lock recipe that fails replaces its session, because
+//! its node may exist and would block all other contenders.
+//!
+//! **Not here**: sockets, and holding back other requests during a recipe ([`super::client`]).
+
+use super::measure::{InFlight, Tally};
+use super::workload::Operation;
+use corral_proto::request::{PathVersion, PathWatch};
+use corral_proto::response::Response;
+use corral_proto::{Decoder, ErrorCode, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Enqueue,
+    List,
+    Watch,
+    Wait,
+    Release,
+    Close,
+    Reconnect,
+    Done,
+}
+
+/// A recipe in progress.
+#[derive(Debug)]
+pub(super) struct Recipe {
+    /// The whole operation; `None` once it has been counted.
+    operation: Option<InFlight>,
+    step: Step,
+    /// The xid of the step's request, if that is in flight.
+    xid: Option<i32>,
+    /// The paths of this contender's node, and of the one before it in the queue.
+    node: String,
+    predecessor: String,
+}
+
+impl Recipe {
+    /// Continues an operation whose first request has been sent.
+    pub(super) fn new(first: InFlight) -> Recipe {
+        let step = if first.operation == Operation::Lock { Step::Enqueue } else { Step::Close };
+        Recipe { operation: Some(first), step, xid: Some(first.xid), node: String::new(), predecessor: String::new() }
+    }
+
+    /// Sends the next request, if there is one. The connection must be ready. Returns true if the recipe is complete.
+    pub(super) fn advance(&mut self, now: u64, tally: &mut Tally, send: impl FnOnce(&Request<'_>) -> Xid) -> bool {
+        if self.xid.is_some() {
+            return false;
+        }
+
+        let request = match self.step {
+            Step::List => Request::GetChildren(PathWatch { path: self.lock_and_name().0, watch: false }),
+            // Unlike exists, getData leaves no watch behind if the node is gone.
+            Step::Watch => Request::GetData(PathWatch { path: &self.predecessor, watch: true }),
+            Step::Release => Request::Delete(PathVersion { path: &self.node, version: -1 }),
+            Step::Close => Request::CloseSession,
+            Step::Enqueue | Step::Wait => return false,
+            Step::Reconnect | Step::Done => {
+                if let Some(operation) = self.operation.take() {
+                    tally.answered(&operation, now);
+                }
+                return true;
+            }
+        };
+        self.xid = Some(send(&request).0);
+        false
+    }
+
+    /// Handles a reply. Returns [`Operation::Close`] if it ends the session. For a reply out of order, the error is the
+    /// expected xid.
+    pub(super) fn on_reply(
+        &mut self,
+        header: ReplyHeader,
+        body: &[u8],
+        now: u64,
+        tally: &mut Tally,
+    ) -> Result<Operation, Option<i32>> {
+        if self.xid != Some(header.xid.0) {
+            return Err(self.xid);
+        }
+        self.xid = None;
+
+        self.step = match self.next_step(header.error, body) {
+            Ok(step) => step,
+            Err(code) => {
+                if let Some(operation) = self.operation.take() {
+                    tally.refused(&operation, code, now);
+                }
+                if self.step == Step::Close { Step::Reconnect } else { Step::Close }
+            }
+        };
+        Ok(if self.step == Step::Reconnect { Operation::Close } else { Operation::Lock })
+    }
+
+    /// The step that follows a reply, or the error code with which the recipe fails.
+    fn next_step(&mut self, error: i32, body: &[u8]) -> Result<Step, i32> {
+        let malformed = ErrorCode::MarshallingError.code();
+        match self.step {
+            Step::Watch if error == ErrorCode::NoNode.code() => Ok(Step::List),
+            _ if error != 0 => Err(error),
+            Step::Enqueue => {
+                let Ok(Response::Path(path)) = Response::decode(OpCode::Create, &mut Decoder::new(body)) else {
+                    return Err(malformed);
+                };
+                path.clone_into(&mut self.node);
+                Ok(Step::List)
+            }
+            Step::List => {
+                let Ok(Response::Children(names)) = Response::decode(OpCode::GetChildren, &mut Decoder::new(body))
+                else {
+                    return Err(malformed);
+                };
+                // The names differ only in their zero-padded sequence numbers.
+                let (lock, own) = self.lock_and_name();
+                let Some(name) = names.iter().filter(|name| *name < own).max() else { return Ok(Step::Release) };
+                self.predecessor = format!("{lock}/{name}");
+                Ok(Step::Watch)
+            }
+            Step::Watch => Ok(Step::Wait),
+            Step::Release => Ok(Step::Done),
+            Step::Close => Ok(Step::Reconnect),
+            Step::Wait | Step::Reconnect | Step::Done => Err(malformed),
+        }
+    }
+
+    fn lock_and_name(&self) -> (&str, &str) {
+        self.node.rsplit_once('/').unwrap_or_default()
+    }
+
+    /// Handles a watch event, which may belong to another operation of the mix.
+    pub(super) fn on_notification(&mut self, body: &[u8]) {
+        let event = WatcherEvent::decode(&mut Decoder::new(body));
+        if self.step == Step::Wait && event.is_ok_and(|event| event.path == self.predecessor) {
+            self.step = Step::List;
+        }
+    }
+
+    /// Gives up, and returns the operation unless it has been counted. The old session is closed after a reconnect.
+    pub(super) fn abort(&mut self) -> Option<InFlight> {
+        self.xid = None;
+        if !matches!(self.step, Step::Reconnect | Step::Done) {
+            self.step = Step::Close;
+        }
+        self.operation.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn contender(step: Step) -> Recipe {
+        let first = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Lock };
+        Recipe { step, node: "/lock/c-5".to_owned(), ..Recipe::new(first) }
+    }
+
+    fn listing(names: &[&str]) -> Vec<u8> {
+        let mut body = (names.len() as i32).to_be_bytes().to_vec();
+        for name in names {
+            body.extend((name.len() as i32).to_be_bytes());
+            body.extend(name.bytes());
+        }
+        body
+    }
+
+    #[test]
+    fn only_the_first_contender_holds_the_lock() {
+        let mut recipe = contender(Step::List);
+        assert_eq!(recipe.next_step(0, &listing(&["c-7", "c-3", "c-5", "c-1"])), Ok(Step::Watch));
+        assert_eq!(recipe.predecessor, "/lock/c-3");
+        assert_eq!(recipe.next_step(0, &listing(&["c-7", "c-5"])), Ok(Step::Release));
+    }
+
+    #[test]
+    fn a_disconnected_contender_is_counted_once_and_closes_its_session() {
+        let mut recipe = contender(Step::Wait);
+        assert!(recipe.abort().is_some());
+        assert!(recipe.abort().is_none());
+        assert_eq!(recipe.step, Step::Close);
+    }
+}

@@ -1,0 +1,106 @@
+//! Workload files, session churn and lock contention.
+
+use corral_testkit::bench::{bench, children, finish, load_at, outcome, server, text, worker};
+use corral_testkit::{editors, temp_dir};
+use std::fs;
+
+const ALL_OPERATIONS: &str = r#"operation = [
+    { type = "get", watch = 0.5, distribution = "zipf" },
+    { type = "exists", watch = true },
+    { type = "list", watch = 0.1 },
+    { type = "set", value_size = "10-2000" },
+    { type = "create", weight = 2, ephemeral = true },
+    { type = "create", sequential = true },
+    { type = "delete", weight = 2 },
+    { type = "multi", size = 4 },
+    { type = "session" },
+    { type = "lock", locks = 2 },
+]
+"#;
+
+/// Prints the workload of a file with these contents, or returns the error.
+fn print(contents: impl AsRef<[u8]>, arguments: &str) -> Result<String, String> {
+    let dir = temp_dir();
+    fs::write(dir.path().join("mix.toml"), contents).unwrap();
+    let mut command = bench(&format!("load --workload mix.toml --print-workload {arguments}"));
+    let output = command.current_dir(dir.path()).output().unwrap();
+    match output.status.code() {
+        Some(0) => Ok(text(&output.stdout)),
+        Some(2) => Err(text(&output.stderr)),
+        _ => panic!("{output:?}"),
+    }
+}
+
+#[test]
+fn all_operations_run_together_on_both_trees() {
+    let (server, dir) = server(&[]);
+    fs::write(dir.path().join("mix.toml"), ALL_OPERATIONS).unwrap();
+    for tree in ["flat", "deep"] {
+        let arguments = format!("--workload mix.toml --tree {tree} --connections 8 {} --json -", crate::BURST);
+        let output = load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap();
+        let (_, report, table) = outcome(&output);
+
+        assert_eq!(report["requests"]["due"], 200, "{table}");
+        assert_eq!(report["errors"]["total"], 0, "{table}");
+        assert_eq!(report["reconnects"], 0, "{table}");
+        assert_eq!(report["latency_by_operation_us"].as_object().unwrap().len(), 9, "{table}");
+        assert_eq!(children(&server, "/"), ["zookeeper"]);
+    }
+}
+
+#[test]
+fn a_printed_mix_is_read_back_unchanged() {
+    for mix in "set get mixed multi list create sequential ephemeral production session lock".split(' ') {
+        let printed = text(&bench(&format!("load --workload {mix} --print-workload")).output().unwrap().stdout);
+        assert_eq!(print(&printed, "").unwrap(), printed);
+    }
+}
+
+#[test]
+fn the_command_line_overrides_the_tree_of_a_file() {
+    let printed = print("[tree]\nshape = 'deep'\nkeys = 5000\n[[operation]]\ntype = 'get'", "--keys 1000").unwrap();
+    assert!(printed.contains("shape = \"deep\"\nkeys = 1000\nvalue_size = \"47\""), "{printed}");
+}
+
+#[test]
+fn files_of_all_editors_give_the_same_workload() {
+    let expected = print(ALL_OPERATIONS, "").unwrap();
+    assert_eq!(print(ALL_OPERATIONS.replace(' ', "\u{a0}"), "").unwrap(), expected);
+    for bytes in editors::saved(ALL_OPERATIONS) {
+        assert_eq!(print(bytes, "").unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_mistake_names_its_line_and_what_is_allowed() {
+    for (contents, expected) in [
+        ("", "line 1: there is no operation"),
+        ("\n[[operations]]", "line 2: unknown field `operations`, expected `tree` or `operation`"),
+        ("[tree]\nkeys = 0", "line 2: keys: expected a whole number from 1"),
+        ("\n[[operation]]\nweight = 1", "line 2: the operation needs a `type`"),
+        ("[[operation]]\ntype = get", "line 2: "),
+        ("[[operation]]\ntype = 'put'", "line 2: type: expected one of get, exists"),
+        ("[[operation]]\ntype = 'get'\nwatch = 10", "line 3: watch: expected a number from 0 to 1"),
+        ("[[operation]]\ntype = 'get'\nweight = nan", "line 3: weight: expected a number"),
+        ("[[operation]]\ntype = 'set'\nwatch = 1", "line 3: watch: not a setting of set, which takes"),
+        ("[[operation]]\ntype = 'get'\n[[operation]]\ntype = 'delete'", "line 3: delete removes"),
+    ] {
+        let error = print(contents, "").unwrap_err();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
+}
+
+#[test]
+fn workers_with_different_files_refuse_to_run() {
+    let (server, dir) = server(&[]);
+    let workers = ["get", "set"].map(|name| {
+        let file = dir.path().join(format!("{name}.toml"));
+        fs::write(&file, format!("[[operation]]\ntype = '{name}'")).unwrap();
+        worker(&server, &format!("--workers 2 --workload {}", file.display()))
+    });
+    for worker in workers {
+        let stderr = text(&finish(worker).stderr);
+        assert!(stderr.contains("different settings: operations is \"100 % "), "{stderr}");
+    }
+}
