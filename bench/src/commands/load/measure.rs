@@ -173,7 +173,7 @@ impl Tally {
     fn count_missing_reply(&mut self, request: &InFlight, now: u64) {
         let is_measured = self.window.contains(request.intended);
         if let Some(server) = self.server() {
-            server.gaps.on_wait(request.sent, now);
+            server.on_wait(request.operation, request.sent, now);
             server.errors += u64::from(is_measured);
         }
     }
@@ -181,7 +181,7 @@ impl Tally {
     /// Records that the selected server has replied, with or without an error.
     fn record_reply(&mut self, request: &InFlight, now: u64) {
         if let Some(server) = self.server() {
-            server.gaps.on_wait(request.sent, now);
+            server.on_wait(request.operation, request.sent, now);
             server.gaps.on_reply(now);
         }
     }

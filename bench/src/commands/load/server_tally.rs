@@ -44,6 +44,14 @@ impl ServerTally {
         self.histogram(operation).saturating_record_n(ns, count);
     }
 
+    /// Records that an operation was pending from `sent` to `now`.
+    pub(crate) fn on_wait(&mut self, operation: Operation, sent: u64, now: u64) {
+        // A contender for a lock waits for other clients, not for its server.
+        if operation != Operation::Lock {
+            self.gaps.on_wait(sent, now);
+        }
+    }
+
     /// The latencies of each operation that occurred.
     pub(crate) fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
         let all = Operation::ALL.into_iter().zip(&self.latencies);
@@ -64,5 +72,20 @@ impl ServerTally {
 
     fn histogram(&mut self, operation: Operation) -> &mut Histogram<u64> {
         &mut self.latencies[operation as usize].get_or_insert_with(|| Latencies(histogram())).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_a_lock_is_not_a_gap() {
+        let window = Window { begin: 0, from: 0, end: 2_000_000_000 };
+        for (operation, gap_ms) in [(Operation::Lock, 0), (Operation::Set, 2_000)] {
+            let mut tally = ServerTally::new(window);
+            tally.on_wait(operation, window.from, window.end);
+            assert_eq!(tally.gaps.longest_ms(), gap_ms);
+        }
     }
 }
