@@ -34,7 +34,7 @@ impl Payloads {
         let mask = rng.next_u64();
         let (chunks, _) = buffer.as_chunks_mut::<WORD_BYTES>();
         for (chunk, word) in chunks.iter_mut().zip(words) {
-            *chunk = (word ^ mask).to_le_bytes();
+            *chunk = (word ^ mask).to_be_bytes();
         }
         &buffer[..size]
     }
