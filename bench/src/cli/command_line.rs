@@ -5,6 +5,8 @@
 //!
 //! **Not here**: the options.
 
+const SECRET_OPTIONS: [&str; 2] = ["--auth", "--coordinate-auth"];
+
 /// The command line of this process. `seed` is the one that the run used, if it used one.
 pub(crate) fn repeat(seed: Option<u64>) -> String {
     line(std::env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned()), seed)
@@ -15,12 +17,12 @@ fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
     let (mut is_secret, mut has_seed) = (false, false);
     for argument in arguments {
         has_seed |= argument == "--seed" || argument.starts_with("--seed=");
-        line.push(match argument.strip_prefix("--auth=") {
-            Some(_) => "--auth=USER:PASSWORD".to_owned(),
-            None if is_secret => "USER:PASSWORD".to_owned(),
-            None => quoted(&argument),
+        line.push(match argument.split_once('=') {
+            _ if is_secret => "USER:PASSWORD".to_owned(),
+            Some((option, _)) if SECRET_OPTIONS.contains(&option) => format!("{option}=USER:PASSWORD"),
+            _ => quoted(&argument),
         });
-        is_secret = argument == "--auth";
+        is_secret = SECRET_OPTIONS.contains(&argument.as_str());
     }
     if let Some(seed) = seed.filter(|_| !has_seed) {
         line.push(format!("--seed {seed}"));

@@ -146,6 +146,51 @@ fn a_replay_reproduces_the_sizes_of_replies_or_warns() {
     assert!(report["warnings"].to_string().contains("reply sizes"), "{report:#}");
 }
 
+/// Writes a capture of one session with these records.
+fn write_capture(dir: &Path, records: &[&str]) -> PathBuf {
+    let mut text = "corral-capture 2\n".to_owned();
+    for (at_us, record) in records.iter().enumerate() {
+        let line = format!("{at_us} 1 {record}");
+        text += &format!("{line} {:08x}\n", crc32c::crc32c(line.as_bytes()));
+    }
+
+    let file = dir.join("written.capture");
+    fs::write(&file, text).unwrap();
+    file
+}
+
+#[test]
+fn no_path_leads_outside_the_node_of_the_run() {
+    let (server, dir) = server(&[]);
+    let records = [
+        "create / 0 flags=2",
+        "named /../outside",
+        "multi ; create / 0 flags=2",
+        "create /queue/ 0 flags=2",
+        "create /../outside 0",
+        "create / 0 flags=10",
+        "delete //",
+    ];
+    let (report, _) = replay(&write_capture(dir.path(), &records), &server, " --keep");
+    assert_eq!(report["errors"]["total"], 0, "{report:#}");
+    assert_eq!(report["requests"]["answered"], 3, "{report:#}");
+
+    let runs = children(&server, "/corral-bench");
+    assert_eq!(runs.len(), 1, "{runs:?}");
+    assert_eq!(children(&server, &format!("/corral-bench/{}", runs[0])).len(), 3);
+    assert_eq!(children(&server, &format!("/corral-bench/{}/queue", runs[0])), ["0000000000"]);
+}
+
+#[test]
+fn a_replay_warns_of_replies_whose_sizes_are_not_captured() {
+    let (server, dir) = server(&[]);
+    let (report, _) = replay(&write_capture(dir.path(), &["getAcl /a", "getEphemerals /"]), &server, "");
+    assert_eq!(report["errors"]["total"], 0, "{report:#}");
+    for name in ["getACL", "getEphemerals"] {
+        assert!(report["warnings"].to_string().contains(&format!("{name} (one request)")), "{report:#}");
+    }
+}
+
 #[test]
 fn hashed_paths_hide_all_names() {
     let dir = temp_dir();

@@ -5,10 +5,14 @@
 use corral_proto::acl::{Acl, encode_acls, perms};
 use corral_proto::request::{CreateRequest, SetAclRequest};
 use corral_proto::{AclList, OpCode, Request};
-use corral_testkit::bench::{children, finish, interrupt, load_at, outcome, ready_workers, server, text, worker};
+use corral_testkit::bench::{
+    bench, children, finish, interrupt, load_at, outcome, ready_workers, server, text, worker,
+};
 use corral_testkit::{Process, Server, signal, wait_until};
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -89,15 +93,16 @@ fn every_session_authenticates_and_needs_no_access_above_the_root() {
     wait_until("all nodes of the runs are gone", || server.metric("zk_znode_count") == nodes);
 }
 
-/// Starts a proxy that forwards the create or delete number `nth`, and drops that connection before the reply.
-fn lossy_proxy(server: SocketAddr, nth: usize) -> SocketAddr {
+/// Starts a proxy that forwards the creates and deletes numbered `lost`, but disconnects before their replies.
+fn lossy_proxy(server: SocketAddr, lost: Range<usize>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let writes = Arc::new(AtomicUsize::new(0));
     thread::spawn(move || {
         for client in listener.incoming().map_while(Result::ok) {
             let writes = writes.clone();
-            thread::spawn(move || forward(client, server, || writes.fetch_add(1, Relaxed) == nth));
+            let lost = lost.clone();
+            thread::spawn(move || forward(client, server, || lost.contains(&writes.fetch_add(1, Relaxed))));
         }
     });
     address
@@ -134,7 +139,7 @@ fn setup_and_cleanup_survive_a_lost_reply_at_every_step() {
     let runs: Vec<_> = (0..12)
         .map(|nth| {
             let arguments = format!("--root /r{nth} --keys 1 --connections 1 --rate 100 --duration 10ms --json -");
-            Process::spawn(&mut load_at(&[lossy_proxy(server.address, nth)], &arguments))
+            Process::spawn(&mut load_at(&[lossy_proxy(server.address, nth..nth + 1)], &arguments))
         })
         .collect();
 
@@ -174,4 +179,120 @@ fn interrupted_workers_remove_their_tree_or_name_it() {
     for name in children(&server, "/corral-bench") {
         assert!(printed.contains(&format!("{name} and its subtree were kept")), "{printed}");
     }
+}
+
+#[test]
+fn a_run_that_cannot_create_its_node_removes_the_root_or_warns() {
+    let (server, _dir) = server(&[]);
+    let stderr = |lost| text(&load_at(&[lossy_proxy(server.address, lost)], "").output().unwrap().stderr);
+
+    // The fourth write creates the run's node, and a step is attempted ten times.
+    let printed = stderr(3..13);
+    assert!(printed.contains("cannot prepare"), "{printed}");
+    assert!(!printed.contains("--clean"), "{printed}");
+    assert_eq!(children(&server, "/"), ["zookeeper"]);
+
+    let printed = stderr(3..usize::MAX);
+    assert!(printed.contains("failed setup; remove it with `corral-bench load --clean"), "{printed}");
+}
+
+#[test]
+fn a_separate_coordinator_gets_only_its_own_credentials() {
+    let (coordinator, _coordinator_dir) = server(&[]);
+    let (server, _dir) = server(&[]);
+    let creator = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
+    let acl = AclList::from_encoded(&creator).unwrap();
+    let mut client = coordinator.client();
+    client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"team:s3cret") }).unwrap();
+    client.request(&Request::SetAcl(SetAclRequest { path: "/", acl, version: -1 })).unwrap();
+    let arguments = format!("--duration 10ms --json - --workers 1 --coordinate {}", coordinator.address);
+
+    for others in [String::new(), format!(",{}", server.address)] {
+        let printed = load(&server, &format!("{arguments}{others} --auth team:s3cret"));
+        assert!(printed.contains("NoAuth (-102); check --root and --coordinate-auth"), "{printed}");
+    }
+
+    let printed = load(&server, &format!("{arguments} --auth other:s3cret --coordinate-auth team:s3cret"));
+    assert!(printed.contains("--coordinate-auth USER:PASSWORD"), "{printed}");
+    assert!(!printed.contains("s3cret"), "{printed}");
+}
+
+#[test]
+fn a_worker_without_the_credentials_of_the_others_says_so() {
+    let (coordinator, _coordinator_dir) = server(&[]);
+    let (server, _dir) = server(&[]);
+    for (address, expected) in [(server.address, "the same --auth"), (coordinator.address, "settings: --auth is")] {
+        let arguments = format!("--workers 2 --coordinate {address}");
+        let _other = Process::spawn(&mut load_at(&[server.address], &format!("{arguments} --auth team:secret")));
+        let printed = load(&server, &arguments);
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
+
+#[test]
+fn malformed_credentials_are_not_echoed() {
+    let (server, _dir) = server(&[]);
+    let workers = format!("load --hosts {0} --workers 1 --coordinate {0} --coordinate-auth", server.address);
+    for command in ["load --auth", "replay file --auth", &workers] {
+        let output = bench(&format!("{command} s3cret")).output().unwrap();
+        let printed = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(2));
+        assert!(printed.contains("expected USER:PASSWORD"), "{printed}");
+        assert!(!printed.contains("s3cret"), "{printed}");
+    }
+}
+
+#[test]
+fn a_load_says_that_all_hosts_must_reply() {
+    let (server, _dir) = server(&[]);
+    let broken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let run = Process::spawn(&mut load_at(&[server.address, broken.local_addr().unwrap()], ""));
+    drop(broken.accept().unwrap());
+
+    let printed = text(&finish(run).stderr);
+    assert!(printed.contains("all of --hosts must reply"), "{printed}");
+}
+
+/// Runs a short load of these operations, which are inline tables of TOML.
+fn load_operations(operations: &str) -> String {
+    let (server, dir) = server(&[]);
+    let file = dir.path().join("workload.toml");
+    fs::write(&file, format!("operation = [{operations}]")).unwrap();
+    load(&server, &format!("--workload {} --keys 200 --connections 2 --rate 20 --duration 100ms", file.display()))
+}
+
+#[test]
+fn the_memory_notice_includes_what_the_load_writes() {
+    for operation in ["{type='set', value_size=500000}", "{type='create', value_size=500000, max_nodes=100}"] {
+        let printed = load_operations(operation);
+        assert!(printed.contains("200 nodes, which need about 100 MB"), "{printed}");
+    }
+}
+
+#[test]
+fn only_unbounded_creates_get_a_growth_notice() {
+    for (operations, is_unbounded) in [
+        ("{type='create', sequential=true}", true),
+        ("{type='create', weight=2}, {type='delete'}", true),
+        ("{type='create'}, {type='delete'}", false),
+        ("{type='create', max_nodes=5}", false),
+        ("{type='create', ephemeral=true}, {type='session'}", false),
+    ] {
+        let printed = load_operations(operations);
+        assert_eq!(printed.contains("without a bound"), is_unbounded, "{operations}: {printed}");
+    }
+}
+
+#[test]
+fn a_thousands_separator_is_not_a_list_of_sizes() {
+    for size in ["1,000", "100-1,500", "100:9,1,000:1"] {
+        let printed = load_operations(&format!("{{type='set', value_size='{size}'}}"));
+        assert!(printed.contains("line 1: value_size: write 1000 without a comma"), "{printed}");
+    }
+}
+
+#[test]
+fn an_oversized_multi_gets_a_hint() {
+    let printed = load_operations("{type='multi', size=20, value_size=100000}");
+    assert!(printed.contains("jute.maxbuffer"), "{printed}");
 }

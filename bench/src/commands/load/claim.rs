@@ -62,14 +62,24 @@ pub(crate) struct Leftover {
     pub error: SetupError,
 }
 
+/// Why a run did not get its node.
+#[derive(Debug)]
+pub(crate) struct StakeError {
+    pub error: ClientError,
+    /// The path of a node that may stay behind.
+    pub leftover: Option<String>,
+}
+
 impl Claim {
-    /// Creates `root` if necessary, and the lock and the node of a new run.
-    pub(crate) fn stake(hosts: &Hosts, root: &str, stop: &AtomicBool) -> Result<Claim, ClientError> {
+    /// Creates `root` if necessary, and the lock and the node of a new run. A failure is rolled back.
+    pub(crate) fn stake(hosts: &Hosts, root: &str, stop: &AtomicBool) -> Result<Claim, StakeError> {
         let mut session = hosts.session();
-        let id = session.retry(stop, |client| Ok(client.session().id.0))?;
+        let id = session
+            .retry(stop, |client| Ok(client.session().id.0))
+            .map_err(|error| StakeError { error, leftover: None })?;
         let path = format!("{root}/{RUN_PREFIX}{id:x}");
 
-        let is_locked = session.retry(stop, |client| {
+        let staked = session.retry(stop, |client| {
             let is_locked = match with_parents(client, &path, &|client| lock(client, &path)) {
                 Ok(()) => true,
                 Err(error) if error.code() == Some(ErrorCode::EphemeralOnLocalSession) => false,
@@ -77,8 +87,11 @@ impl Claim {
             };
             with_parents(client, &path, &|client| create_run(client, &path, hosts.has_identity()))?;
             Ok(is_locked)
-        })?;
-        Ok(Claim::hold(session, path, is_locked))
+        });
+        match staked {
+            Ok(is_locked) => Ok(Claim::hold(session, path, is_locked)),
+            Err(error) => Err(StakeError { error, leftover: roll_back(&mut session, &path) }),
+        }
     }
 
     /// Locks a reusable tree below the root of `wanted` that matches it. Returns `None` if no such tree is free.
@@ -146,6 +159,27 @@ impl Claim {
         });
         removed.map_err(|error| Leftover { path: root.to_owned(), error: error.into() })
     }
+}
+
+/// Removes what a failed [`Claim::stake`] has created. Returns the path of a node that may stay behind.
+///
+/// It does not wait for a server, because the failed step has already done so.
+fn roll_back(session: &mut ControlSession, run: &str) -> Option<String> {
+    let removed = session.attempt(|client| match get(client, run) {
+        Ok(Some(data)) if data == marker(run).as_bytes() => delete(client, run),
+        Err(error) if is_connection_loss(&error) => Err(error),
+        _ => Ok(()),
+    });
+    if removed.is_err() {
+        return Some(run.to_owned());
+    }
+
+    let root = parent(run);
+    let removed = session.attempt(|client| {
+        unlock(client, run)?;
+        remove_root(client, root)
+    });
+    removed.is_err().then(|| root.to_owned())
 }
 
 /// Keeps `session` alive until `released` ends. Locks `run` again if the session has expired.

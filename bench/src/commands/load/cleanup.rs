@@ -36,6 +36,11 @@ pub(super) fn leftover(path: &str, reason: &str, hosts: &[String], options: &Loa
     format!("the node {path} {reason}; remove it with `{}`", command(hosts, options))
 }
 
+/// The same for a node that a failed setup may have created.
+pub(super) fn possible_leftover(path: &str, hosts: &[String], options: &LoadOptions) -> String {
+    leftover(path, "may be left from the failed setup", hosts, options)
+}
+
 /// Removes the nodes that finished runs have left, and lists those that it skips.
 pub(super) fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
     let root = &options.run.root;

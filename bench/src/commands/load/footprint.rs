@@ -27,19 +27,35 @@ impl Footprint {
 
     /// Says how much memory the servers need, if the tree is large.
     pub(crate) fn notice(&self) -> Option<String> {
-        let corral = self.nodes * CORRAL_NODE_BYTES + self.value_bytes;
-        let zookeeper = self.nodes * ZOOKEEPER_NODE_BYTES + self.path_bytes + self.value_bytes;
-        if zookeeper < NOTICE_BYTES {
+        if self.zookeeper_bytes() < NOTICE_BYTES {
             return None;
         }
 
-        Some(format!(
-            "WARNING: creating {} nodes, which need about {} MB of heap on each ZooKeeper server, or {} MB of memory \
-             on each Corral server. Ctrl-C stops the run",
+        let nodes = grouped(self.nodes, 0);
+        Some(format!("WARNING: creating {nodes} nodes, which need {}. Ctrl-C stops the run", self.memory()))
+    }
+
+    /// Says that the tree grows throughout the load, with these nodes as the unit.
+    pub(crate) fn growth_notice(&self) -> String {
+        format!(
+            "WARNING: this load creates nodes without a bound, and every {} of them need {}. Limit it with --rate and \
+             --duration",
             grouped(self.nodes, 0),
-            grouped(zookeeper / 1e6, 0),
-            grouped(corral / 1e6, 0),
-        ))
+            self.memory()
+        )
+    }
+
+    fn zookeeper_bytes(&self) -> f64 {
+        self.nodes * ZOOKEEPER_NODE_BYTES + self.path_bytes + self.value_bytes
+    }
+
+    fn memory(&self) -> String {
+        let corral_bytes = self.nodes * CORRAL_NODE_BYTES + self.value_bytes;
+        format!(
+            "about {} MB of heap on each ZooKeeper server, or {} MB of memory on each Corral server",
+            grouped(self.zookeeper_bytes() / 1e6, 0),
+            grouped(corral_bytes / 1e6, 0),
+        )
     }
 }
 

@@ -59,7 +59,13 @@ impl Hosts {
 
     /// The servers to measure. Each must reply, because a load on the others would be a different experiment.
     pub(crate) fn all_of(names: &[String], options: &LoadOptions) -> Result<Hosts, String> {
-        let endpoints = find(names, &options.run.client.security()?, options.auth.as_deref())?;
+        let endpoints = find(names, &options.run.client.security()?, options.auth.as_deref()).map_err(|why| {
+            if names.len() > 1 {
+                format!("{why}; all of --hosts must reply at the start, so fix this server or leave it out")
+            } else {
+                why
+            }
+        })?;
         let reconnect_timeout = options.run.session_timeout.max(RECONNECT_TIMEOUT_MIN);
         Ok(Hosts { reconnect_timeout, ..Hosts::own(endpoints, options) })
     }

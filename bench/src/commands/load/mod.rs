@@ -179,7 +179,10 @@ fn load_once(
     server_failed.iter().for_each(|why| report.server_failed(why));
     out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
     report.warnings.extend(warnings);
-    report.warnings.extend(options.recording.as_ref().and_then(|recording| recording.warning()));
+    report.warnings.extend(options.recording.iter().flat_map(|recording| recording.warnings()));
+    if report.errors.total > 0 {
+        report.warnings.extend(run::request_size_warning(options));
+    }
     report.conditions = options.fail_if.iter().map(|threshold| Check::of_run(threshold, &report)).collect();
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
@@ -224,6 +227,9 @@ fn find_rate(
     let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
     report.incomplete = out_of_space.filter(|_| report.interrupted).or(server_failed.clone()).or(report.incomplete);
     report.warnings.extend(warnings);
+    if report.sustained_per_s.is_none() && !report.interrupted {
+        report.warnings.extend(run::request_size_warning(options));
+    }
     output.write(&report.table(), &report).and(page.map_or(Ok(()), |page| page.write(&report)))?;
     match server_failed {
         Some(why) => Err(why.into()),

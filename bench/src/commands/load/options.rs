@@ -150,8 +150,8 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, default_value = "uniform", hide_possible_values = true)]
     pub distribution: KeyChoice,
 
-    /// Authenticate every session with the digest scheme, and restrict access to the run's nodes to that identity
-    #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
+    /// Authenticate to --hosts with the digest scheme, and restrict access to the run's nodes to that identity
+    #[arg(long, value_name = "USER:PASSWORD")]
     pub auth: Option<String>,
 
     /// Remove the nodes that finished runs left below --root, without running a load
@@ -168,6 +168,11 @@ pub(crate) struct LoadOptions {
     /// test
     #[arg(long, value_name = "HOSTS", requires = "workers", value_delimiter = ',', value_parser = parse_host)]
     pub coordinate: Vec<String>,
+
+    /// Digest credentials for the servers of --coordinate [default: those of --auth if all these servers are also in
+    /// --hosts, otherwise none]
+    #[arg(long, value_name = "USER:PASSWORD", requires = "coordinate")]
+    pub coordinate_auth: Option<String>,
 
     /// With --workers: how long to wait for all workers to join
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
@@ -297,6 +302,9 @@ impl LoadOptions {
 
     /// Checks the options that clap cannot check: combinations and zero durations.
     pub(crate) fn check(&self) -> Result<(), String> {
+        check_auth("--auth", self.auth.as_deref())?;
+        check_auth("--coordinate-auth", self.coordinate_auth.as_deref())?;
+
         if self.read_ratio.is_some() && self.workload != Mix::Mixed {
             return Err("--read-ratio requires --workload mixed".into());
         }
@@ -342,6 +350,16 @@ impl LoadOptions {
             return Err("--threads cannot be more than --connections".into());
         }
         self.run.check()
+    }
+
+    /// The options for sessions on the servers of `--coordinate`. The digest scheme reveals the password to the server,
+    /// so `--auth` applies only if the user has listed all of them in `--hosts`.
+    pub(crate) fn for_coordination(&self) -> LoadOptions {
+        let mut auth = self.coordinate_auth.clone();
+        if auth.is_none() && self.coordinate.iter().all(|host| self.run.hosts.contains(host)) {
+            auth.clone_from(&self.auth);
+        }
+        LoadOptions { auth, ..self.clone() }
     }
 
     /// Requests in flight on each connection, with the default filled in.
@@ -415,10 +433,12 @@ fn parse_ratio(text: &str) -> Result<f64, String> {
     ratio.ok_or_else(|| "expected a number from 0 to 1".to_owned())
 }
 
-pub(super) fn parse_auth(text: &str) -> Result<String, String> {
-    match text.split_once(':') {
-        Some((user, _)) if !user.is_empty() => Ok(text.to_owned()),
-        _ => Err("expected user:password".to_owned()),
+/// Checks the credentials of `option`. This is not a value parser, because clap's errors repeat the value.
+pub(super) fn check_auth(option: &str, credentials: Option<&str>) -> Result<(), String> {
+    let Some(credentials) = credentials else { return Ok(()) };
+    match credentials.split_once(':') {
+        Some((user, _)) if !user.is_empty() => Ok(()),
+        _ => Err(format!("invalid value for {option}: expected USER:PASSWORD")),
     }
 }
 

@@ -19,7 +19,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "workers wait for each other, for a limited time")]
 
-use super::claim::{self, Claim, FoundRun, Leftover, lock_of};
+use super::claim::{self, Claim, FoundRun, Leftover, StakeError, lock_of};
 use super::cleanup;
 use super::hosts::{ControlSession, Hosts};
 use super::options::LoadOptions;
@@ -30,6 +30,7 @@ use super::setup::{SetupError, get, put};
 use super::workload::Workload;
 use crate::cli::output::print_stderr;
 use corral_net::client::{BlockingClient, ClientError};
+use corral_proto::ErrorCode;
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -47,7 +48,8 @@ const FAREWELL: Duration = Duration::from_secs(20);
 
 /// The workers of a load, as one of them sees them.
 pub(crate) struct Rendezvous<'a> {
-    options: &'a LoadOptions,
+    /// See [`LoadOptions::for_coordination`].
+    coordination: LoadOptions,
     session: RefCell<ControlSession>,
     claim: Claim,
     /// All workers, this one included.
@@ -60,12 +62,23 @@ pub(crate) struct Rendezvous<'a> {
 impl<'a> Rendezvous<'a> {
     /// Waits until `count` workers are there, and checks that all have the same settings.
     pub(crate) fn join(count: usize, options: &'a LoadOptions, stop: &'a AtomicBool) -> Result<Rendezvous<'a>, String> {
-        let hosts = Hosts::any_of(&options.coordinate, options)?;
+        let coordination = options.for_coordination();
+        let hosts = Hosts::any_of(&options.coordinate, &coordination)?;
         let root = cleanup::workers_root(options);
-        let claim = Claim::stake(&hosts, &root, stop).map_err(|error| cannot(&error.into()))?;
+        let claim = match Claim::stake(&hosts, &root, stop) {
+            Ok(claim) => claim,
+            Err(StakeError { error, leftover }) => {
+                if let Some(path) = leftover {
+                    let warning = cleanup::possible_leftover(&path, &options.coordinate, &coordination);
+                    print_stderr(&format!("WARNING: {warning}"));
+                }
+                return Err(cannot(&error.into()));
+            }
+        };
 
         let session = RefCell::new(hosts.session());
-        let mut rendezvous = Rendezvous { options, session, claim, workers: Vec::new(), loads: Cell::new(0), stop };
+        let mut rendezvous =
+            Rendezvous { coordination, session, claim, workers: Vec::new(), loads: Cell::new(0), stop };
         let met = rendezvous
             .remove_dead_workers(&root)
             .and_then(|()| rendezvous.publish("settings", &settings(count, options).to_string()))
@@ -101,7 +114,17 @@ impl<'a> Rendezvous<'a> {
         print_stderr(&format!("waiting for {count} workers below {root}"));
         let begin = Instant::now();
         loop {
-            let found = self.ask(|client| claim::inventory(client, root))?.locked;
+            let inventory = self.ask(|client| claim::inventory(client, root))?;
+            for path in &inventory.unreadable {
+                if self.ask(|client| get(client, &lock_of(path)))?.is_some() {
+                    return Err(format!(
+                        "the worker at {path} has other credentials: give all workers the same --auth and \
+                         --coordinate-auth"
+                    ));
+                }
+            }
+
+            let found = inventory.locked;
             let names = || found.iter().map(|worker| worker.owner.as_str()).collect::<Vec<_>>().join("; ");
             if found.len() == count {
                 return Ok(found);
@@ -122,6 +145,10 @@ impl<'a> Rendezvous<'a> {
 
     fn compare_settings(&self) -> Result<(), String> {
         let texts = self.read_all("settings")?;
+        if let Some(names) = self.missing(&texts) {
+            return Err(format!("the load was cancelled because a worker exited: {names}; see its error message"));
+        }
+
         let parse =
             |text: &Option<String>| serde_json::from_str(text.as_deref().unwrap_or_default()).unwrap_or_default();
         let all: Vec<Map<String, Value>> = texts.iter().map(parse).collect();
@@ -261,7 +288,7 @@ impl<'a> Rendezvous<'a> {
     pub(crate) fn leave(self) -> Option<String> {
         let Leftover { path, error } = self.claim.release(false, &Progress::hidden()).err()?;
         let reason = format!("could not be removed ({error})");
-        Some(cleanup::leftover(&path, &reason, &self.options.coordinate, self.options))
+        Some(cleanup::leftover(&path, &reason, &self.coordination.coordinate, &self.coordination))
     }
 
     fn pause(&self, time: Duration) -> Result<(), String> {
@@ -279,7 +306,11 @@ impl<'a> Rendezvous<'a> {
 }
 
 fn cannot(error: &SetupError) -> String {
-    format!("cannot coordinate with the other workers: {error}")
+    let advice = match error {
+        SetupError::Client(error) if error.code() == Some(ErrorCode::NoAuth) => "; check --root and --coordinate-auth",
+        _ => "",
+    };
+    format!("cannot coordinate with the other workers: {error}{advice}")
 }
 
 /// Everything that must be the same for all workers.
@@ -292,6 +323,7 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     if options.sweep {
         settings["arrivals"] = json!(options.arrivals.unwrap_or(Arrivals::Constant).name());
     }
+    settings["--auth"] = json!(if options.auth.is_some() { "set" } else { "not set" });
     settings["hosts"] = json!(options.run.hosts);
     settings["version"] = json!(env!("CARGO_PKG_VERSION"));
     settings

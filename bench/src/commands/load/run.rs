@@ -14,7 +14,7 @@
 //!
 //! **Not here**: what a thread does ([`super::worker`]), how a report looks ([`crate::commands::load::report`]).
 
-use super::claim::{self, Claim, Leftover};
+use super::claim::{self, Claim, Leftover, StakeError};
 use super::cleanup;
 use super::client::Clock;
 use super::events::{Event, EventFinder, outliers};
@@ -58,6 +58,8 @@ const OBSERVE_NS: u64 = 400_000_000;
 const RESERVE_NS: u64 = 500_000;
 const LATEST_NS: u64 = 200_000_000;
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// Larger requests are near or above the default `jute.maxbuffer`.
+const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
 /// A run against servers that exist.
 pub(crate) struct Run<'a> {
@@ -121,7 +123,15 @@ impl Run<'_> {
         {
             return Ok((claim, true));
         }
-        Ok((Claim::stake(self.hosts, root, self.stop)?, false))
+
+        match Claim::stake(self.hosts, root, self.stop) {
+            Ok(claim) => Ok((claim, false)),
+            Err(StakeError { error, leftover }) => {
+                self.leftover
+                    .replace(leftover.map(|path| cleanup::possible_leftover(&path, &self.names, self.options)));
+                Err(error)
+            }
+        }
     }
 
     fn cannot_prepare(&self, error: &SetupError) -> String {
@@ -173,10 +183,13 @@ impl Run<'_> {
 
     /// Creates the nodes of `workload`, and marks them for later runs if `--reuse` is set.
     fn fill(&self, claim: &Claim, workload: &Workload) -> Result<(), SetupError> {
-        if !self.embedded
-            && let Some(notice) = workload.footprint().notice()
-        {
-            self.progress.print_above(&notice);
+        if !self.embedded {
+            if let Some(notice) = workload.footprint(self.options.connections).notice() {
+                self.progress.print_above(&notice);
+            }
+            if let Some(growth) = workload.growth() {
+                self.progress.print_above(&growth.growth_notice());
+            }
         }
 
         create_nodes(self.hosts, workload, self.options.connections, &self.progress, self.stop)?;
@@ -380,9 +393,23 @@ impl Prepared<'_> {
 /// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely
 /// reason to the error.
 pub(super) fn hint(options: &LoadOptions) -> &'static str {
-    if options.shape().value_size_max() > 1_000_000 {
+    if options.shape().value_size_max() > LARGE_REQUEST_BYTES {
         " (are the values larger than its jute.maxbuffer, 1 MiB by default?)"
     } else {
         ""
     }
+}
+
+/// Like [`hint`], as a warning for a load whose requests have failed.
+pub(super) fn request_size_warning(options: &LoadOptions) -> Option<String> {
+    let bytes = Workload::new(options.shape(), &options.run.root).request_size_max();
+    if bytes <= LARGE_REQUEST_BYTES {
+        return None;
+    }
+
+    Some(format!(
+        "the largest requests have about {:.1} MB, and a server closes the connection if one exceeds its \
+         jute.maxbuffer (1 MiB by default): use smaller values or multis, or raise that limit",
+        bytes as f64 / 1e6
+    ))
 }

@@ -94,16 +94,28 @@ impl Recording {
         recording.ok_or_else(|| format!("{} contains no requests that can be replayed", file.display()))
     }
 
-    /// A warning for the report if the sizes of some replies are not reproduced.
-    pub(crate) fn warning(&self) -> Option<String> {
-        if self.inexact_nodes == 0 {
-            return None;
+    /// Warnings for the report about replies whose sizes are not reproduced.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.inexact_nodes > 0 {
+            warnings.push(format!(
+                "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file \
+                 lacks their reply lines, or clients outside the capture changed them. Capture all clients with this \
+                 release",
+                counted(self.inexact_nodes, "node", "nodes")
+            ));
         }
-        Some(format!(
-            "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file lacks \
-             their reply lines, or clients outside the capture changed them. Capture all clients with this release",
-            counted(self.inexact_nodes, "node", "nodes")
-        ))
+
+        for (code, name) in [(OpCode::GetAcl, "getACL"), (OpCode::GetEphemerals, "getEphemerals")] {
+            let count = self.connections.iter().flatten().filter(|step| step.op.code == code).count();
+            if count > 0 {
+                warnings.push(format!(
+                    "the reply sizes of {name} ({}) are not reproduced, because a capture does not record them",
+                    counted(count, "request", "requests")
+                ));
+            }
+        }
+        warnings
     }
 }
 
@@ -196,7 +208,9 @@ impl Reader {
             return None;
         }
 
+        let is_prefix = is_create(code) && CreateMode::from_flags(op.flags)?.sequential;
         let path = match &op.path {
+            Some(path) if !is_canonical(path, is_prefix) => return None,
             Some(path) => self.path(path),
             None if needs_path => return None,
             None => self.path(""),
@@ -225,6 +239,10 @@ impl Reader {
     /// so that later requests find them.
     fn name(&mut self, session: u32, names: &[Cow<'_, str>]) {
         let Some(step) = self.session(session).unnamed.pop_front() else { return };
+        if !names.iter().all(|name| is_canonical(name, false)) {
+            return;
+        }
+
         let names: Vec<Arc<str>> = names.iter().map(|name| self.path(name)).collect();
         names.iter().for_each(|name| self.nodes.created(name));
         let step = &mut self.session(session).steps[step];
@@ -287,6 +305,12 @@ impl Reader {
         let sizes = (*self.sizes.iter().min().unwrap_or(&0), *largest.unwrap_or(&0));
         Some(Recording { connections, nodes, inexact_nodes, length_ns: scaled(last - first), sizes, cut, facts })
     }
+}
+
+/// True if `path` has no empty, `.` or `..` component. The server completes the last component of a prefix.
+fn is_canonical(path: &str, is_prefix: bool) -> bool {
+    let complete = if is_prefix { path.rsplit_once('/').unwrap_or_default().0 } else { path };
+    path == "/" || complete.split('/').skip(1).all(|name| !matches!(name, "" | "." | ".."))
 }
 
 fn is_create(code: OpCode) -> bool {

@@ -5,7 +5,7 @@
 use super::Recording;
 use crate::cli::arguments::parse_rate;
 use crate::cli::output::print_stderr;
-use crate::commands::load::options::{LoadOptions, RunOptions, parse_auth};
+use crate::commands::load::options::{LoadOptions, RunOptions, check_auth};
 use crate::commands::load::workload::values::ValueSizes;
 use clap::Args;
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ the capture are created first, with the value sizes and child counts that the ca
 Latency is measured from the time a request was due. The exit codes are those of `load`.
 
 Version checks always succeed. Sequential nodes are created with their recorded names. Authentication, ensemble \
-reconfiguration, writes to / and watch re-registration are not replayed; the report counts them.")]
+reconfiguration, writes to /, invalid paths and watch re-registration are not replayed; the report counts them.")]
 pub(crate) struct ReplayOptions {
     /// A file written by `corral-bench capture`
     pub file: PathBuf,
@@ -35,7 +35,7 @@ pub(crate) struct ReplayOptions {
     pub speed: f64,
 
     /// Authenticate every session with the digest scheme
-    #[arg(long, value_name = "USER:PASSWORD", value_parser = parse_auth)]
+    #[arg(long, value_name = "USER:PASSWORD")]
     pub auth: Option<String>,
 
     #[command(flatten)]
@@ -48,6 +48,7 @@ impl ReplayOptions {
     /// # Errors
     /// One line: why the file or the options cannot be used.
     pub(crate) fn load(&self) -> Result<LoadOptions, String> {
+        check_auth("--auth", self.auth.as_deref())?;
         self.run.check()?;
         let recording = Recording::read(&self.file, self.speed)?;
         let (file, facts) = (self.file.display(), &recording.facts);

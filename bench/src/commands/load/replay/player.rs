@@ -4,7 +4,7 @@
 //!
 //! **Not here**: which requests are played ([`super::Recording`]).
 
-use super::{Op, Recording, Step};
+use super::{Op, Recording, Step, is_sequential};
 use crate::commands::load::workload::{Operation, Workload};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{AddWatchMode, CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
@@ -78,7 +78,12 @@ impl Player {
 fn below(root: &str, op: &Op, path: &mut String) {
     path.clear();
     path.push_str(root);
-    path.push_str(op.path.strip_suffix('/').unwrap_or(&op.path));
+
+    // These paths are prefixes. Without the slash, they would name siblings of the root.
+    let is_prefix = is_sequential(op) || op.code == OpCode::GetEphemerals;
+    if is_prefix || &*op.path != "/" {
+        path.push_str(&op.path);
+    }
 }
 
 /// True if a client can get this error in normal use. The captured clients may have got it as well.

@@ -215,5 +215,10 @@ fn boolean(value: &Value) -> Result<bool, String> {
 }
 
 fn sizes(value: &Value) -> Result<ValueSizes, String> {
-    scalar(value).replace(' ', "").parse()
+    let text = scalar(value).replace(' ', "");
+    // Otherwise "1,500" would be a list of two sizes.
+    if text.contains(',') && !text.split(',').all(|part| part.contains(':')) {
+        return Err("write 1000 without a comma, or give each size of a list a weight, as in 100:9,1000:1".to_owned());
+    }
+    text.parse()
 }

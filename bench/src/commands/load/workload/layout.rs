@@ -29,7 +29,7 @@ const REPLICAS: usize = 10;
 /// Keys in a table.
 pub(super) const TABLE_KEYS: usize = REPLICAS * DEEP_DIRECTORY;
 /// The length of a key's path in the deep tree, unless the root is unusually short or long.
-const PATH_BYTES: usize = 115;
+pub(super) const PATH_BYTES: usize = 115;
 /// The part of that path after the table's name. The zeros are replaced by digits.
 const BELOW_TABLE: &str = "/shard_01/replicas/replica_00/parts/202600_0000000_0000000_0";
 

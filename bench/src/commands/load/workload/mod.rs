@@ -10,10 +10,10 @@ pub(crate) mod layout;
 pub(crate) mod model;
 pub(crate) mod values;
 
+mod estimates;
 mod file;
 mod payload;
 
-use super::footprint::Footprint;
 use super::replay::Recording;
 use clap::ValueEnum;
 use corral_proto::acl::{encode_acls, perms};
@@ -342,20 +342,6 @@ impl Workload {
     /// Number of keys; 0 if the workload creates its own nodes in the flat tree.
     pub(crate) fn keys(&self) -> usize {
         self.paths.keys
-    }
-
-    /// The approximate size of the tree that is created before the load.
-    pub(crate) fn footprint(&self) -> Footprint {
-        let mut footprint = Footprint::default();
-        if self.keys() > 0 {
-            footprint.add(self.keys(), self.paths.key(0).len(), self.shape.values.mean());
-        }
-        if let Some(recording) = self.recording() {
-            for (path, size) in &recording.nodes {
-                footprint.add(1, self.root().len() + path.len(), *size as f64);
-            }
-        }
-        footprint
     }
 
     /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
