@@ -29,6 +29,14 @@ impl Metric {
         Metric::COMPARED.into_iter().chain([Metric::Max, Metric::Errors]).find(|metric| metric.to_string() == name)
     }
 
+    /// Its name in a condition, such as `p99` or `set.p99`.
+    pub(crate) fn name_for(self, operation: Option<&str>) -> String {
+        match operation {
+            Some(operation) => format!("{operation}.{self}"),
+            None => self.to_string(),
+        }
+    }
+
     pub(crate) fn is_latency(self) -> bool {
         !matches!(self, Metric::Ops | Metric::Errors)
     }
@@ -58,6 +66,14 @@ pub(crate) struct Expression<'a> {
 }
 
 impl Expression<'_> {
+    /// Refuses `>=`, `==` and the like, which would otherwise be reported as a wrong limit or metric.
+    pub(crate) fn check_operator(text: &str) -> Result<(), &'static str> {
+        if text.contains(['=', '≥', '≤']) {
+            return Err("only > and < are allowed in a condition");
+        }
+        Ok(())
+    }
+
     pub(crate) fn parse(text: &str) -> Option<Expression<'_>> {
         let (name, limit) = text.split_once(['<', '>'])?;
         let is_above = text[name.len()..].starts_with('>');

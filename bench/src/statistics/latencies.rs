@@ -104,14 +104,29 @@ pub(crate) fn p99_and_mean_us(rounds: &[Distribution], weight: Weight) -> (f64, 
     (us(quantile_ns(rounds, 0.99, weight)), tenths(mean_ns / 1e3))
 }
 
-/// A quantile of these rounds, by bisection.
+/// The corrected p99 of a mix of operations in µs; `None` without latencies. Each operation is corrected against its own
+/// median and keeps its share of the requests, so that one that is always slow does not count as a stall.
+pub(crate) fn corrected_p99_us<'a>(operations: impl IntoIterator<Item = &'a Histogram<u64>>) -> Option<f64> {
+    let measured = operations.into_iter().filter(|latencies| !latencies.is_empty());
+    let parts: Vec<Distribution> = measured.map(|latencies| Distribution::new(&counts(latencies))).collect();
+    (!parts.is_empty()).then(|| us(mixture_quantile_ns(&parts, |part| part.len() as f64, 0.99, Weight::Duration)))
+}
+
+/// A quantile of these rounds.
 fn quantile_ns(rounds: &[Distribution], quantile: f64, weight: Weight) -> u64 {
-    let (mut low, mut high) = (0, max_ns(rounds));
+    mixture_quantile_ns(rounds, |_| 1.0, quantile, weight)
+}
+
+/// A quantile of a mixture in which each part counts in proportion to its `size`, by bisection.
+fn mixture_quantile_ns(parts: &[Distribution], size: fn(&Distribution) -> f64, quantile: f64, weight: Weight) -> u64 {
     // `1 - quantile` is not exact.
-    let allowed = (1.0 - quantile + 1e-12) * rounds.len() as f64;
+    let allowed = (1.0 - quantile + 1e-12) * parts.iter().map(size).sum::<f64>();
+
+    let mut low = 0;
+    let mut high = max_ns(parts);
     while low < high {
         let middle = low.midpoint(high);
-        let above: f64 = rounds.iter().map(|round| round.share_from(middle + 1, weight)).sum();
+        let above: f64 = parts.iter().map(|part| size(part) * part.share_from(middle + 1, weight)).sum();
         if above <= allowed { high = middle } else { low = middle + 1 }
     }
     low

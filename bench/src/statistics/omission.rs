@@ -29,10 +29,12 @@ pub(crate) struct StalledTime {
 }
 
 impl StalledTime {
-    /// That of one measurement.
-    pub(crate) fn of(latencies: &Histogram<u64>) -> StalledTime {
+    /// That of a mix of operations, each of which is judged against its own median.
+    pub(crate) fn of(operations: &[Histogram<u64>]) -> StalledTime {
         let mut time = StalledTime::default();
-        time.add(counts(latencies), latencies.value_at_quantile(0.5));
+        for latencies in operations {
+            time.add(counts(latencies), latencies.value_at_quantile(0.5));
+        }
         time
     }
 

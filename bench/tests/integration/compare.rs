@@ -255,3 +255,34 @@ fn the_disk_of_the_server_is_compared_or_called_unknown() {
         assert!(code == Some(0) && text.starts_with(line) && !text.contains("same machine"), "{files:?}: {text}");
     }
 }
+
+#[test]
+fn a_condition_can_name_an_operation() {
+    let dir = temp_dir();
+    let side = |name: &str, p99_us: f64| {
+        let mut files = Vec::new();
+        for nth in 0..4 {
+            let mut report = REPORT.clone();
+            report["latency_by_operation_us"]["set"] = json!({"count": 500, "p99": p99_us + f64::from(nth)});
+            let file = format!("{name}{nth}.json");
+            fs::write(dir.path().join(&file), report.to_string()).unwrap();
+            files.push(file);
+        }
+        files
+    };
+    let before = side("a", 10_000.0);
+    let after = side("b", 20_000.0);
+
+    for (condition, expected, words) in [
+        ("set.p99 > 50%", 1, "set.p99 > 50% holds: +100.0 %"),
+        ("set.p99 > 150%", 0, "+100.0 %"),
+        ("p99 > 50%", 0, "not significant"),
+        ("list.p99 > 50%", 2, "the reports do not have list.p99"),
+        ("set.ops < -5%", 2, "omit the operation"),
+        ("p99 >= 50%", 2, "only > and <"),
+    ] {
+        let (code, text) = compare_groups(dir.path(), &[condition], &before, &after);
+        assert_eq!(code, Some(expected), "{condition}: {text}");
+        assert!(text.contains(words), "{condition}: {text}");
+    }
+}

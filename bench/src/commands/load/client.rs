@@ -148,7 +148,7 @@ impl Pipeline {
     /// Counts the requests in flight as lost to an error of this `kind`.
     pub(super) fn lose(&mut self, kind: &str, now: u64, context: &mut Context) {
         self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, kind, now));
-        if let Some(operation) = self.recipe.as_mut().and_then(Recipe::abort) {
+        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, &mut context.tally)) {
             context.tally.lost(&operation, kind, now);
         }
         self.source.restart();
@@ -159,7 +159,7 @@ impl Pipeline {
     pub(super) fn give_up(&mut self, now: u64, context: &mut Context) {
         let Context { workload, window, tally, .. } = context;
         self.in_flight.drain(..).for_each(|request| tally.unanswered(&request, now));
-        if let Some(operation) = self.recipe.as_mut().and_then(Recipe::abort) {
+        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, tally)) {
             tally.unanswered(&operation, now);
         }
         self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));

@@ -10,7 +10,7 @@
 //!
 //! **Not here**: the clock, formatting.
 
-use super::answer_gaps::Silence;
+use super::answer_gaps::{Silence, Unresponsiveness};
 use super::intervals::{Interval, IntervalRecorder, Window};
 use super::server_tally::ServerTally;
 use super::stalls::Waits;
@@ -124,6 +124,8 @@ pub(crate) struct Tally {
     /// The counters of each server, in the order of the hosts. Empty if there is only one.
     #[serde(default)]
     pub servers: Vec<ServerTally>,
+    /// The gaps of the only server, which needs no other counters of its own.
+    pub single_server_gaps: Unresponsiveness,
     /// The index that [`Tally::select_server`] has set.
     #[serde(skip)]
     selected_server: usize,
@@ -152,6 +154,7 @@ impl Tally {
             reconnects: 0,
             threads: Vec::new(),
             servers: Vec::new(),
+            single_server_gaps: Unresponsiveness::new(window.from, window.end),
             selected_server: 0,
             intervals: IntervalRecorder::new(window, interval),
         }
@@ -169,21 +172,36 @@ impl Tally {
         self.servers.get_mut(self.selected_server)
     }
 
+    /// The gaps of the selected server.
+    pub(crate) fn gaps(&mut self) -> &mut Unresponsiveness {
+        match self.servers.get_mut(self.selected_server) {
+            Some(server) => &mut server.gaps,
+            None => &mut self.single_server_gaps,
+        }
+    }
+
+    /// Records that a request has waited for the selected server until `now`.
+    fn record_wait(&mut self, request: &InFlight, now: u64) {
+        // A contender for a lock also waits for other clients, so its recipe records each request separately.
+        if request.operation != Operation::Lock {
+            self.gaps().on_wait(request.sent, now);
+        }
+    }
+
     /// Counts a request that got no reply for the selected server.
     fn count_missing_reply(&mut self, request: &InFlight, now: u64) {
+        self.record_wait(request, now);
+
         let is_measured = self.window.contains(request.intended);
         if let Some(server) = self.server() {
-            server.on_wait(request.operation, request.sent, now);
             server.errors += u64::from(is_measured);
         }
     }
 
     /// Records that the selected server has replied, with or without an error.
     fn record_reply(&mut self, request: &InFlight, now: u64) {
-        if let Some(server) = self.server() {
-            server.on_wait(request.operation, request.sent, now);
-            server.gaps.on_reply(now);
-        }
+        self.record_wait(request, now);
+        self.gaps().on_reply(now);
     }
 
     /// Counts a reply without an error.
@@ -348,6 +366,7 @@ impl Tally {
         self.completed += other.completed;
         self.carried_over += other.carried_over;
         self.silence.add(&other.silence);
+        self.single_server_gaps.add(&other.single_server_gaps);
         self.reconnects += other.reconnects;
         self.threads.extend(&other.threads);
 

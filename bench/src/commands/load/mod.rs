@@ -31,6 +31,7 @@ pub(crate) mod server_timings;
 pub(crate) mod slow_writes;
 pub(crate) mod snapshots;
 pub(crate) mod stalls;
+pub(crate) mod threshold;
 pub(crate) mod workload;
 
 mod alarm;
@@ -40,6 +41,7 @@ mod client;
 mod embedded;
 mod footprint;
 mod hdr;
+mod liveness;
 mod local_servers;
 mod ownership;
 mod recipe;
@@ -52,7 +54,6 @@ mod source;
 mod sweep;
 #[cfg(test)]
 mod tests;
-mod threshold;
 mod time_series;
 mod timers;
 mod worker;

@@ -38,6 +38,8 @@ pub(super) struct Recipe {
     step: Step,
     /// The xid of the step's request, if that is in flight.
     xid: Option<i32>,
+    /// When that request was sent.
+    sent: u64,
     /// The paths of this contender's node, and of the one before it in the queue.
     node: String,
     predecessor: String,
@@ -47,7 +49,14 @@ impl Recipe {
     /// Continues an operation whose first request has been sent.
     pub(super) fn new(first: InFlight) -> Recipe {
         let step = if first.operation == Operation::Lock { Step::Enqueue } else { Step::Close };
-        Recipe { operation: Some(first), step, xid: Some(first.xid), node: String::new(), predecessor: String::new() }
+        Recipe {
+            operation: Some(first),
+            step,
+            xid: Some(first.xid),
+            sent: first.sent,
+            node: String::new(),
+            predecessor: String::new(),
+        }
     }
 
     /// Sends the next request, if there is one. The connection must be ready. Returns true if the recipe is complete.
@@ -71,6 +80,7 @@ impl Recipe {
             }
         };
         self.xid = Some(send(&request).0);
+        self.sent = now;
         false
     }
 
@@ -86,7 +96,8 @@ impl Recipe {
         if self.xid != Some(header.xid.0) {
             return Err(self.xid);
         }
-        self.xid = None;
+        self.end_request(now, tally);
+        tally.gaps().on_reply(now);
 
         self.step = match self.next_step(header.error, body) {
             Ok(step) => step,
@@ -98,6 +109,13 @@ impl Recipe {
             }
         };
         Ok(if self.step == Step::Reconnect { Operation::Close } else { Operation::Lock })
+    }
+
+    /// Records how long the request in flight has waited for the server. There is none during the wait for the lock.
+    fn end_request(&mut self, now: u64, tally: &mut Tally) {
+        if self.xid.take().is_some() {
+            tally.gaps().on_wait(self.sent, now);
+        }
     }
 
     /// The step that follows a reply, or the error code with which the recipe fails.
@@ -144,8 +162,8 @@ impl Recipe {
     }
 
     /// Gives up, and returns the operation unless it has been counted. The old session is closed after a reconnect.
-    pub(super) fn abort(&mut self) -> Option<InFlight> {
-        self.xid = None;
+    pub(super) fn abort(&mut self, now: u64, tally: &mut Tally) -> Option<InFlight> {
+        self.end_request(now, tally);
         if !matches!(self.step, Step::Reconnect | Step::Done) {
             self.step = Step::Close;
         }
@@ -155,7 +173,15 @@ impl Recipe {
 
 #[cfg(test)]
 mod tests {
+    use super::super::intervals::Window;
     use super::*;
+    use corral_proto::Zxid;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn tally() -> Tally {
+        Tally::new(Window { begin: 0, from: 0, end: 20 * SECOND }, false, SECOND)
+    }
 
     fn contender(step: Step) -> Recipe {
         let first = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Lock };
@@ -182,8 +208,24 @@ mod tests {
     #[test]
     fn a_disconnected_contender_is_counted_once_and_closes_its_session() {
         let mut recipe = contender(Step::Wait);
-        assert!(recipe.abort().is_some());
-        assert!(recipe.abort().is_none());
+        assert!(recipe.abort(0, &mut tally()).is_some());
+        assert!(recipe.abort(0, &mut tally()).is_none());
         assert_eq!(recipe.step, Step::Close);
+    }
+
+    #[test]
+    fn each_request_counts_as_a_gap_but_the_wait_for_the_lock_does_not() {
+        let mut tally = tally();
+        let mut recipe = contender(Step::Watch);
+        let header = ReplyHeader { xid: Xid(1), zxid: Zxid(1), error: 0 };
+        recipe.on_reply(header, &[], 2 * SECOND, &mut tally).unwrap();
+        assert_eq!(tally.gaps().longest_ms(), 2_000);
+
+        // The predecessor holds the lock for eight seconds, and the next request is never answered.
+        recipe.step = Step::List;
+        recipe.advance(10 * SECOND, &mut tally, |_| Xid(2));
+        let operation = recipe.abort(13 * SECOND, &mut tally).unwrap();
+        tally.unanswered(&operation, 13 * SECOND);
+        assert_eq!(tally.gaps().longest_ms(), 3_000);
     }
 }

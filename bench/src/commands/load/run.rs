@@ -21,6 +21,7 @@ use super::events::{Event, EventFinder, outliers};
 use super::hdr::LogFile;
 use super::hosts::Hosts;
 use super::intervals::{Merger, Window};
+use super::liveness;
 use super::local_servers;
 use super::measure::Tally;
 use super::observe::{self, Server};
@@ -332,6 +333,7 @@ impl Prepared<'_> {
         worker_pool.join(&mut tally)?;
         let record = watch.map(Watch::end).unwrap_or_default();
         observe::read_final_modes(hosts, &mut servers);
+        liveness::mark_down_members(hosts, &servers, options, &mut tally);
         let mut incomplete = None;
         if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));

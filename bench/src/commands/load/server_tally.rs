@@ -23,6 +23,8 @@ pub(crate) struct ServerTally {
     pub errors: u64,
     /// Lost connections and failed attempts to connect.
     pub connection_errors: u64,
+    /// True if it did not serve clients after the run.
+    pub down_at_end: bool,
     pub gaps: Unresponsiveness,
     latencies: [Option<Latencies>; Operation::ALL.len()],
 }
@@ -33,6 +35,7 @@ impl ServerTally {
             requests: 0,
             errors: 0,
             connection_errors: 0,
+            down_at_end: false,
             gaps: Unresponsiveness::new(window.from, window.end),
             latencies: Default::default(),
         }
@@ -42,14 +45,6 @@ impl ServerTally {
     pub(crate) fn record(&mut self, operation: Operation, ns: u64, count: u64) {
         self.requests += count;
         self.histogram(operation).saturating_record_n(ns, count);
-    }
-
-    /// Records that an operation was pending from `sent` to `now`.
-    pub(crate) fn on_wait(&mut self, operation: Operation, sent: u64, now: u64) {
-        // A contender for a lock waits for other clients, not for its server.
-        if operation != Operation::Lock {
-            self.gaps.on_wait(sent, now);
-        }
     }
 
     /// The latencies of each operation that occurred.
@@ -63,6 +58,7 @@ impl ServerTally {
         self.requests += other.requests;
         self.errors += other.errors;
         self.connection_errors += other.connection_errors;
+        self.down_at_end |= other.down_at_end;
         self.gaps.add(&other.gaps);
 
         for (operation, latencies) in other.latencies() {
@@ -72,20 +68,5 @@ impl ServerTally {
 
     fn histogram(&mut self, operation: Operation) -> &mut Histogram<u64> {
         &mut self.latencies[operation as usize].get_or_insert_with(|| Latencies(histogram())).0
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waiting_for_a_lock_is_not_a_gap() {
-        let window = Window { begin: 0, from: 0, end: 2_000_000_000 };
-        for (operation, gap_ms) in [(Operation::Lock, 0), (Operation::Set, 2_000)] {
-            let mut tally = ServerTally::new(window);
-            tally.on_wait(operation, window.from, window.end);
-            assert_eq!(tally.gaps.longest_ms(), gap_ms);
-        }
     }
 }

@@ -51,12 +51,8 @@ pub(crate) fn sweep(
             break;
         }
         let point = Point::new(&report, rate, objective);
-        if points.is_empty()
-            && report.ops > 0
-            && let Some(check) = point.conditions.iter().find(|check| check.value.is_none())
-        {
-            // A lower rate would not produce the missing operation either.
-            incomplete = Some(check.describe());
+        incomplete = point.why_undecided();
+        if incomplete.is_some() {
             break;
         }
         progress.print_above(&point.line());

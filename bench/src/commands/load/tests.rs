@@ -277,3 +277,14 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
         (true, None)
     );
 }
+
+#[test]
+fn a_frozen_server_is_an_outage_at_a_low_rate() {
+    let frozen = |ms| if (2_000..5_000).contains(&ms) { 5_000 } else { ms + 1 };
+    let report = run("--rate 5 --duration 6s", Faults::default(), frozen);
+    assert_eq!(report.longest_unresponsive_ms, Some(3_000));
+    assert_eq!(problems(&report), [Kind::Outage]);
+
+    let idle = run("--rate 0.5 --duration 6s", Faults::default(), |ms| ms + 1);
+    assert_eq!(problems(&idle), []);
+}

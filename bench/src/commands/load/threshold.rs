@@ -26,10 +26,7 @@ pub(crate) struct Threshold {
 impl Threshold {
     /// The name of the metric, such as `set.p99`.
     pub(crate) fn name(&self) -> String {
-        match self.operation {
-            Some(operation) => format!("{}.{}", operation.name(), self.metric),
-            None => self.metric.to_string(),
-        }
+        self.metric.name_for(self.operation.map(Operation::name))
     }
 
     pub(crate) fn is_breached_by(&self, value: f64) -> bool {
@@ -41,16 +38,14 @@ impl FromStr for Threshold {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Threshold, String> {
+        Expression::check_operator(text)?;
         let expression = Expression::parse(text).ok_or(
             "expected a condition such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000' (p50, p90, p99, p99.9, \
              corrected-p99, max, errors, ops)",
         )?;
         let metric = expression.metric;
 
-        let operation = expression.operation.map(parse_operation).transpose()?;
-        if operation.is_some() && matches!(metric, Metric::Errors | Metric::Ops | Metric::CorrectedP99) {
-            return Err(format!("{metric} is measured for all requests together: omit the operation"));
-        }
+        let operation = operation_of(&expression)?;
 
         let sign = if metric == Metric::Ops { '<' } else { '>' };
         if expression.is_above != (sign == '>') {
@@ -70,9 +65,15 @@ impl FromStr for Threshold {
     }
 }
 
-fn parse_operation(name: &str) -> Result<Operation, String> {
+/// The operation that a condition is limited to, if it names one.
+pub(crate) fn operation_of(expression: &Expression<'_>) -> Result<Option<Operation>, String> {
+    let Some(name) = expression.operation else { return Ok(None) };
+    if !expression.metric.is_latency() {
+        return Err(format!("{} is measured for all requests together: omit the operation", expression.metric));
+    }
+
     let operation = Operation::ALL.into_iter().find(|operation| operation.name() == name);
-    operation.ok_or_else(|| {
+    operation.map(Some).ok_or_else(|| {
         format!("{name:?} is not an operation: use one of {}", Operation::ALL.map(Operation::name).join(", "))
     })
 }
@@ -129,6 +130,7 @@ mod tests {
             ("put.p99 > 1ms", "one of set, get"),
             ("p99 < 1ms", "use > with p99"),
             ("p99 > 10%", "not a duration"),
+            ("p99>=5ms", "only > and <"),
             ("p99 >", "not a duration"),
             ("errors > 5", "percentage"),
             ("set.errors > 1%", "omit the operation"),

@@ -5,6 +5,8 @@
 //! **Not here**: finding the change ([`crate::statistics::change`]).
 
 use crate::cli::condition::{Expression, Metric};
+use crate::commands::load::threshold::operation_of;
+use crate::commands::load::workload::Operation;
 use crate::statistics::change::Change;
 use std::fmt;
 use std::str::FromStr;
@@ -12,13 +14,19 @@ use std::str::FromStr;
 /// A limit for the change of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Condition {
-    /// The metric.
+    /// `None` stands for all requests.
+    pub operation: Option<Operation>,
     pub metric: Metric,
     pub is_above: bool,
     pub percent: f64,
 }
 
 impl Condition {
+    /// The name of the metric, such as `set.p99`.
+    pub(crate) fn name(&self) -> String {
+        self.metric.name_for(self.operation.map(Operation::name))
+    }
+
     /// Whether the change is beyond the limit. Without an interval, nobody knows.
     pub(crate) fn holds(&self, change: &Change) -> bool {
         self.excess(change.ratio) > 0.0 && change.is_certain()
@@ -39,7 +47,7 @@ impl Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}%", self.metric, if self.is_above { '>' } else { '<' }, self.percent)
+        write!(f, "{} {} {}%", self.name(), if self.is_above { '>' } else { '<' }, self.percent)
     }
 }
 
@@ -47,20 +55,26 @@ impl FromStr for Condition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Condition, String> {
-        let condition = || {
-            let expression = Expression::parse(text).filter(|expression| expression.operation.is_none())?;
-            let percent = match expression.metric {
-                Metric::Errors if expression.is_above => expression.error_percent()?,
-                Metric::Errors | Metric::Max => return None,
-                _ => expression.percent()?,
-            };
-            Some(Condition { metric: expression.metric, is_above: expression.is_above, percent })
-        };
-        condition().ok_or_else(|| {
+        let invalid = || {
             format!(
-                "\"{text}\" is not a condition such as \"p99 > 10%\" or \"ops < -5%\" (p50, p90, p99, p99.9, ops, \
-                 errors)"
+                "\"{text}\" is not a condition such as \"p99 > 10%\", \"set.p99 > 50%\" or \"ops < -5%\" (p50, p90, \
+                 p99, p99.9, ops, errors)"
             )
+        };
+
+        Expression::check_operator(text)?;
+        let expression = Expression::parse(text).ok_or_else(invalid)?;
+        let percent = match expression.metric {
+            Metric::Errors if expression.is_above => expression.error_percent(),
+            Metric::Errors | Metric::Max => None,
+            _ => expression.percent(),
+        };
+
+        Ok(Condition {
+            operation: operation_of(&expression)?,
+            metric: expression.metric,
+            is_above: expression.is_above,
+            percent: percent.ok_or_else(invalid)?,
         })
     }
 }

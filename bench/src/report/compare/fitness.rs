@@ -92,7 +92,8 @@ fn warnings(report: &Saved) -> Vec<String> {
     match &report.figures {
         Figures::Disks(disks) => disks.warnings.clone(),
         Figures::Load(load) => {
-            members::slow(&load.by_server).map(|slowness| slowness.why).chain(load.omission_warning()).collect()
+            let slow = members::slow(&load.by_server).map(|slowness| slowness.why);
+            members::down(&load.by_server).into_iter().chain(slow).chain(load.omission_warning()).collect()
         }
         Figures::Sweep(_) => Vec::new(),
     }

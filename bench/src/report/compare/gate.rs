@@ -32,7 +32,7 @@ impl Gate<'_> {
             }
 
             let met: Vec<String> =
-                self.subjects.iter().filter_map(|it| Some(evidence(condition, it)? + &place(it))).collect();
+                self.subjects_of(condition).filter_map(|it| Some(evidence(condition, it)? + &place(it))).collect();
             (!met.is_empty()).then(|| format!("{condition} holds: {}", met.join(", ")))
         });
         if let Some(met) = met.reduce(|all, next| format!("{all}; {next}")) {
@@ -44,10 +44,10 @@ impl Gate<'_> {
             if *metric == Metric::Errors && self.errors.is_some() {
                 continue;
             }
-            if self.subjects.iter().all(|it| !it.before.contains_key(metric) && !it.after.contains_key(metric)) {
-                return Err(format!("\"{condition}\" cannot be checked: the reports do not have {metric}"));
+            if self.subjects_of(condition).all(|it| !it.before.contains_key(metric) && !it.after.contains_key(metric)) {
+                return Err(format!("\"{condition}\" cannot be checked: the reports do not have {}", condition.name()));
             }
-            if self.subjects.iter().all(|it| {
+            if self.subjects_of(condition).all(|it| {
                 it.line(*metric).is_some_and(|line| self.is_complete(&line) && line.change.interval.is_none())
             }) {
                 return Err(format!("\"{condition}\" cannot be decided: it needs at least four repeats on each side"));
@@ -59,13 +59,17 @@ impl Gate<'_> {
                     self.why_not_refuted(condition, it).or_else(|| new_stalls(condition, it))?
                 ))
             };
-            reasons.extend(self.subjects.iter().filter_map(reason));
+            reasons.extend(self.subjects_of(condition).filter_map(reason));
         }
         Ok(match &reasons[..] {
             [] => Verdict::Pass,
             [only] => Verdict::Undecided(printable(only)),
             [first, more @ ..] => Verdict::Undecided(format!("{} (and {} more)", printable(first), more.len())),
         })
+    }
+
+    fn subjects_of(&self, condition: &Condition) -> impl Iterator<Item = &Subject> {
+        self.subjects.iter().filter(|subject| subject.operation == condition.operation)
     }
 
     /// Says so if the error rate has risen, and no condition states what is acceptable.
@@ -86,7 +90,7 @@ impl Gate<'_> {
         let Some(Line { before, after, change, .. }) =
             subject.line(condition.metric).filter(|line| self.is_complete(line))
         else {
-            return Some(format!("a run has no {}; use longer runs", condition.metric));
+            return Some(format!("a run has no {}; use longer runs", condition.name()));
         };
         let Some((low, high)) = change.wide_interval else {
             return Some("it has fewer than four repeats on a side; use more or longer runs".to_owned());
@@ -148,7 +152,7 @@ fn evidence(condition: &Condition, subject: &Subject) -> Option<String> {
 }
 
 fn place(subject: &Subject) -> String {
-    if subject.name.is_empty() { String::new() } else { format!(" in {}", subject.name) }
+    if subject.name.is_empty() || subject.operation.is_some() { String::new() } else { format!(" in {}", subject.name) }
 }
 
 /// A change such as `+8.6 %`.
@@ -180,7 +184,7 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(seed);
         let before = side(runs, 1.0, &mut random);
         let after = side(runs, slowdown, &mut random);
-        let subjects = [Subject { name: String::new(), before, after }];
+        let subjects = [Subject { name: String::new(), operation: None, before, after }];
 
         let conditions: Vec<Condition> = conditions.iter().map(|text| text.parse().unwrap()).collect();
         Gate { subjects: &subjects, omissions: &[], files: [runs; 2], errors }.check(&conditions).unwrap()

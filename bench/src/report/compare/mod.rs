@@ -24,6 +24,7 @@ mod workloads;
 use crate::cli::condition::Metric;
 use crate::cli::numbers::grouped;
 use crate::cli::output::{cannot_write, create, overwrite, print, print_stderr};
+use crate::commands::load::workload::Operation;
 use crate::report::saved::Saved;
 use crate::statistics::change::Change;
 use crate::statistics::median;
@@ -51,7 +52,7 @@ use workloads::Workload;
                   refuted if the change is within the limit, and its confidence interval excludes twice the limit. \
                   Closed loops also have corrected-p99, which counts stalls by their duration; a condition on \
                   the p99 also holds if it holds for that. 'errors > 0.1%' limits the error rate of the new runs \
-                  of `load`.\n\n\
+                  of `load`, and 'set.p99 > 50%' the change in one of their operations.\n\n\
                   Exit codes: 0 if every condition is refuted for every cell, 1 if one holds, 2 for invalid files or \
                   options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a cell or a \
                   percentile is missing, the error rate has risen, or the runs vary too much."
@@ -96,7 +97,7 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
     if let Some(svg) = &options.svg {
         return by_workload(options, svg, &fit).map(|done| done.map(|()| 0));
     }
-    let comparison = Comparison::new(fit)?;
+    let comparison = Comparison::new(fit, &options.fail_if)?;
     let verdict = comparison.gate().check(&options.fail_if);
     if let Err(why) = print(&comparison.text()) {
         return Ok(Err(why));
@@ -107,8 +108,10 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
 /// Whether the gate passes two reports.
 #[cfg(test)]
 pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
-    let comparison = Fit::of(vec![(Path::new("a"), before)], vec![(Path::new("b"), after)]).and_then(Comparison::new);
-    comparison.and_then(|it| it.gate().check(&[condition.parse()?])) == Ok(crate::cli::condition::Verdict::Pass)
+    let conditions = [condition.parse().unwrap()];
+    let fit = Fit::of(vec![(Path::new("a"), before)], vec![(Path::new("b"), after)]);
+    let verdict = fit.and_then(|fit| Comparison::new(fit, &conditions)?.gate().check(&conditions));
+    verdict == Ok(crate::cli::condition::Verdict::Pass)
 }
 
 /// Writes the chart to `svg`, and prints the table.
@@ -151,7 +154,8 @@ struct Comparison {
 }
 
 impl Comparison {
-    fn new(fit: Fit) -> Result<Comparison, String> {
+    /// Also compares each operation that one of the `conditions` names.
+    fn new(fit: Fit, conditions: &[Condition]) -> Result<Comparison, String> {
         let Fit { before, after, left_out, warnings, mut omissions, errors } = fit;
         let (before, after) = (before.as_slice(), after.as_slice());
         let kind = |file: &Saved| file.json["benchmark"].as_str().unwrap_or_default().to_owned();
@@ -169,7 +173,7 @@ impl Comparison {
         let (mut alone, mut both) = (Vec::new(), Vec::new());
         for (name, before) in was {
             match is.remove(&name) {
-                Some(after) => both.push(Subject { name, before, after }),
+                Some(after) => both.push(Subject { name, operation: None, before, after }),
                 None => alone.push(format!("only before: {name}")),
             }
         }
@@ -178,6 +182,13 @@ impl Comparison {
             let why = omissions.last().map_or(String::new(), |why| format!(": {why}"));
             return Err(format!("the reports have no configuration in common{why}"));
         }
+
+        for operation in Operation::ALL {
+            if conditions.iter().any(|condition| condition.operation == Some(operation)) {
+                both.push(Subject::of_operation(operation, before, after));
+            }
+        }
+
         omissions.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
         let left_out = left_out.into_iter().map(|why| format!("LEFT OUT   {why}"));
         let warnings = warnings.into_iter().map(|warning| format!("WARNING    {warning}"));
@@ -219,7 +230,8 @@ impl Comparison {
             Some(_) => change.is_certain(),
             None => known == 0 && (change.ratio - 1.0).abs() > NOTABLE,
         };
-        let is_listed = |it: &Line<'_>| self.subjects.len() == 1 || is_notable(&it.change);
+        let cells = self.subjects.iter().filter(|subject| subject.operation.is_none()).count();
+        let is_listed = |it: &Line<'_>| cells == 1 || is_notable(&it.change);
         let listed: Vec<(&str, &Line<'_>)> = all().filter(|(_, it)| is_listed(it)).collect();
         let mut table = Table::new().align_left(&[0, 1, 6]);
         table.row("", ["", "before", "after", "change", "95% CI"]);
@@ -289,7 +301,7 @@ mod tests {
             };
             reports.into_iter().enumerate().map(saved).collect()
         };
-        let comparison = Comparison::new(Fit::of(side("old", before), side("new", after)).unwrap()).unwrap();
+        let comparison = Comparison::new(Fit::of(side("old", before), side("new", after)).unwrap(), &[]).unwrap();
         format!("{:?}", comparison.gate().check(&["p99 > 100%".parse().unwrap()]).unwrap())
     }
 

@@ -7,6 +7,8 @@
 
 use crate::cli::condition::Metric;
 use crate::commands::disks::Table;
+use crate::commands::load::report::Latency;
+use crate::commands::load::workload::Operation;
 use crate::report::saved::{Figures, Saved};
 use crate::statistics::change::Change;
 use std::collections::BTreeMap;
@@ -27,6 +29,8 @@ pub(crate) type Metrics = BTreeMap<Metric, Side>;
 #[derive(Debug)]
 pub(crate) struct Subject {
     pub name: String,
+    /// `None` stands for all requests.
+    pub operation: Option<Operation>,
     pub before: Metrics,
     pub after: Metrics,
 }
@@ -41,6 +45,16 @@ pub(crate) struct Line<'a> {
 }
 
 impl Subject {
+    /// One operation of a load. It has no metrics if the reports lack the operation.
+    pub(super) fn of_operation(operation: Operation, before: &[Saved], after: &[Saved]) -> Subject {
+        Subject {
+            name: operation.name().to_owned(),
+            operation: Some(operation),
+            before: operation_metrics(operation, before),
+            after: operation_metrics(operation, after),
+        }
+    }
+
     /// `None` unless both sides have the metric.
     pub(crate) fn line(&self, metric: Metric) -> Option<Line<'_>> {
         let (before, after) = (self.before.get(&metric)?, self.after.get(&metric)?);
@@ -67,6 +81,33 @@ pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)
     subjects
 }
 
+fn operation_metrics(operation: Operation, files: &[Saved]) -> Metrics {
+    let mut metrics = Metrics::new();
+    for file in files {
+        let Figures::Load(load) = &file.figures else { continue };
+        let Some(latency) = load.latency_by_operation_us.get(operation.name()) else { continue };
+
+        for (metric, value) in latency_metrics(latency, load.corrected_p99_of(Some(operation))) {
+            let Some(value) = value else { continue };
+            let side = metrics.entry(metric).or_default();
+            side.shown.push(value);
+            side.repeats.push(value);
+        }
+    }
+    metrics
+}
+
+fn latency_metrics(latency: &Latency, corrected_p99_us: Option<f64>) -> [(Metric, Option<f64>); 6] {
+    [
+        (Metric::P50, latency.p50),
+        (Metric::P90, latency.p90),
+        (Metric::P99, latency.p99),
+        (Metric::P99_9, latency.p99_9),
+        (Metric::CorrectedP99, corrected_p99_us),
+        (Metric::Max, latency.max),
+    ]
+}
+
 /// A figure of a report, and its rounds if it has them.
 struct Figure {
     subject: String,
@@ -79,14 +120,8 @@ fn figures(file: &Saved) -> Vec<Figure> {
     let single = |metric, shown| Figure { subject: String::new(), metric, shown, rounds: Vec::new() };
     match &file.figures {
         Figures::Load(load) => {
-            let it = &load.latency_us;
-            let latencies =
-                [(Metric::P50, it.p50), (Metric::P90, it.p90), (Metric::P99, it.p99), (Metric::P99_9, it.p99_9)];
-            let all = latencies.into_iter().chain([
-                (Metric::CorrectedP99, load.corrected_p99_us),
-                (Metric::Max, it.max),
-                (Metric::Ops, Some(load.ops_per_s)),
-            ]);
+            let latencies = latency_metrics(&load.latency_us, load.corrected_p99_us);
+            let all = latencies.into_iter().chain([(Metric::Ops, Some(load.ops_per_s))]);
             all.map(|(metric, shown)| single(metric, shown)).collect()
         }
         Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],

@@ -42,6 +42,10 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
     let interrupted =
         load.interrupted.then(|| "The run was interrupted. The results cover only the time before that.".to_owned());
     let problems = load.problems.iter().map(|problem| {
+        if load.passed() {
+            return sentence(&problem.why);
+        }
+
         // The figures of a server that failed are right.
         let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
         sentence(&format!("{what}: {}", problem.why))

@@ -1,8 +1,9 @@
 //! Evaluates the conditions of `--fail-if` on the report of a load.
 //!
-//! **Invariant**: a run passes only if it is complete and valid, and every condition could be evaluated.
+//! **Invariant**: a run passes only if it is complete, no member is down, and every condition could be evaluated. It must
+//! also be valid, except that the generator may have been late: the latencies include that delay.
 
-use super::LoadReport;
+use super::{Kind, LoadReport, members};
 use crate::cli::condition::{Metric, Verdict};
 use crate::cli::numbers::{short, time};
 use crate::commands::load::threshold::Threshold;
@@ -47,16 +48,15 @@ impl Check {
     pub(crate) fn of_run(threshold: &Threshold, report: &LoadReport) -> Check {
         let mut check = Check::new(threshold, report);
 
-        let corrected_us = report.corrected_p99_us.filter(|us| threshold.is_breached_by(*us));
-        if !check.holds && corrected_us.is_some() && matches!(threshold.metric, Metric::P99 | Metric::P99_9) {
-            let covers_all = threshold
-                .operation
-                .is_none_or(|operation| report.latency_by_operation_us.keys().all(|name| name == operation.name()));
-            if covers_all {
-                let corrected = Threshold { operation: None, metric: Metric::CorrectedP99, ..threshold.clone() };
-                check = Check::new(&corrected, report);
-            } else if check.value.is_some() && Check::maximum(threshold, report).holds {
-                check.undecided = report.omission_warning();
+        if !check.holds && matches!(threshold.metric, Metric::P99 | Metric::P99_9) {
+            if report.corrected_p99_of(threshold.operation).is_some_and(|us| threshold.is_breached_by(us)) {
+                check = Check::new(&Threshold { metric: Metric::CorrectedP99, ..threshold.clone() }, report);
+            } else if check.passes() && threshold.operation.is_none() && report.latency_by_operation_us.len() > 1 {
+                // Stalls of a rare operation hardly move the corrected p99, although they hold back all other requests.
+                let longest_us = report.stalled_time.map_or(0.0, |time| time.longest_s * 1e6);
+                if threshold.is_breached_by(longest_us) {
+                    check.undecided = report.omission_warning();
+                }
             }
         }
 
@@ -121,10 +121,10 @@ impl Check {
 fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
     let latency = match threshold.operation {
         None => &report.latency_us,
-        Some(operation) => report
-            .latency_by_operation_us
-            .get(operation.name())
-            .ok_or_else(|| format!("the run measured no {} operation; check --workload", operation.name()))?,
+        Some(operation) => report.latency_by_operation_us.get(operation.name()).ok_or_else(|| {
+            let name = operation.name();
+            format!("no {name} operation was measured; if the workload sends it rarely, use a longer --duration")
+        })?,
     };
 
     let value = match threshold.metric {
@@ -134,7 +134,7 @@ fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
         Metric::P99_9 => latency.p99_9,
         Metric::Max => latency.max,
         // An open loop needs no correction.
-        Metric::CorrectedP99 => report.corrected_p99_us.or(latency.p99),
+        Metric::CorrectedP99 => report.corrected_p99_of(threshold.operation).or(latency.p99),
         Metric::Ops => Some(report.ops_per_s),
         Metric::Errors => report.error_percent(),
     };
@@ -142,6 +142,11 @@ fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
 }
 
 impl LoadReport {
+    /// True if the run passed `--fail-if`. A problem that did not prevent this is shown as a warning.
+    pub(crate) fn passed(&self) -> bool {
+        self.gate() == Some(Verdict::Pass)
+    }
+
     /// The verdict of `--fail-if`; `None` without conditions.
     pub(crate) fn gate(&self) -> Option<Verdict> {
         if self.conditions.is_empty() {
@@ -157,16 +162,18 @@ impl LoadReport {
         }
 
         let undecided = self.conditions.iter().find(|check| !check.passes()).map(Check::describe);
-        let problem = self.problems.first().map(|problem| problem.why.clone());
-        Some(undecided.or(problem).map_or(Verdict::Pass, Verdict::Undecided))
+        let problem = self.problems.iter().find(|problem| problem.kind != Kind::GeneratorLate);
+        let reason = members::down(&self.by_server).or(undecided).or(problem.map(|problem| problem.why.clone()));
+        Some(reason.map_or(Verdict::Pass, Verdict::Undecided))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Kind;
     use super::super::tests::report;
     use super::*;
+    use crate::commands::load::measure::InFlight;
+    use crate::commands::load::workload::Operation;
 
     fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
         let mut report = report(Some(500.0), |_| ());
@@ -201,5 +208,46 @@ mod tests {
     #[test]
     fn a_closed_loop_does_not_hide_stalls_from_a_condition() {
         assert_eq!(exit_code("p99 > 5ms", |report| report.corrected_p99_us = Some(400_000.0)), 1);
+    }
+
+    #[test]
+    fn a_limit_that_is_met_despite_a_late_generator_passes() {
+        assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorLate), 0);
+        assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorBusy), 3);
+    }
+
+    #[test]
+    fn a_run_does_not_pass_with_a_member_down() {
+        let lose_member = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }];
+        };
+        assert_eq!(exit_code("p99 > 5ms", lose_member), 3);
+    }
+
+    /// A closed loop of 1,000 fast requests, five locks of 40 ms, and one more operation with this latency.
+    fn mix_with(operation: Operation, ms: u64) -> LoadReport {
+        report(None, |tally| {
+            for (operation, ms) in [(Operation::Lock, 40); 5].into_iter().chain([(operation, ms)]) {
+                tally.answered(&InFlight { intended: 0, sent: 0, xid: 1, operation }, ms * 1_000_000);
+            }
+        })
+    }
+
+    #[test]
+    fn each_operation_is_judged_against_its_own_median() {
+        let check = |condition: &str, report| Check::of_run(&condition.parse().unwrap(), report);
+
+        let healthy = mix_with(Operation::Lock, 60);
+        assert_eq!(healthy.omission_warning(), None);
+        assert!(check("p99 > 15ms", &healthy).passes());
+
+        let stalled_read = mix_with(Operation::Get, 400);
+        assert!(check("p99 > 15ms", &stalled_read).fails());
+        assert!(check("get.p99 > 15ms", &stalled_read).fails());
+        assert!(check("set.p99 > 15ms", &stalled_read).passes());
+
+        let stalled_lock = mix_with(Operation::Lock, 900);
+        assert!(check("p99 > 15ms", &stalled_lock).undecided.is_some());
     }
 }

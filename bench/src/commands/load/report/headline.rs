@@ -45,21 +45,22 @@ impl LoadReport {
     /// The most important fact, without a capital letter or a full stop.
     pub(crate) fn headline(&self) -> (Topic, String) {
         let subject = self.environment.subject();
-        let gate = self.gate();
+        let fault = self.worst_fault(&subject);
 
-        if let Some(Verdict::Fail(_)) = gate
-            && let Some(check) = self.conditions.iter().find(|check| check.fails())
-        {
-            let format = check.unit.formatter();
-            let value = check.value.map(format).unwrap_or_default();
-            let limit = format(check.limit);
-            return (Topic::Conditions, format!("failed: {} was {value} (limit {limit}) on {subject}", check.metric));
+        if let Some(down) = members::down(&self.by_server) {
+            return match fault {
+                Some((topic, fault)) => (topic, format!("{fault}; {down}")),
+                None => (Topic::Throughput, down),
+            };
         }
-        if let Some(fault) = self.worst_fault(&subject) {
+        if let Some(fault) = fault {
             return fault;
         }
+        if let Some(slowness) = members::slow(&self.by_server).next() {
+            return (Topic::Members, slowness.why);
+        }
 
-        match gate {
+        match self.gate() {
             Some(Verdict::Pass) => (Topic::Conditions, format!("the run on {subject} stayed within all limits")),
             Some(_) => (Topic::Conditions, format!("the run on {subject} could not decide its conditions")),
             None => self.performance(&subject),
@@ -67,13 +68,23 @@ impl LoadReport {
     }
 
     fn worst_fault(&self, subject: &str) -> Option<(Topic, String)> {
+        if let Some(Verdict::Fail(_)) = self.gate()
+            && let Some(check) = self.conditions.iter().find(|check| check.fails())
+        {
+            let format = check.unit.formatter();
+            let value = check.value.map(format).unwrap_or_default();
+            let limit = format(check.limit);
+            let text = format!("failed: {} was {value} (limit {limit}) on {subject}", check.metric);
+            return Some((Topic::Conditions, text));
+        }
+
         let operations = self.environment.parameters.operations();
 
         if self.ops_per_s <= 0.0 {
             return Some((Topic::Throughput, format!("no {operations} succeeded on {subject}")));
         }
-        if self.had_outage() {
-            let gap = time(self.longest_silence_ms as f64 * 1e3);
+        if let Some(outage_ms) = self.outage_ms() {
+            let gap = time(outage_ms as f64 * 1e3);
             let election = if self.leader_changed() { " and the leader changed" } else { "" };
             return Some((Topic::Throughput, format!("{operations} stopped for {gap}{election} on {subject}")));
         }
@@ -89,7 +100,7 @@ impl LoadReport {
             return Some((Topic::Throughput, text));
         }
 
-        members::slow(&self.by_server).next().map(|slowness| (Topic::Members, slowness.why))
+        None
     }
 
     fn performance(&self, subject: &str) -> (Topic, String) {
@@ -157,5 +168,14 @@ mod tests {
 
         let table = report.table();
         assert!(table.contains(" 50 (open loop): 99.7 % of the target 50, plus 450 watch events/s"), "{table}");
+    }
+
+    #[test]
+    fn a_member_that_stays_down_is_the_headline_of_a_valid_run() {
+        let mut report = report(Some(500.0), |_| ());
+        report.longest_silence_ms = 50;
+        report.by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
+        assert_eq!(report.headline().1, "server b was down at the end of the run");
+        assert!(problems(&report).is_empty());
     }
 }

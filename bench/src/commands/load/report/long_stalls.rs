@@ -2,6 +2,7 @@
 //!
 //! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]), and finding their origin ([`crate::host::origin`]).
 
+use super::latency::Latency;
 use crate::commands::load::slow_writes::SlowWrite;
 use crate::commands::load::stalls::Stall;
 use crate::host::origin::{Counts, Origin, Record};
@@ -14,6 +15,8 @@ use serde::{Deserialize, Serialize};
 const LEAST_MS: f64 = 5.0;
 /// A wait is long if it is this many times as long as usual.
 const UNUSUAL: f64 = 10.0;
+/// The median of fewer samples may itself be a stall.
+const SAMPLES_MIN: u64 = 10;
 /// How many stalls a report has, and how many of them its text shows.
 const COUNT: usize = 20;
 const SHOWN: usize = 5;
@@ -80,6 +83,12 @@ impl Known<'_> {
         let mut works = self.slow_writes.iter().filter(overlaps).filter_map(|write| write.beside.clone());
         works.find(|beside| beside != "-")
     }
+}
+
+/// The median of the slowest operation of a mix. A wait must be unusual even for that one to be listed.
+pub(super) fn usual_us<'a>(all: &Latency, operations: impl Iterator<Item = &'a Latency>) -> f64 {
+    let medians = operations.filter(|latency| latency.count >= SAMPLES_MIN).filter_map(|latency| latency.p50);
+    medians.chain(all.p50).fold(0.0, f64::max)
 }
 
 /// A table of the longest of `stalls`; empty if there are none.

@@ -1,9 +1,9 @@
-//! The results of each server as its clients saw them, and the rules that single out a slow or silent member.
+//! The results of each server as its clients saw them, and the rules that single out a faulty member.
 //!
 //! **Invariant**: latencies are compared within one operation, because servers can receive different mixes.
 
 use super::latency::Latency;
-use crate::cli::numbers::{cell, counted, grouped, time};
+use crate::cli::numbers::{cell, counted, grouped, listed, time};
 use crate::commands::load::observe::Server;
 use crate::commands::load::server_tally::ServerTally;
 use crate::statistics::histogram::histogram;
@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub latency_by_operation_us: BTreeMap<String, Latency>,
     /// The longest time in which it had a request in flight and sent no reply.
     pub longest_gap_ms: u64,
+    /// True if it did not serve clients after the run.
+    pub down_at_end: bool,
 }
 
 impl Member {
@@ -75,6 +77,7 @@ impl Member {
             latency_us: Latency::of(&all),
             latency_by_operation_us,
             longest_gap_ms: tally.gaps.longest_ms(),
+            down_at_end: tally.down_at_end,
             ..Member::default()
         }
     }
@@ -82,7 +85,7 @@ impl Member {
     /// Its role, such as `leader` or `follower, then leader`.
     pub(crate) fn roles(&self) -> String {
         let first = self.role.as_deref().unwrap_or("unknown");
-        let last = self.final_role.as_deref().unwrap_or("unknown");
+        let last = self.final_role.as_deref().unwrap_or(if self.down_at_end { "down" } else { "unknown" });
         if first == last { first.to_owned() } else { format!("{first}, then {last}") }
     }
 
@@ -95,6 +98,13 @@ impl Member {
     pub(super) fn describe_gap(&self) -> String {
         format!("{} did not reply for {}", self.name(), time(self.longest_gap_ms as f64 * 1e3))
     }
+}
+
+/// A clause that names the members that were down at the end; `None` if there are none.
+pub(crate) fn down(members: &[Member]) -> Option<String> {
+    let names: Vec<String> = members.iter().filter(|member| member.down_at_end).map(Member::name).collect();
+    let verb = if names.len() == 1 { "was" } else { "were" };
+    (!names.is_empty()).then(|| format!("{} {verb} down at the end of the run", listed(&names)))
 }
 
 /// The evidence that a member is slow.
@@ -138,9 +148,10 @@ impl SlowRule {
     }
 }
 
-/// Names the members that were slow, failed requests, lost connections, or were not measured.
+/// Names the members that were down or slow, failed requests, lost connections, or were not measured.
 pub(super) fn warnings(members: &[Member]) -> Vec<String> {
-    let mut warnings: Vec<String> = slow(members).map(|slowness| slowness.why).collect();
+    let mut warnings = Vec::from_iter(down(members));
+    warnings.extend(slow(members).map(|slowness| slowness.why));
 
     for member in members {
         if member.errors > 0 || member.connection_errors > 0 {

@@ -39,7 +39,7 @@ use crate::host::origin::Record;
 use crate::host::placement::Placement;
 use crate::host::storage::Storage;
 use crate::statistics::histogram::histogram;
-use crate::statistics::latencies::{Distribution, Weight, counts, p99_and_mean_us};
+use crate::statistics::latencies::corrected_p99_us;
 use crate::statistics::omission::StalledTime;
 use crate::statistics::{percentiles, tenths};
 use checks::Check;
@@ -279,6 +279,8 @@ pub(crate) struct LoadReport {
     pub reconnects: u64,
     /// The longest time in ms in which no connection got a reply without an error.
     pub longest_silence_ms: u64,
+    /// With one server: the longest time in ms in which it had a request in flight and sent no reply.
+    pub longest_unresponsive_ms: Option<u64>,
     /// Latency from the moment when a request was due. A request without a reply has the time that it waited.
     pub latency_us: Latency,
     /// More percentiles of the same ([`crate::statistics::percentiles`]).
@@ -316,6 +318,9 @@ pub(crate) struct LoadReport {
     pub stalled_time: Option<StalledTime>,
     /// In a closed loop: the p99 with stalls counted by their duration.
     pub corrected_p99_us: Option<f64>,
+    /// The same by operation.
+    #[serde(default)]
+    pub corrected_p99_by_operation_us: BTreeMap<String, f64>,
     /// What happened in the servers meanwhile ([`crate::commands::load::events`]).
     pub events: Vec<Event>,
     /// The environment of the run.
@@ -345,20 +350,27 @@ impl Outcome {
     pub(crate) fn new(measured: Measured, environment: Environment) -> Outcome {
         let Measured { tally, window, interrupted, server_cpu_us, servers, interval_samples, events, .. } = measured;
         let Measured { began, record, log_error, incomplete, .. } = measured;
+        let is_open = environment.parameters.rate.is_some();
+
         let mut all = histogram();
+        let mut corrected_p99_by_operation_us = BTreeMap::new();
         let mut latency_by_operation_us = BTreeMap::new();
         for (operation, latencies) in Operation::ALL.iter().zip(&tally.from_intended) {
             if !latencies.is_empty() {
                 all.add(latencies).expect("all histograms have the same bounds");
                 latency_by_operation_us.insert(operation.name().to_owned(), Latency::of(latencies));
             }
+            if !is_open && let Some(us) = corrected_p99_us([latencies]) {
+                corrected_p99_by_operation_us.insert(operation.name().to_owned(), us);
+            }
         }
+
         let seconds = window.end.saturating_sub(window.from) as f64 / 1e9;
-        let is_open = environment.parameters.rate.is_some();
         let (latency_us, stalls) = (Latency::of(&all), tally.waits.stalls());
         let slow_writes = servers.iter().flat_map(|server| &server.slowest_writes).collect();
         let known = Known { record: &record, began: (window.from, began), slow_writes };
-        let found = LongStall::find(&stalls, latency_us.p50.unwrap_or(0.0), &known);
+        let usual_us = long_stalls::usual_us(&latency_us, latency_by_operation_us.values());
+        let found = LongStall::find(&stalls, usual_us, &known);
         let (longest_stalls, unattributed_stalls) =
             if record.is_empty() { (Vec::new(), found) } else { (found, Vec::new()) };
         let stalls_ns: Vec<u64> = stalls.iter().map(|stall| stall.ns).collect();
@@ -395,6 +407,7 @@ impl Outcome {
             connection_errors: Errors::of(&tally.connection_errors),
             reconnects: tally.reconnects,
             longest_silence_ms: tally.silence.longest_ms(),
+            longest_unresponsive_ms: tally.servers.is_empty().then(|| tally.single_server_gaps.longest_ms()),
             stalls: Stalls::of(&latency_us, &stalls_ns),
             longest_stalls,
             latency_us,
@@ -421,9 +434,9 @@ impl Outcome {
             by_server: Member::all(&environment.hosts, &servers, &tally.servers),
             servers,
             steadiness: Steadiness::of(&interval_samples, seconds, !is_open),
-            stalled_time: (!is_open).then(|| StalledTime::of(&all)),
-            corrected_p99_us: (!is_open && !all.is_empty())
-                .then(|| p99_and_mean_us(&[Distribution::new(&counts(&all))], Weight::Duration).0),
+            stalled_time: (!is_open).then(|| StalledTime::of(&tally.from_intended)),
+            corrected_p99_us: if is_open { None } else { corrected_p99_us(&tally.from_intended) },
+            corrected_p99_by_operation_us,
             intervals: interval_samples,
             events,
             environment,
@@ -446,6 +459,16 @@ impl Outcome {
 }
 
 impl LoadReport {
+    /// The corrected p99 of one operation or of all, in a closed loop.
+    pub(crate) fn corrected_p99_of(&self, operation: Option<Operation>) -> Option<f64> {
+        match operation {
+            Some(operation) if self.latency_by_operation_us.keys().any(|name| name != operation.name()) => {
+                self.corrected_p99_by_operation_us.get(operation.name()).copied()
+            }
+            _ => self.corrected_p99_us,
+        }
+    }
+
     /// Adds that the server of the benchmark has ended with an error.
     pub(crate) fn server_failed(&mut self, why: &str) {
         self.problems.push(Problem { kind: Kind::Server, why: why.to_owned() });

@@ -76,6 +76,24 @@ impl Point {
         }
     }
 
+    /// Why this step cannot be judged by its conditions, which ends the search. A lower rate would neither bring back a
+    /// member nor sample a rare operation.
+    pub(crate) fn why_undecided(&self) -> Option<String> {
+        if self.conditions.is_empty() {
+            return None;
+        }
+        if let Some(why) = members::down(&self.by_server) {
+            return Some(why);
+        }
+
+        // An operation also has no latency if the server refused it, and a breach fails the step in any case.
+        if self.errors > 0 || self.conditions.iter().any(Check::fails) {
+            return None;
+        }
+        let check = self.conditions.iter().find(|check| check.value.is_none())?;
+        Some(format!("at {} requests/s, {}", rate(self.asked_per_s), check.describe()))
+    }
+
     /// `pass` or `fail`, with the condition that failed the step.
     fn verdict(&self) -> String {
         match self.conditions.iter().find(|check| !check.passes()) {
@@ -175,6 +193,9 @@ impl SweepReport {
         let mut warnings = Vec::new();
         for point in &self.points {
             warnings.extend(point.failures.iter().map(|why| at_rate(point, why)));
+        }
+        if let Some(point) = self.points.last() {
+            warnings.extend(members::down(&point.by_server).map(|why| at_rate(point, &why)));
         }
         if let Some(point) = self.limiting_step() {
             warnings.extend(members::warnings(&point.by_server).iter().map(|why| at_rate(point, why)));
@@ -308,5 +329,16 @@ mod tests {
             let objective = Objective { p99: None, thresholds: vec![condition.parse().unwrap()] };
             assert_eq!(Point::new(&report, 500.0, &objective).held, held, "{condition}");
         }
+    }
+
+    #[test]
+    fn a_step_without_a_sample_of_a_rare_operation_asks_for_a_longer_run() {
+        let objective = Objective { p99: None, thresholds: vec!["list.p99 > 5ms".parse().unwrap()] };
+        let mut point = Point::new(&super::super::tests::report(Some(500.0), |_| ()), 500.0, &objective);
+        assert_eq!(point.why_undecided(), None, "the server may have refused the operation");
+
+        point.errors = 0;
+        let why = point.why_undecided().unwrap();
+        assert!(why.ends_with("use a longer --duration"), "{why}");
     }
 }

@@ -26,7 +26,8 @@ impl LoadReport {
             line("fail if", &check.describe());
         }
         for problem in &self.problems {
-            line(if problem.kind.is_failure() { "FAILED" } else { "NOT VALID" }, &problem.why);
+            let label = if problem.kind.is_failure() { "FAILED" } else { "NOT VALID" };
+            line(if self.passed() { "WARNING" } else { label }, &problem.why);
         }
         if self.interrupted {
             let text = format!("after {:.1} of {:.1} s; the results cover only that time", self.seconds, p.duration_s);
@@ -86,7 +87,9 @@ impl LoadReport {
             line("workers", &self.environment.workers.join("; "));
         }
         let steady = match self.steadiness {
-            Some(_) if self.had_outage() || self.silent_members().next().is_some() => "; the latency was not steady",
+            Some(_) if self.outage_ms().is_some() || self.silent_members().next().is_some() => {
+                "; the latency was not steady"
+            }
             Some(steadiness) if steadiness.is_steady() => "; the latency was steady",
             Some(_) => "; the latency was not steady",
             None => "",

@@ -91,8 +91,8 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
         let (errors, ops) = (grouped(report.errors.total as f64, 0), grouped(report.ops as f64, 0));
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
     }
-    if report.had_outage() {
-        add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(report.longest_silence_ms as f64, 0)));
+    if let Some(outage_ms) = report.outage_ms() {
+        add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(outage_ms as f64, 0)));
     }
     for member in report.silent_members() {
         add(Kind::Outage, member.describe_gap());
@@ -140,21 +140,30 @@ impl LoadReport {
         self.error_percent().filter(|percent| *percent > ERROR_PERCENT_MAX)
     }
 
-    /// True if no connection got a reply for much longer than the schedule explains.
-    pub(super) fn had_outage(&self) -> bool {
+    /// The longest time without any reply, if the schedule does not explain it or the only server left a request waiting.
+    pub(super) fn outage_ms(&self) -> Option<u64> {
         let parameters = &self.environment.parameters;
-        let outage_ms = match (&parameters.replay, parameters.rate) {
+        let explained_ms = match (&parameters.replay, parameters.rate) {
             (Some(recording), _) => OUTAGE_MS + recording.pause_ms,
             (None, Some(rate)) => OUTAGE_MS.max(OUTAGE_REQUESTS * 1e3 / rate),
             (None, None) => OUTAGE_MS,
         };
-        self.longest_silence_ms as f64 > outage_ms
+        if self.longest_silence_ms as f64 > explained_ms {
+            return Some(self.longest_silence_ms);
+        }
+
+        self.longest_unresponsive_ms.filter(|ms| *ms as f64 > OUTAGE_MS)
     }
 
     /// The members that stopped replying for longer than an outage of the whole ensemble explains.
     pub(crate) fn silent_members(&self) -> impl Iterator<Item = &Member> {
-        let shared_ms = if self.had_outage() { self.longest_silence_ms } else { 0 };
-        self.by_server.iter().filter(move |member| member.longest_gap_ms.saturating_sub(shared_ms) as f64 > OUTAGE_MS)
+        self.by_server.iter().filter(|member| {
+            // One member can stop all clients, if one of its own holds a lock. The others have no gap then.
+            let others = self.by_server.iter().filter(|other| other.host != member.host);
+            let others_ms = others.map(|other| other.longest_gap_ms).max().unwrap_or(0);
+            let shared_ms = self.outage_ms().unwrap_or(0).min(others_ms);
+            member.longest_gap_ms.saturating_sub(shared_ms) as f64 > OUTAGE_MS
+        })
     }
 
     /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
@@ -309,5 +318,15 @@ mod tests {
     #[test]
     fn lost_requests_are_no_backlog() {
         assert_eq!(report(Some(500.0), |tally| lost(tally, 100)).backlog_warning(), None);
+    }
+
+    #[test]
+    fn an_outage_excuses_a_gap_only_if_another_member_shares_it() {
+        let member = |host: &str, longest_gap_ms| Member { host: host.into(), longest_gap_ms, ..Member::default() };
+        let mut report = report(None, |_| ());
+        for (other_ms, silent) in [(1_990, 0), (3, 1)] {
+            report.by_server = vec![member("a", 1_998), member("b", other_ms)];
+            assert_eq!(report.silent_members().count(), silent);
+        }
     }
 }
