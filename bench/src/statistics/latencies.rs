@@ -104,8 +104,8 @@ pub(crate) fn p99_and_mean_us(rounds: &[Distribution], weight: Weight) -> (f64, 
     (us(quantile_ns(rounds, 0.99, weight)), tenths(mean_ns / 1e3))
 }
 
-/// The corrected p99 of a mix of operations in µs; `None` without latencies. Each operation is corrected against its own
-/// median and keeps its share of the requests, so that one that is always slow does not count as a stall.
+/// The corrected p99 of a mix of operations in µs; `None` without latencies. Each operation is corrected against its
+/// own median and keeps its share of the requests, so that one that is always slow does not count as a stall.
 pub(crate) fn corrected_p99_us<'a>(operations: impl IntoIterator<Item = &'a Histogram<u64>>) -> Option<f64> {
     let measured = operations.into_iter().filter(|latencies| !latencies.is_empty());
     let parts: Vec<Distribution> = measured.map(|latencies| Distribution::new(&counts(latencies))).collect();

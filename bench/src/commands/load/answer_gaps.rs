@@ -82,6 +82,11 @@ impl Unresponsiveness {
 
     /// Records that a request was in flight from `sent` to `now`.
     pub(crate) fn on_wait(&mut self, sent: u64, now: u64) {
+        // Most requests do not span a whole millisecond.
+        if now < sent + MS {
+            return;
+        }
+
         let mut ms = sent.saturating_sub(self.replies.from).div_ceil(MS);
         let end_ms = now.min(self.replies.end).saturating_sub(self.replies.from) / MS;
 

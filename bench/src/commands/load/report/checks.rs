@@ -1,7 +1,7 @@
 //! Evaluates the conditions of `--fail-if` on the report of a load.
 //!
-//! **Invariant**: a run passes only if it is complete, no member is down, and every condition could be evaluated. It must
-//! also be valid, except that the generator may have been late: the latencies include that delay.
+//! **Invariant**: a run passes only if it is complete, no member is down, and every condition could be evaluated.
+//! It must also be valid, except that the generator may have been late: the latencies include that delay.
 
 use super::{Kind, LoadReport, members};
 use crate::cli::condition::{Metric, Verdict};

@@ -140,7 +140,7 @@ impl LoadReport {
         self.error_percent().filter(|percent| *percent > ERROR_PERCENT_MAX)
     }
 
-    /// The longest time without any reply, if the schedule does not explain it or the only server left a request waiting.
+    /// The longest time without any reply, if the schedule does not explain it or a request was waiting.
     pub(super) fn outage_ms(&self) -> Option<u64> {
         let parameters = &self.environment.parameters;
         let explained_ms = match (&parameters.replay, parameters.rate) {
