@@ -83,9 +83,10 @@ impl HighWaterMark {
         committed: Zxid,
     ) -> Result<(), StorageError> {
         let HighWaterMark { history, logged } = self;
-        let Zxid(committed) = committed.min(logged);
-        let lines =
-            format!("history={history}\nlogged={:016x}\nsegments={history}\ncommitted={committed:016x}\n", logged.0);
+        let mut lines = format!("history={history}\nlogged={:016x}\nsegments={history}\n", logged.0);
+        if committed > Zxid::ZERO {
+            lines += &format!("committed={:016x}\n", committed.min(logged).0);
+        }
         MetadataFile::write(files, dir, FILE, &lines)
     }
 
