@@ -3,9 +3,10 @@
 //! **Not here**: latencies and rates under these faults (`src/load/tests.rs`, `tests/timing`).
 
 use corral_proto::ErrorCode;
-use corral_testkit::bench::{load, measure, outcome, problems, text};
+use corral_testkit::bench::{bench, load, measure, outcome, problems, text};
 use corral_testkit::stub::{Fault, Stub};
 use serde_json::json;
+use std::fs;
 use std::process::Command;
 
 #[test]
@@ -57,6 +58,37 @@ fn errors_are_attributed_to_their_server_and_fail_a_condition() {
     assert_eq!(report["by_server"][0]["requests"], 50);
     assert_eq!(report["by_server"][0]["errors"], 0);
     assert!(crate::page(&report).contains("Results by server"));
+}
+
+#[test]
+fn a_member_that_freezes_while_its_clients_are_idle_is_named() {
+    // Its only request starts the stall, and is still answered.
+    let frozen = Stub::start(&[(0, 3500, Fault::Stall)]);
+    let healthy = Stub::start(&[]);
+    let (_, report, table) = measure(&[&frozen, &healthy], "--duration 3s --rate 0.5 --connections 2");
+
+    assert_eq!(report["by_server"][0]["requests"], 1, "{table}");
+    assert!(table.contains(&format!("{} did not reply for", frozen.address)), "{table}");
+    assert!(!table.contains(&format!("{} did not reply for", healthy.address)), "{table}");
+}
+
+#[test]
+fn a_member_that_is_down_keeps_a_comparison_from_passing() {
+    let members = [Stub::start(&[]), Stub::start(&[])];
+    let (_, mut report, _) = measure(&[&members[0], &members[1]], "--duration 500ms --rate 100 --connections 2");
+    report["problems"] = json!([]);
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("before.json"), report.to_string()).unwrap();
+    report["command"] = json!("another run");
+
+    for (is_down, code) in [(false, 0), (true, 3)] {
+        report["by_server"][1]["down_at_end"] = json!(is_down);
+        fs::write(dir.path().join("after.json"), report.to_string()).unwrap();
+
+        let output = bench("compare --fail-if errors>1% before.json after.json").current_dir(&dir).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{}{}", text(&output.stdout), text(&output.stderr));
+    }
 }
 
 #[test]

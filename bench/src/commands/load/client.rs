@@ -88,6 +88,11 @@ impl Pipeline {
         self.in_flight.len() < context.outstanding && !is_closing && self.recipe.is_none()
     }
 
+    /// True if the server owes no reply.
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.recipe.as_ref().is_none_or(Recipe::awaits_lock)
+    }
+
     /// Records that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
     pub(super) fn resume(&mut self, now: u64, context: &Context) {
         if self.has_capacity(context) {
@@ -181,6 +186,8 @@ pub(crate) struct Client {
     pending_setup_replies: usize,
     sent_at: u64,
     received_at: u64,
+    /// When the oldest unanswered ping was sent.
+    pinged_at: Option<u64>,
     retry_at: u64,
     failures: usize,
 }
@@ -198,6 +205,7 @@ impl Client {
             pending_setup_replies: 0,
             sent_at: 0,
             received_at: 0,
+            pinged_at: None,
             retry_at: 0,
             failures: 0,
         }
@@ -208,10 +216,35 @@ impl Client {
         self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
     }
 
+    /// The index of its current host.
+    pub(crate) fn server(&self, context: &Context) -> usize {
+        self.host % context.hosts.len()
+    }
+
+    /// When it last received anything.
+    pub(crate) fn received_at(&self) -> u64 {
+        self.received_at
+    }
+
+    /// True if it is ready and expects no reply, so that it would not notice a frozen server.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_ready() && self.pinged_at.is_none() && self.pipeline.is_idle()
+    }
+
+    /// Sends a ping. The connection must be ready.
+    pub(crate) fn ping(&mut self, now: u64) -> Result<(), ClientError> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        self.sent_at = now;
+        self.pinged_at.get_or_insert(now);
+
+        connection.ping();
+        connection.flush()
+    }
+
     /// Attributes what is counted next to this client's current host, if there are several.
     pub(crate) fn select_server(&self, context: &mut Context) {
         if context.hosts.len() > 1 {
-            context.tally.select_server(self.host % context.hosts.len());
+            context.tally.select_server(self.server(context));
         }
     }
 
@@ -227,7 +260,7 @@ impl Client {
 
     /// Starts a connection to the next host.
     fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
-        let host = &context.hosts[self.host % context.hosts.len()];
+        let host = &context.hosts[self.server(context)];
         self.received_at = now;
         self.connection = Some(Connection::start(&context.registry, self.token, host, self.session)?);
         Ok(())
@@ -241,7 +274,7 @@ impl Client {
     /// Handles an event of the socket: reads replies, then sends as many requests as are due and allowed.
     pub(crate) fn on_event(&mut self, event: &Event, context: &mut Context) -> Result<(), ClientError> {
         let now = loop {
-            let Client { connection, pipeline, pending_setup_replies, .. } = self;
+            let Client { connection, pipeline, pending_setup_replies, pinged_at, .. } = self;
             let Some(connection) = connection else { return Ok(()) };
             let was_open = connection.is_ready();
             let Context { clock, tally, scratch, workload, .. } = context;
@@ -265,7 +298,8 @@ impl Client {
                             *pending_setup_replies = pending_setup_replies.saturating_sub(1);
                             refused = refused.or(Some(header).filter(|header| header.error != 0));
                         }
-                        _ => {} // A ping.
+                        Xid::PING => end_ping(pinged_at, now, tally),
+                        _ => {}
                     }
                     return;
                 }
@@ -329,6 +363,7 @@ impl Client {
     /// After the end of a session: prepares the next one, if there are requests for it.
     fn begin_session(&mut self, now: u64, context: &Context) {
         (self.connection, self.session) = (None, Session::new(context.session_timeout));
+        self.pinged_at = None;
         self.pipeline.free_since = u64::MAX;
         self.pipeline.source.on_session_closed(&context.workload);
 
@@ -368,8 +403,7 @@ impl Client {
             return Err(ClientError::TimedOut { address: connection.address() });
         }
         if connection.is_ready() && now >= self.sent_at + idle_max {
-            connection.ping();
-            self.sent_at = now;
+            return self.ping(now);
         }
         connection.flush()
     }
@@ -396,6 +430,7 @@ impl Client {
             self.session = Session::new(context.session_timeout);
         }
         self.pipeline.lose(error.kind(), now, context);
+        end_ping(&mut self.pinged_at, now, &mut context.tally);
         self.pending_setup_replies = 0;
         context.tally.connection_failed(error.kind(), now);
         self.host += 1;
@@ -405,7 +440,9 @@ impl Client {
 
     /// Counts the requests that will not be answered or sent any more.
     pub(crate) fn give_up(&mut self, context: &mut Context) {
-        self.pipeline.give_up(context.clock.now(), context);
+        let now = context.clock.now();
+        self.pipeline.give_up(now, context);
+        end_ping(&mut self.pinged_at, now, &mut context.tally);
     }
 
     /// Asks the server to close the session.
@@ -433,6 +470,13 @@ impl Client {
                 self.connection = None;
             }
         }
+    }
+}
+
+/// Records how long a ping has waited. Its reply ends no gap, because a server whose log has stalled answers pings.
+fn end_ping(pinged_at: &mut Option<u64>, now: u64, tally: &mut Tally) {
+    if let Some(sent) = pinged_at.take() {
+        tally.gaps().on_wait(sent, now);
     }
 }
 

@@ -59,6 +59,11 @@ impl Recipe {
         }
     }
 
+    /// True while it waits for its predecessor to release the lock.
+    pub(super) fn awaits_lock(&self) -> bool {
+        self.step == Step::Wait
+    }
+
     /// Sends the next request, if there is one. The connection must be ready. Returns true if the recipe is complete.
     pub(super) fn advance(&mut self, now: u64, tally: &mut Tally, send: impl FnOnce(&Request<'_>) -> Xid) -> bool {
         if self.xid.is_some() {

@@ -48,6 +48,8 @@ const STOPPED_BACKLOG_NS: u64 = 100_000_000;
 /// How long the thread waits for the last replies after that.
 const ANSWERS_NS: u64 = 5_000_000_000;
 const FAREWELL_NS: u64 = 1_000_000_000;
+/// One of several servers is pinged if it has sent nothing for this long.
+const PROBE_NS: u64 = 100_000_000;
 
 /// The work of one thread. Clients are numbered across all threads.
 #[derive(Clone, Debug)]
@@ -200,6 +202,7 @@ impl Worker {
         // Nobody knows which event is the last one.
         let events_ns = if senders < job.connections { BACKLOG_NS } else { 0 };
         let (mut before, mut used) = (None, None);
+        let mut probe_at = if job.hosts.len() > 1 { window.from } else { u64::MAX };
         loop {
             let now = self.context.clock.now();
             if job.stop.load(Relaxed) && now < self.context.window.end {
@@ -222,6 +225,11 @@ impl Worker {
                     break;
                 }
             }
+            if (probe_at..end).contains(&now) {
+                self.probe_quiet_servers(now)?;
+                probe_at = now + PROBE_NS;
+            }
+
             let border = [window.from, end].into_iter().find(|border| *border > now).unwrap_or(u64::MAX);
             self.turn(events, TURN_NS.min(border - now))?;
             self.report_intervals(job, self.context.clock.now());
@@ -233,6 +241,22 @@ impl Worker {
         self.context.tally.threads.extend(used);
         // The current interval ends within its length.
         self.report_intervals(job, self.context.clock.now() + job.interval);
+        Ok(())
+    }
+
+    /// Pings each server that has sent nothing lately. If all its clients wait for a lock, for a watch event or for
+    /// their next arrival, no request would show that it is frozen.
+    fn probe_quiet_servers(&mut self, now: u64) -> Result<(), ClientError> {
+        for server in 0..self.context.hosts.len() {
+            let is_attached = |client: &Client| client.server(&self.context) == server;
+            if self.clients.iter().any(|client| is_attached(client) && now < client.received_at() + PROBE_NS) {
+                continue;
+            }
+
+            if let Some(slot) = self.clients.iter().position(|client| is_attached(client) && client.is_idle()) {
+                self.serve(slot, |client, _| client.ping(now))?;
+            }
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 
 use super::errors::ErrorRates;
 use super::inputs;
+use crate::commands::disks::DisksReport;
 use crate::commands::load::report::members;
 use crate::report::saved::{Figures, Saved};
 use std::path::Path;
@@ -77,9 +78,17 @@ fn why_unfit(figures: &Figures) -> Option<String> {
     }
 }
 
-/// Why a comparison of disks lacks a valid result for some of its cells.
+/// Why a run lacks a valid result for some of its members or cells.
 fn why_incomplete(figures: &Figures) -> Option<String> {
-    let Figures::Disks(disks) = figures else { return None };
+    let members = match figures {
+        Figures::Disks(disks) => return why_cells_are_incomplete(disks),
+        Figures::Load(load) => &load.by_server,
+        Figures::Sweep(sweep) => &sweep.points.last()?.by_server,
+    };
+    members::down(members).map(|down| format!("is incomplete: {down}"))
+}
+
+fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {
     let failed = (0..disks.cells.len()).filter_map(|cell| Some((cell, disks.why_unreliable(cell)?)));
     let failed = failed.chain(disks.retries.iter().map(|it| (it.cell, it.why.clone())));
     let failed = failed.map(|(cell, why)| format!("has a failed measurement of {}: {why}", disks.stable_name(cell)));

@@ -14,14 +14,14 @@ const WORD_BYTES: usize = size_of::<u64>();
 
 /// Generates incompressible values.
 #[derive(Debug)]
-pub(super) struct Payloads(Vec<u64>);
+pub(super) struct Payloads(Vec<[u8; WORD_BYTES]>);
 
 impl Payloads {
     /// Prepares values of up to `size_max` bytes.
     pub(super) fn new(size_max: usize, seed: u64) -> Payloads {
         // The masks come from generators with seeds near `seed`. A mask that equals a word would cancel it.
         let mut rng = SmallRng::seed_from_u64(!seed);
-        Payloads((0..size_max.div_ceil(WORD_BYTES)).map(|_| rng.next_u64()).collect())
+        Payloads((0..size_max.div_ceil(WORD_BYTES)).map(|_| rng.next_u64().to_be_bytes()).collect())
     }
 
     /// Writes a new value to the start of `buffer`, which grows if it is too short, and returns the value.
@@ -34,7 +34,8 @@ impl Payloads {
         let mask = rng.next_u64();
         let (chunks, _) = buffer.as_chunks_mut::<WORD_BYTES>();
         for (chunk, word) in chunks.iter_mut().zip(words) {
-            *chunk = (word ^ mask).to_be_bytes();
+            // The two byte swaps cancel out.
+            *chunk = (u64::from_be_bytes(*word) ^ mask).to_be_bytes();
         }
         &buffer[..size]
     }
