@@ -66,13 +66,15 @@ pub(crate) struct Unresponsiveness {
     replies: Silence,
     /// One bit for each millisecond in which a request was in flight.
     in_flight: Vec<u64>,
+    /// Pings are kept apart from requests, because a server whose log has stalled still answers them.
+    longest_ping_ms: u64,
 }
 
 impl Unresponsiveness {
     /// For the time from `from` to `end`, in ns.
     pub(crate) fn new(from: u64, end: u64) -> Unresponsiveness {
         let replies = Silence::new(from, end);
-        Unresponsiveness { in_flight: vec![0; replies.record_reply.len()], replies }
+        Unresponsiveness { in_flight: vec![0; replies.record_reply.len()], replies, longest_ping_ms: 0 }
     }
 
     /// Records a reply at `now`.
@@ -97,9 +99,21 @@ impl Unresponsiveness {
         }
     }
 
+    /// Records that a ping was in flight from `sent` to `now`.
+    pub(crate) fn on_ping(&mut self, sent: u64, now: u64) {
+        let waited = now.min(self.replies.end).saturating_sub(sent.max(self.replies.from));
+        self.longest_ping_ms = self.longest_ping_ms.max(waited / MS);
+    }
+
+    /// The longest wait for the reply to a ping.
+    pub(crate) fn longest_ping_ms(&self) -> u64 {
+        self.longest_ping_ms
+    }
+
     /// Adds the requests of another thread for the same time.
     pub(crate) fn add(&mut self, other: &Unresponsiveness) {
         self.replies.add(&other.replies);
+        self.longest_ping_ms = self.longest_ping_ms.max(other.longest_ping_ms);
         for (mine, theirs) in self.in_flight.iter_mut().zip(&other.in_flight) {
             *mine |= theirs;
         }
@@ -111,7 +125,7 @@ impl Unresponsiveness {
         for (word, in_flight) in responsive.record_reply.iter_mut().zip(&self.in_flight) {
             *word |= !in_flight;
         }
-        responsive.longest_ms()
+        responsive.longest_ms().max(self.longest_ping_ms)
     }
 }
 
@@ -138,6 +152,15 @@ mod tests {
         assert_eq!(sum.longest_ms(), 50, "the rest of an interrupted run is no silence");
         one.on_reply(end + 10_000 * MS);
         assert_eq!(Silence::new(7, 7).longest_ms(), 0);
+    }
+
+    #[test]
+    fn overlapping_pings_to_a_distant_server_are_no_long_gap() {
+        let mut gaps = Unresponsiveness::new(0, 3000 * MS);
+        for sent_ms in (0..3000).step_by(100) {
+            gaps.on_ping(sent_ms * MS, (sent_ms + 150) * MS);
+        }
+        assert_eq!(gaps.longest_ms(), 150);
     }
 
     #[test]

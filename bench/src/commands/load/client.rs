@@ -235,7 +235,10 @@ impl Client {
     pub(crate) fn ping(&mut self, now: u64) -> Result<(), ClientError> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         self.sent_at = now;
-        self.pinged_at.get_or_insert(now);
+        // A ping behind other requests waits for them.
+        if self.pipeline.is_idle() {
+            self.pinged_at.get_or_insert(now);
+        }
 
         connection.ping();
         connection.flush()
@@ -473,10 +476,10 @@ impl Client {
     }
 }
 
-/// Records how long a ping has waited. Its reply ends no gap, because a server whose log has stalled answers pings.
+/// Records how long a ping has waited.
 fn end_ping(pinged_at: &mut Option<u64>, now: u64, tally: &mut Tally) {
     if let Some(sent) = pinged_at.take() {
-        tally.gaps().on_wait(sent, now);
+        tally.gaps().on_ping(sent, now);
     }
 }
 

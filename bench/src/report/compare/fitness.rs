@@ -80,12 +80,11 @@ fn why_unfit(figures: &Figures) -> Option<String> {
 
 /// Why a run lacks a valid result for some of its members or cells.
 fn why_incomplete(figures: &Figures) -> Option<String> {
-    let members = match figures {
-        Figures::Disks(disks) => return why_cells_are_incomplete(disks),
-        Figures::Load(load) => &load.by_server,
-        Figures::Sweep(sweep) => &sweep.points.last()?.by_server,
-    };
-    members::down(members).map(|down| format!("is incomplete: {down}"))
+    match figures {
+        Figures::Disks(disks) => why_cells_are_incomplete(disks),
+        Figures::Load(load) => members::down(&load.by_server).map(|down| format!("is incomplete: {down}")),
+        Figures::Sweep(_) => None,
+    }
 }
 
 fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {

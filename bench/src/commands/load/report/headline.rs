@@ -175,7 +175,7 @@ mod tests {
         let mut report = report(Some(500.0), |_| ());
         report.longest_silence_ms = 50;
         report.by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
-        assert_eq!(report.headline().1, "server b was down at the end of the run");
+        assert_eq!(report.headline().1, "server b was not serving at the end of the run");
         assert!(problems(&report).is_empty());
     }
 }

@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub latency_by_operation_us: BTreeMap<String, Latency>,
     /// The longest time in which it had a request in flight and sent no reply.
     pub longest_gap_ms: u64,
+    /// The longest time that it took to answer the ping of an idle client.
+    pub longest_ping_ms: u64,
     /// True if it did not serve clients after the run.
     pub down_at_end: bool,
 }
@@ -77,6 +79,7 @@ impl Member {
             latency_us: Latency::of(&all),
             latency_by_operation_us,
             longest_gap_ms: tally.gaps.longest_ms(),
+            longest_ping_ms: tally.gaps.longest_ping_ms(),
             down_at_end: tally.down_at_end,
             ..Member::default()
         }
@@ -104,7 +107,7 @@ impl Member {
 pub(crate) fn down(members: &[Member]) -> Option<String> {
     let names: Vec<String> = members.iter().filter(|member| member.down_at_end).map(Member::name).collect();
     let verb = if names.len() == 1 { "was" } else { "were" };
-    (!names.is_empty()).then(|| format!("{} {verb} down at the end of the run", listed(&names)))
+    (!names.is_empty()).then(|| format!("{} {verb} not serving at the end of the run", listed(&names)))
 }
 
 /// The evidence that a member is slow.

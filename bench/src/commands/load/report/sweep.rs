@@ -194,9 +194,6 @@ impl SweepReport {
         for point in &self.points {
             warnings.extend(point.failures.iter().map(|why| at_rate(point, why)));
         }
-        if let Some(point) = self.points.last() {
-            warnings.extend(members::down(&point.by_server).map(|why| at_rate(point, &why)));
-        }
         if let Some(point) = self.limiting_step() {
             warnings.extend(members::warnings(&point.by_server).iter().map(|why| at_rate(point, why)));
         }
@@ -220,7 +217,12 @@ impl SweepReport {
             )
         });
         let mut failed = self.points.iter().filter(|point| Some(point.asked_per_s) == self.broken_per_s && !point.held);
-        self.incomplete.clone().or_else(|| failed.find_map(|point| point.limit.clone())).or(bottleneck)
+        let limit = failed.find_map(|point| point.limit.clone());
+        let down = self.points.iter().find_map(|point| {
+            Some(format!("{} at {} requests/s", members::down(&point.by_server)?, rate(point.asked_per_s)))
+        });
+
+        self.incomplete.clone().or(down).or(limit).or(bottleneck)
     }
 
     /// The result in one sentence.
@@ -290,7 +292,8 @@ mod tests {
 
     #[test]
     fn a_search_that_the_generator_limited_has_one_verdict() {
-        let (bound, report) = (&Objective::p99(Duration::from_millis(5)), report(Some(500.0), |_| ()));
+        let bound = &Objective::p99(Duration::from_millis(5));
+        let report = report(Some(500.0), |_| ());
         let table = |generator_was_limit| {
             let failed = Point { held: false, generator_was_limit, ..Point::new(&report, 520.0, bound) };
             SweepReport::new((Some(500.0), Some(520.0)), bound, vec![failed], false, report.environment.clone()).table()
@@ -299,6 +302,18 @@ mod tests {
             let table = table(is_limited);
             assert_eq!((table.contains("NOT VALID"), table.contains("sustains")), (is_limited, !is_limited), "{table}");
         }
+    }
+
+    #[test]
+    fn a_search_during_which_a_member_restarted_is_not_valid() {
+        let objective = Objective::p99(Duration::from_millis(5));
+        let report = report(Some(500.0), |_| ());
+        let mut points = vec![Point::new(&report, 400.0, &objective), Point::new(&report, 500.0, &objective)];
+        points[0].by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
+
+        let sweep = SweepReport::new((Some(500.0), None), &objective, points, false, report.environment);
+        let why = sweep.why_not_valid().unwrap();
+        assert!(why.starts_with("server b was not serving"), "{why}");
     }
 
     #[test]

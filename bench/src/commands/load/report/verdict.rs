@@ -155,15 +155,25 @@ impl LoadReport {
         self.longest_unresponsive_ms.filter(|ms| *ms as f64 > OUTAGE_MS)
     }
 
-    /// The members that stopped replying for longer than an outage of the whole ensemble explains.
+    /// The members that stopped replying for longer than the other members explain. A ping needs no other member.
     pub(crate) fn silent_members(&self) -> impl Iterator<Item = &Member> {
         self.by_server.iter().filter(|member| {
-            // One member can stop all clients, if one of its own holds a lock. The others have no gap then.
-            let others = self.by_server.iter().filter(|other| other.host != member.host);
-            let others_ms = others.map(|other| other.longest_gap_ms).max().unwrap_or(0);
-            let shared_ms = self.outage_ms().unwrap_or(0).min(others_ms);
-            member.longest_gap_ms.saturating_sub(shared_ms) as f64 > OUTAGE_MS
+            let own_ms = member.longest_gap_ms.saturating_sub(self.explained_gap_ms(member));
+            own_ms.max(member.longest_ping_ms) as f64 > OUTAGE_MS
         })
+    }
+
+    /// The part of a member's gap in which it may have waited for the leader, or for the end of a general outage.
+    fn explained_gap_ms(&self, member: &Member) -> u64 {
+        let outage_ms = self.outage_ms().unwrap_or(0);
+        let others = self.by_server.iter().filter(|other| other.host != member.host);
+
+        let shared_ms = others.map(|other| match other.role.as_deref() {
+            Some("leader") => other.longest_gap_ms,
+            // One member can stop all clients, if one of its own holds a lock. The others have no gap then.
+            _ => other.longest_gap_ms.min(outage_ms),
+        });
+        shared_ms.max().unwrap_or(0)
     }
 
     /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
@@ -318,6 +328,25 @@ mod tests {
     #[test]
     fn lost_requests_are_no_backlog() {
         assert_eq!(report(Some(500.0), |tally| lost(tally, 100)).backlog_warning(), None);
+    }
+
+    #[test]
+    fn a_frozen_leader_is_named_and_its_waiting_followers_are_not() {
+        let member = |role: &str, longest_ping_ms| Member {
+            host: role.into(),
+            role: Some(role.into()),
+            longest_gap_ms: 1_900,
+            longest_ping_ms,
+            ..Member::default()
+        };
+        let mut report = report(None, |_| ());
+        report.by_server = vec![member("follower", 0), member("leader", 1_900)];
+
+        for silence_ms in [0, 1_900] {
+            report.longest_silence_ms = silence_ms;
+            let silent: Vec<_> = report.silent_members().map(|member| &member.host).collect();
+            assert_eq!(silent, ["leader"]);
+        }
     }
 
     #[test]
