@@ -2,19 +2,21 @@
 
 use corral_net::client::four_letter_word;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer};
-use corral_testkit::{StopGuard, WAIT_MAX, external};
+use corral_testkit::{StopGuard, WAIT_MAX, eventually, external};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+/// The number of clients of a member; `None` while it does not serve.
+fn clients_of(ensemble: &LocalEnsemble, id: u16) -> Option<usize> {
+    let srvr = four_letter_word(ensemble.address(id), "srvr", WAIT_MAX).expect("the member answers");
+    let count = srvr.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<usize>().ok())?;
+    // The connection that asks is one of them.
+    Some(count - 1)
+}
+
 /// The number of clients of each member.
 fn clients(ensemble: &LocalEnsemble) -> Vec<usize> {
-    let count = |address| {
-        let srvr = four_letter_word(address, "srvr", WAIT_MAX).expect("the member answers");
-        let count = srvr.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<usize>().ok());
-        // The connection that asks is one of them.
-        count.expect("it says how many") - 1
-    };
-    ensemble.addresses().into_iter().map(count).collect()
+    (1..=3).map(|id| clients_of(ensemble, id).expect("the member serves")).collect()
 }
 
 /// Each client writes all the time, and keeps its session.
@@ -56,7 +58,16 @@ fn clients_are_spread_over_the_members_again() {
         let rolled = ensemble.tool(&["roll"]);
         let after_roll = clients(&ensemble);
         let left = ensemble.tool(&["roll", "--no-spread"]);
+
+        // A member that restarts quickly gets its clients back by itself, so this one stays down until they have moved.
+        ensemble.tool(&["stop", "3"]).unwrap();
+        eventually("the others have all clients", || {
+            let moved = clients_of(&ensemble, 1)? + clients_of(&ensemble, 2)?;
+            (moved == CLIENTS).then_some(())
+        });
+        ensemble.tool(&["start", "3"]).unwrap();
         let after_left = clients(&ensemble);
+
         // No admin server is at that port.
         let refused = spread(["--admin-port", &ensemble.address(1).port().to_string()]);
         let via = "-c 'exec 3<>/dev/tcp/{host}/$(({port} + 3000)) 4<&0; cat <&4 >&3 & exec cat <&3'";

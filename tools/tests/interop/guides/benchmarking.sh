@@ -14,8 +14,9 @@ prints reboot run zk4 benchmarking powercut '3!d; s/HOST/zk3/; s/#.*/2>\&1 || [ 
 
 for host in zk1 zk2; do on $host sh -ec 'sed -i /^clientPortAddress/d /etc/corral/zoo.cfg; systemctl start corral'; done
 serves zk1 zk2
-prints p99 run zk4 benchmarking '--rate 1000'
+prints p99 run zk4 benchmarking 'multis, reads and lists'
 prints 'no finished run' run zk4 benchmarking /team/bench
 cli zk3 -server zk4:2182 -waitforconnection create /captured &
 prints create run zk4 benchmarking monday.capture
-prints p99 run zk4 benchmarking --fail-if
+prints p99 run zk4 benchmarking 'set.p99 > 5ms'
+prints p99 run zk4 benchmarking 'compare --fail-if'
