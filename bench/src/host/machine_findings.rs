@@ -11,7 +11,8 @@ use super::cpu::Cpu;
 use super::finding::{Finding, Part, note, slow};
 use super::network::NetworkCard;
 use super::storage::Storage;
-use super::system::{Refusal, System};
+use super::system::System;
+use corral_engine::disk::ring_support::RingRefusal;
 use std::cmp::Reverse;
 
 /// A core that wakes up faster than this, in µs, is no finding.
@@ -127,11 +128,11 @@ fn limits(cgroup: &Cgroup, log: &Storage) -> Vec<Finding> {
 
 fn system(system: &System) -> Vec<Finding> {
     let mut found = Vec::new();
-    if let Some(Refusal { why, remedy }) = &system.io_uring_refused {
+    if let Some(RingRefusal { why, remedy }) = &system.io_uring_refused {
         found.push(slow(
             "no-io-uring",
             format!("io_uring does not work: {why}"),
-            "the server writes its log through the page cache with blocking calls, which stall its core thread",
+            "the server writes its log with pwrite, which allows only one write in flight",
             remedy,
         ));
     }

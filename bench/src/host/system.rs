@@ -5,8 +5,9 @@
 use super::root::{Root, field};
 use corral_engine::disk::block::chosen;
 use corral_engine::disk::ring;
+use corral_engine::disk::ring_support::RingRefusal;
 use serde::{Deserialize, Serialize};
-use std::io::{self, ErrorKind};
+use std::io;
 
 /// The kernel, its settings, and the state of the machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -33,18 +34,9 @@ pub(crate) struct System {
     /// Memory that this process may lock, in bytes. `None` is no limit.
     pub locked_memory_bytes: Option<u64>,
     /// Why this process may not use io_uring. `None` if it may.
-    pub io_uring_refused: Option<Refusal>,
+    pub io_uring_refused: Option<RingRefusal>,
     /// Share of the last ten seconds in percent in which some process waited for this.
     pub waited_percent: Waited,
-}
-
-/// Why io_uring does not work.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Refusal {
-    /// What forbids it.
-    pub why: String,
-    /// How to allow it.
-    pub remedy: String,
 }
 
 /// What processes wait for, as in `/proc/pressure`.
@@ -77,7 +69,7 @@ impl System {
             huge_pages: root.text("/sys/kernel/mm/transparent_hugepage/enabled").map(|text| chosen(&text)),
             open_files: limit("Max open files", 1),
             locked_memory_bytes: limit("Max locked memory", 0),
-            io_uring_refused: ring.err().map(|error| who_refuses(root, &error)),
+            io_uring_refused: ring.err().map(|error| RingRefusal::explain(&error, |path| root.text(path))),
             waited_percent: Waited { cpu: waited("cpu"), disk: waited("io"), memory: waited("memory") },
         }
     }
@@ -94,31 +86,11 @@ fn waited_percent(pressure: &str) -> Option<f64> {
     some.split(' ').find_map(|part| part.strip_prefix("avg10="))?.parse().ok()
 }
 
-/// Finds out what forbids io_uring: a setting of the kernel, a filter for system calls, or the kernel's age.
-fn who_refuses(root: &Root, error: &io::Error) -> Refusal {
-    const NEWER: &str = "use Linux 6.1 or newer, with io_uring";
-    let disabled = root.text("/proc/sys/kernel/io_uring_disabled").filter(|value| value != "0");
-    let status = root.text("/proc/self/status").unwrap_or_default();
-    let is_filtered = field(&status, "Seccomp") == Some("2");
-    let (why, remedy) = match (error.kind(), disabled) {
-        (ErrorKind::PermissionDenied, Some(value)) => {
-            (format!("the sysctl kernel.io_uring_disabled is {value}"), "sysctl kernel.io_uring_disabled=0")
-        }
-        (ErrorKind::PermissionDenied | ErrorKind::Unsupported, None) if is_filtered => (
-            "a seccomp filter blocks it, which is the default in containers".into(),
-            "allow io_uring_setup, io_uring_enter and io_uring_register in the container's seccomp profile",
-        ),
-        (ErrorKind::Unsupported, _) => ("the kernel does not support it".into(), NEWER),
-        (ErrorKind::InvalidInput, _) => ("the kernel is too old".into(), NEWER),
-        _ => (error.to_string(), NEWER),
-    };
-    Refusal { why, remedy: remedy.to_owned() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::fs;
+    use std::io::ErrorKind;
 
     #[test]
     fn pressure_is_the_average_of_the_last_ten_seconds() {

@@ -10,7 +10,7 @@ use std::io;
 pub enum Device {
     /// The owner waits in [`Ring::wait`].
     Ring(Ring),
-    /// No write is in flight after a submit. The owner waits in its own poll.
+    /// The owner waits in its own poll.
     Pwrite(Pwrite),
 }
 
@@ -35,6 +35,13 @@ impl Disk for Device {
     fn submit_queued(&mut self) {
         if let Device::Ring(ring) = self {
             ring.submit_queued();
+        }
+    }
+
+    fn depth_max(&self) -> usize {
+        match self {
+            Device::Ring(ring) => ring.depth_max(),
+            Device::Pwrite(pwrite) => pwrite.depth_max(),
         }
     }
 

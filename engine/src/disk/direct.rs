@@ -7,7 +7,7 @@
 use super::aligned::AlignedBuf;
 use super::filesystem::FileSystem;
 use super::{BlockSize, in_place};
-use rustix::fs::{AtFlags, StatxFlags};
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -27,6 +27,21 @@ pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
         return Err(not_direct());
     }
     Ok(is_reported.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))
+}
+
+/// Makes writes to `file` bypass the page cache, if its file system supports that.
+pub(super) fn prefer(file: &File) {
+    if alignment(file).is_ok()
+        && let Ok(flags) = fcntl_getfl(file)
+    {
+        let _ = fcntl_setfl(file, flags | OFlags::DIRECT);
+    }
+}
+
+/// Makes writes to `file` use the page cache. Returns true if they bypassed it before.
+pub(super) fn disable(file: &File) -> bool {
+    let Ok(flags) = fcntl_getfl(file) else { return false };
+    flags.contains(OFlags::DIRECT) && fcntl_setfl(file, flags - OFlags::DIRECT).is_ok()
 }
 
 fn not_direct() -> io::Error {

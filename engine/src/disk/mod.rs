@@ -17,10 +17,9 @@ pub mod place {
     pub use super::opened_dir::*;
 }
 
-use block::BlockDevice;
-use block_size::IoPath;
 use bytes::Bytes;
 use durability::Durability;
+use ring_support::RingRefusal;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -51,6 +50,7 @@ pub mod pwrite;
 pub mod removal;
 pub mod replace_file;
 pub mod ring;
+pub mod ring_support;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated;
 pub mod trial;
@@ -69,7 +69,7 @@ pub enum LogIo {
     UringDirect,
     /// io_uring, through the page cache.
     UringBuffered,
-    /// A blocking `pwrite` through the page cache.
+    /// A blocking `pwrite`. It uses the page cache, unless the mode [prefers direct I/O](WriteMode::prefers_direct).
     Pwrite,
 }
 
@@ -159,6 +159,12 @@ impl WriteMode {
         block: Option<BlockSize>,
         trial: impl FnOnce() -> Option<Trial>,
     ) -> Result<WriteMode, String> {
+        if let Some(io) = io
+            && let Some(feature) = WriteMode::missing_feature(dir, io)
+        {
+            return Err(format!("log.io={io} needs {feature}; use log.io=pwrite"));
+        }
+
         // A seccomp filter may kill a process that tries io_uring.
         let ring = if io == Some(LogIo::Pwrite) { Ok(()) } else { ring::supported() };
         let direct = match direct::test(dir, BlockSize::MAX) {
@@ -171,44 +177,33 @@ impl WriteMode {
         let ignores_dsync = durability.why_unsynced(LogSync::Dsync);
         let wished = io;
         let (io, mut why) = match io {
-            Some(LogIo::UringDirect | LogIo::UringBuffered) if ring.is_err() => {
-                let error = ring.expect_err("just checked");
-                return Err(format!(
-                    "log.io={} needs io_uring, which is not available here ({error}); use log.io=pwrite",
-                    io.expect("just matched")
-                ));
-            }
-            Some(LogIo::UringDirect) if direct.is_err() => {
-                let error = direct.expect_err("just checked");
-                return Err(format!(
-                    "log.io=uring-direct needs O_DIRECT, which does not work in {} ({error}); use \
-                     log.io=uring-buffered or pwrite",
-                    dir.display()
-                ));
-            }
             Some(io) => (io, format!("log.io={io} as configured")),
             None => auto_io(&ring, &direct, ignores_dsync.as_deref()),
         };
-        let mode = (io, sync.unwrap_or_else(|| auto_sync(io, ignores_dsync.is_some())));
-        let mut fastest = mode;
+
+        // A configured `pwrite` stays buffered by default, as the way to avoid both io_uring and direct I/O.
+        let has_direct_pwrite = wished.is_none() && direct.is_ok() && block.is_none_or(|size| size == BlockSize::MAX);
+        let is_direct = io == LogIo::UringDirect || has_direct_pwrite;
+        let preferred = (io, sync.unwrap_or_else(|| auto_sync(is_direct, ignores_dsync.is_some())));
+
+        let mut fastest = preferred;
         if let Some(sync) = sync {
             why.push_str(&format!(", log.sync={sync} as configured"));
-        } else if mode == trial::MODES[0]
+        } else if preferred.1 == LogSync::Dsync
             && let Some(trial) = trial()
         {
-            fastest = trial.fastest(wished);
-            if fastest != mode {
-                why = format!("measured on this disk: {}", trial.figures(fastest));
+            fastest = trial.fastest(if ring.is_ok() { wished } else { Some(LogIo::Pwrite) });
+            if fastest != preferred {
+                let measured = format!("measured on this disk: {}", trial.figures(fastest));
+                why = if ring.is_ok() { measured } else { format!("{why}; {measured}") };
             }
         }
         let (io, sync) = fastest;
-        let reach = match (io, direct) {
-            (LogIo::UringDirect, Ok(needed)) => IoPath::Direct(needed),
-            _ => IoPath::Buffered,
-        };
-        let (block, why_block) = block_size::choose(block, reach, BlockDevice::of(dir).as_ref())?;
+
+        let alignment = if io == LogIo::UringDirect { direct.ok().flatten() } else { None };
+        let (block, why_block) = block_size::choose(block, alignment)?;
         // The largest block size was already tested above.
-        if matches!(reach, IoPath::Direct(_))
+        if io == LogIo::UringDirect
             && block < BlockSize::MAX
             && direct::test(dir, block).is_err_and(|error| direct::is_unsupported(&error))
         {
@@ -217,11 +212,38 @@ impl WriteMode {
                 dir.display()
             ));
         }
+
         let _ = write!(why, "; blocks of {block} B: {why_block}");
         if let Some(unsynced) = durability.why_unsynced(sync) {
             let _ = write!(why, "; NOT DURABLE: {unsynced}, so a power loss loses acknowledged writes");
         }
         Ok(WriteMode { io, sync, block, why })
+    }
+
+    /// What `io` needs but does not get in `dir`, with the reason, such as `io_uring, which is not available here (…)`.
+    pub fn missing_feature(dir: &Path, io: LogIo) -> Option<String> {
+        if io != LogIo::Pwrite
+            && let Err(error) = ring::supported()
+        {
+            return Some(format!("io_uring, which is not available here ({})", RingRefusal::of(&error)));
+        }
+
+        if io == LogIo::UringDirect
+            && let Err(error) = direct::test(dir, BlockSize::MAX)
+            && direct::is_unsupported(&error)
+        {
+            return Some(format!("O_DIRECT, which does not work in {} ({error})", dir.display()));
+        }
+        None
+    }
+
+    /// True if writes bypass the page cache where the file system supports that.
+    pub fn prefers_direct(&self) -> bool {
+        match self.io {
+            LogIo::UringDirect => true,
+            LogIo::UringBuffered => false,
+            LogIo::Pwrite => self.sync == LogSync::Dsync && self.block == BlockSize::MAX,
+        }
     }
 
     /// Opens an existing segment for writing in this mode.
@@ -239,6 +261,8 @@ impl WriteMode {
         let file = OpenOptions::new().write(true).custom_flags(flags).open(path)?;
         if self.io == LogIo::UringDirect {
             direct::alignment(&file)?;
+        } else if self.prefers_direct() && Durability::of(path).why_unsynced(self.sync).is_none() {
+            direct::prefer(&file);
         }
         Ok(file)
     }
@@ -250,14 +274,14 @@ fn auto_io<T>(ring: &io::Result<()>, direct: &io::Result<T>, ignores_dsync: Opti
         (Ok(()), Ok(_), None) => (LogIo::UringDirect, "io_uring and O_DIRECT work here".to_owned()),
         (Ok(()), Ok(_), Some(why)) => (LogIo::Pwrite, why.to_owned()),
         (Ok(()), Err(error), _) => (LogIo::Pwrite, format!("O_DIRECT does not work here ({error})")),
-        (Err(error), ..) => (LogIo::Pwrite, format!("io_uring is not available here ({error})")),
+        (Err(error), ..) => (LogIo::Pwrite, format!("io_uring is not available here ({})", RingRefusal::of(error))),
     }
 }
 
 /// `log.sync=auto`. The kernel passes buffered durable writes to worker threads, which doubles their cost. A blocking
 /// `fdatasync` avoids that.
-fn auto_sync(io: LogIo, ignores_dsync: bool) -> LogSync {
-    if io == LogIo::UringDirect && !ignores_dsync { LogSync::Dsync } else { LogSync::Fdatasync }
+fn auto_sync(is_direct: bool, ignores_dsync: bool) -> LogSync {
+    if is_direct && !ignores_dsync { LogSync::Dsync } else { LogSync::Fdatasync }
 }
 
 /// One write of the log. It completes when all of `data` is durable at `offset` of `file`.
@@ -309,6 +333,11 @@ pub trait Disk {
     /// Starts writes that were only queued so far, for a caller that has other work before it waits.
     fn submit_queued(&mut self) {}
 
+    /// The largest number of writes in flight that is useful for this device.
+    fn depth_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// Returns true if a completion is known and not yet collected. Does not ask the kernel.
     fn has_completions(&self) -> bool;
 
@@ -328,10 +357,7 @@ mod tests {
         assert_eq!(auto_io(&works(), &works(), Some("it ignores dsync")), (LogIo::Pwrite, "it ignores dsync".into()));
         assert_eq!(auto_io(&works(), &refused(), None).0, LogIo::Pwrite);
         assert_eq!(auto_io(&refused(), &works(), None).0, LogIo::Pwrite);
-        assert_eq!(
-            [false, true].map(|ignores| auto_sync(LogIo::UringDirect, ignores)),
-            [LogSync::Dsync, LogSync::Fdatasync]
-        );
-        assert!([LogIo::UringBuffered, LogIo::Pwrite].iter().all(|io| auto_sync(*io, false) == LogSync::Fdatasync));
+        assert_eq!([false, true].map(|ignores| auto_sync(true, ignores)), [LogSync::Dsync, LogSync::Fdatasync]);
+        assert_eq!(auto_sync(false, false), LogSync::Fdatasync);
     }
 }

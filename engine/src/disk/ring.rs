@@ -7,6 +7,9 @@
 //! loses wake-ups with `DEFER_TASKRUN`, and an eventfd takes 10 to 15 % longer for one client.) A few sockets can be
 //! watched by the ring itself ([`Ring::watch`]), which saves the way through epoll.
 //!
+//! Kernels before 6.1 lack these flags. There the ring has none, and is used only for writes, syncs and the one-shot
+//! poll. Completions then interrupt the thread, and appear in the queue without a system call.
+//!
 //! **Invariants**: the memory and the file of a write stay alive until its completion was collected; a short
 //! write is an error (a block is written completely or not at all); if the mode needs a sync after a write, the
 //! write is reported only after the sync has succeeded.
@@ -112,7 +115,18 @@ pub fn supported() -> io::Result<()> {
 }
 
 fn build(entries: u32) -> io::Result<IoUring> {
-    IoUring::builder().setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().build(entries)
+    let ring = match IoUring::builder().setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().build(entries)
+    {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => IoUring::new(entries)?,
+        built => built?,
+    };
+
+    // A wait with a timeout needs the first feature. The second rules out the early implementation, whose workers
+    // were kernel threads.
+    if !ring.params().is_feature_ext_arg() || !ring.params().is_feature_native_workers() {
+        return Err(io::Error::from_raw_os_error(libc::EINVAL));
+    }
+    Ok(ring)
 }
 
 impl Ring {
@@ -131,17 +145,32 @@ impl Ring {
         })
     }
 
+    /// Confines the kernel's io_uring workers to the CPUs that the calling thread may use now.
+    ///
+    /// # Errors
+    /// The error of the system call.
+    pub fn confine_workers(&self) -> io::Result<()> {
+        // SAFETY: a CPU set is an array of integers, and zeros are the empty set.
+        let mut cpus: libc::cpu_set_t = unsafe { std::mem::zeroed() };
+        // SAFETY: the kernel writes at most the given size.
+        if unsafe { libc::sched_getaffinity(0, size_of_val(&cpus), &raw mut cpus) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+
+        self.ring.submitter().register_iowq_aff(&cpus)
+    }
+
     /// Tells this ring from the others.
     pub fn id(&self) -> RingId {
         self.id
     }
 
     /// From now on, an event of this socket ends [`Ring::wait`]. The events are edge-triggered, and the first one comes at once.
-    /// `None` if enough sockets are watched already.
+    /// `None` if enough sockets are watched already, or the kernel is older than 6.1.
     ///
     /// The kernel keeps the socket open until [`Ring::unwatch`], also when the descriptor is closed.
     pub fn watch(&mut self, socket: RawFd, number: u32) -> Option<WatchId> {
-        if self.watched.len() == WATCHED_MAX {
+        if self.watched.len() == WATCHED_MAX || !self.ring.params().is_setup_single_issuer() {
             return None;
         }
         let id = WatchId(SOCKET_BIT | next_number());

@@ -139,6 +139,17 @@ pub(super) fn find_missing(layout: &DataLayout, found: Found) -> Result<Option<M
     }
 }
 
+/// The refusal to start, if the other directory of `layout` shows that `dir` should hold a part of the history.
+pub fn missing_volume(layout: &DataLayout, dir: &Path) -> Option<StorageError> {
+    let found = identities(&layout.data_dir, &layout.log_home, &layout.log_dir()).ok()?;
+    if layout.accept_loss.is_some() || find_log_in_data_dir(layout, found.0).ok()?.is_some() {
+        return None;
+    }
+
+    let missing = find_missing(layout, found).ok()??;
+    (missing.dir == dir).then_some(StorageError::Refused { path: missing.dir, why: missing.why })
+}
+
 /// The message for the missing log of history `own`: where it belongs and what a start without it would lose.
 pub(super) fn missing_log_message(layout: &DataLayout, own: Identity) -> Result<String, StorageError> {
     let since = newest_snapshot(layout)?.map_or(String::new(), |start| format!(" after {start}"));

@@ -42,6 +42,7 @@ pub mod scrub;
 pub mod superseded;
 pub mod truncation;
 
+pub use directory_check::missing_volume;
 pub use layout::DataLayout;
 pub use snapshot_dir::SnapshotDir;
 pub use stored::{Hold, StoredHistory, find_log};

@@ -216,9 +216,9 @@ impl<D: Disk> Log<D> {
         Log {
             group: GroupCommit::new(recovered.last, options.mode.block, options.group_commit_delay),
             dir: options.dir.clone(),
+            depth: depth(options).min(disk.depth_max()),
             disk,
             supply,
-            depth: depth(options),
             current: None,
             end: recovered.end,
             end_crc: recovered.end_crc,
@@ -624,7 +624,8 @@ impl Log<Device> {
                 Device::Ring(ring) if !ring.has_completions() => {
                     ring.wait_for_write().map_err(StorageError::io("wait for a write to", &self.dir))?;
                 }
-                _ => {}
+                Device::Ring(_) => {}
+                Device::Pwrite(pwrite) => pwrite.wait_for_write(),
             }
             self.complete(|_| ())?;
             if let Some(refusal) = self.refusal.take() {

@@ -314,7 +314,7 @@ pub const KEYS: &[Key] = &[
         "starts even though part of the data is missing or stale, and loses the writes that only that part held"),
     supported("log.pipelineDepth", Kind::Int(1, 8), "2", "maximum number of log writes in flight"),
     supported("log.blockBytes", Kind::OneOf(&["auto", "512", "1024", "2048", "4096"]), "auto",
-        "block size of log writes in bytes; auto is the physical block size of the device, at most 4096"),
+        "block size of log writes in bytes; auto is 4096"),
     supported("log.groupCommitDelayUs", Kind::Int(0, 1_000_000), "0",
         "group commit delay: microseconds that a log write waits for more transactions"),
 

@@ -47,8 +47,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Ok(())
     }
 
-    /// Returns true if there is a batch to write, and this core can do nothing else meanwhile. Then all messages leave before
-    /// it. Otherwise the disks of a leader and its learners would work one after the other.
+    /// Returns true if there is a batch for `pwrite`. All messages leave before it, because the call blocks this core on
+    /// a standalone server.
     pub(super) fn has_blocking_log_write(&self) -> bool {
         self.options.log.mode.io == LogIo::Pwrite && !self.log().group.is_empty()
     }

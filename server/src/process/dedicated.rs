@@ -57,9 +57,36 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
     if let Some((disk, node)) = BlockDevice::of(log_dir).as_ref().and_then(BlockDevice::attached_disk) {
         let near = std::fs::read_to_string(format!("/sys/devices/system/node/node{node}/cpulist")).unwrap_or_default();
         let writer = granted.processors.first().map_or(allowed, |first| set_of([*first]));
-        numa_advice(disk, node, near.trim(), &writer).into_iter().for_each(|advice| tracing::info!("{advice}"));
+        // Without `cpu.pin`, this process must not try to change its affinity.
+        let is_usable =
+            |cpu: &usize| if wanted.processors.is_empty() { allowed.is_set(*cpu) } else { !is_refused(cpu) };
+        let near = listed(processors::parse(near.trim()).into_iter().flatten().filter(is_usable));
+        if let Some(advice) = numa_advice(disk, node, &near, &writer) {
+            tracing::info!("{advice}");
+        }
+    }
+
+    if let Some((first, second)) = siblings(&granted.processors, threads_of_core) {
+        tracing::info!(
+            "cpu.pin: CPUs {first} and {second} are SMT siblings, so their threads share one physical core; prefer \
+             CPUs of different cores (lscpu -e)"
+        );
     }
     granted
+}
+
+/// The CPUs on the same physical core as `cpu`, including itself.
+fn threads_of_core(cpu: usize) -> Vec<usize> {
+    let list = std::fs::read_to_string(format!("/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list"));
+    processors::parse(list.unwrap_or_default().trim()).unwrap_or_default()
+}
+
+/// The first two of the `pinned` CPUs that share a physical core.
+fn siblings(pinned: &[usize], threads_of_core: impl Fn(usize) -> Vec<usize>) -> Option<(usize, usize)> {
+    pinned.iter().find_map(|&cpu| {
+        let sibling = threads_of_core(cpu).into_iter().find(|other| *other != cpu && pinned.contains(other))?;
+        Some((cpu, sibling))
+    })
 }
 
 /// Keeps all memory from being swapped out, also what is allocated later. Memory that is never used takes no room.
@@ -93,6 +120,13 @@ fn numa_advice(disk: &str, node: u64, near: &str, writer: &CpuSet) -> Option<Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_threads_of_one_core_are_found() {
+        let threads_of_core = |cpu| vec![cpu & !1, cpu | 1];
+        assert_eq!(siblings(&[2, 4, 5], threads_of_core), Some((4, 5)));
+        assert_eq!(siblings(&[0, 2], threads_of_core), None);
+    }
 
     #[test]
     fn the_advice_names_the_processors_near_the_disk() {

@@ -15,12 +15,12 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};
 use corral_engine::disk::removal;
 use corral_engine::disk::replace_file::sync_dir;
-use corral_engine::disk::trial::{MODES, Trial};
+use corral_engine::disk::trial::{self, Trial};
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::layout::LOG_DIR;
-use corral_engine::history::{DataLayout, History, check_usable, log_location};
+use corral_engine::history::{DataLayout, History, check_usable, log_location, missing_volume};
 use rand::{Rng, SeedableRng};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -48,7 +48,10 @@ impl Store {
         let volumes = volumes(&layout);
         let (mut locks, mut made) = (Vec::new(), Vec::new());
         for dir in volumes.each() {
-            if make(dir, config.datadir_autocreate)? {
+            // A directory that cannot be created is usually below the mount point of a disk that is not mounted.
+            let is_new = make(dir, config.datadir_autocreate)
+                .map_err(|error| if dir.is_dir() { error } else { missing_volume(&layout, dir).unwrap_or(error) })?;
+            if is_new {
                 made.push(dir.to_path_buf());
             }
             locks.push(lock(dir, &layout.log_home)?);
@@ -185,13 +188,19 @@ impl ChosenMode {
         let mode = &self.mode;
         if let Some(why) = &self.failed {
             tracing::info!("the log's disk could not be measured ({why}); this is tried again at the next start");
-        } else if self.trial.is_none() && config.log.io == Choice::Auto && mode.io == LogIo::Pwrite {
+        }
+
+        let has_measured_io_uring = self.trial.is_some() && trial::modes() == trial::MODES;
+        if config.log.io == Choice::Auto && mode.io == LogIo::Pwrite && !has_measured_io_uring {
             tracing::warn!("the log is written with pwrite, not with io_uring: {}", mode.why);
         }
         let Some(trial) = self.trial.as_ref().filter(|_| self.is_new) else { return };
         let chosen = (mode.io, mode.sync);
-        let others =
-            if chosen == MODES[0] { "; no other mode is clearly faster" } else { ", so the log uses this mode" };
+        let others = if chosen == trial::modes()[0] {
+            "; no other mode is clearly faster"
+        } else {
+            ", so the log uses this mode"
+        };
         tracing::info!("measured the log's disk: {}{others}", trial.figures(chosen));
         if let Err(error) = trial.keep(&RealFiles, log_home) {
             tracing::warn!("{error}; the log's disk is measured again at the next start");

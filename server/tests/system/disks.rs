@@ -39,6 +39,11 @@ fn a_failing_ext4_stops_the_server_and_loses_nothing() {
 }
 
 #[test]
+fn a_failing_ext4_under_direct_pwrite_stops_the_server_and_loses_nothing() {
+    failing_disk("ext4", &["log.io=pwrite", "log.sync=dsync"]);
+}
+
+#[test]
 fn a_failing_ext4_under_pwrite_stops_the_server_and_loses_nothing() {
     failing_disk("ext4", &["log.io=pwrite", "log.sync=fdatasync"]);
 }
@@ -170,7 +175,16 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
 
 #[test]
 fn a_leader_whose_log_disk_hangs_hands_over() {
-    let (images, ensemble) = on_small_disks("");
+    hanging_leader("");
+}
+
+#[test]
+fn a_leader_whose_pwrite_hangs_hands_over() {
+    hanging_leader("log.io=pwrite\nlog.sync=dsync");
+}
+
+fn hanging_leader(settings: &str) {
+    let (images, ensemble) = on_small_disks(settings);
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(100);
     let hanging = ensemble.leader();
@@ -183,22 +197,17 @@ fn a_leader_whose_log_disk_hangs_hands_over() {
     ensemble.check(&writers.finish());
 }
 
-/// Regression: with `pwrite`, the followers got a proposal when the leader's own write had ended, so a write took two of them.
-#[expect(clippy::disallowed_methods, reason = "a client waits for its reply meanwhile")]
+/// Regression: with `pwrite`, the leader's disk delayed every commit.
 #[test]
-fn a_leader_proposes_before_its_write_blocks() {
-    const VALUE: &[u8] = b"while the leader's disk hangs";
-    let (images, ensemble) = on_small_disks("log.io=pwrite");
+fn a_leader_commits_while_its_pwrite_blocks() {
+    let (images, ensemble) = on_small_disks("log.io=pwrite\nsyncLimit=1000");
     let leader = ensemble.leader();
-    let mut client = connect(&[ensemble.address(leader)]);
+    let mut client = connect(&[ensemble.address(leader % 3 + 1)]);
+
     images[leader - 1].freeze();
-    let writer = std::thread::spawn(move || create(&mut client, "/a", VALUE));
-    let has_it =
-        |segment: &PathBuf| std::fs::read(segment).unwrap_or_default().windows(VALUE.len()).any(|it| it == VALUE);
-    eventually("a follower has logged it", || segments(images[leader % 3].path()).into_iter().find(has_it));
+    let created = create(&mut client, "/a", b"");
     images[leader - 1].thaw();
-    // Another member may lead by now, so the reply may be lost.
-    let _ = writer.join().unwrap();
+    created.unwrap();
 }
 
 /// With `data=journal`, ext4 accepts O_DIRECT, but writes through the page cache. So does tmpfs.

@@ -45,9 +45,48 @@ fn without_io_uring_the_log_is_written_with_pwrite() {
         let server = Server::run(with_fault(&command(dir.path(), &[]), calls, &format!("error={error}")));
         create(&mut server.client(), "/a", b"").unwrap();
         assert_eq!(server.metric("zk_log_io_uring"), 0.0, "{calls} {error}");
+        assert!(server.banner.contains("pwrite / dsync"), "{}", server.banner);
         let warnings = server.log_text().lines().filter(|line| line.contains("pwrite")).count();
         assert_eq!(warnings, 1, "{}", server.log_text());
     }
+}
+
+/// Every other `io_uring_setup` fails, namely each attempt with the flags of Linux 6.1.
+#[test]
+fn io_uring_works_without_the_newer_flags() {
+    let dir = temp_dir();
+    let server = Server::run(with_fault(&command(dir.path(), &[]), "io_uring_setup", "error=EINVAL:when=1+2"));
+
+    for number in 0..20 {
+        create(&mut server.client(), &format!("/n{number}"), b"").unwrap();
+    }
+    assert_eq!(server.metric("zk_log_io_uring"), 1.0);
+}
+
+#[test]
+fn without_io_uring_the_trial_runs_once_and_the_cause_is_named() {
+    let dir = temp_dir();
+    for is_first in [true, false] {
+        let server = command(dir.path(), &["log.measure=true"]);
+        let log = Server::run(with_fault(&server, "io_uring_setup", "error=EINVAL")).log_text();
+
+        assert!(log.contains("the kernel is too old; to enable it: "), "{log}");
+        assert_eq!(log.contains("measured the log's disk"), is_first, "{log}");
+    }
+}
+
+/// Regression: the message was "cannot create the directory: Permission denied", which invites a `chown`.
+#[test]
+fn an_unmounted_log_disk_is_named_although_its_mount_point_is_not_writable() {
+    let dir = temp_dir();
+    let volume = temp_dir();
+    let log = volume.path().join("corral");
+    let setting = format!("dataLogDir={}", log.display());
+    create(&mut Server::start(dir.path(), &[&setting]).client(), "/a", b"").unwrap();
+
+    fs::remove_dir_all(log).unwrap();
+    let server = with_fault(&command(dir.path(), &[&setting]), "/^mkdir", "error=EACCES");
+    fails_with_one_line(server, "the log is missing");
 }
 
 /// Regression: the second thread was made with a function that panics.

@@ -40,6 +40,7 @@ use analysis::report::Failure;
 use jiff::Timestamp;
 use plan::Server;
 use plan::sampling::{Sampling, WRITES_PER_ROUND};
+use run::availability::skip_unavailable;
 use run::comparison::Comparison;
 use run::live::Live;
 use run::measurement;
@@ -142,6 +143,8 @@ fn compare(
 ) -> DisksReport {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
+
+    let (plan, skipped) = &if hosts.is_none() { skip_unavailable(plan) } else { (plan.clone(), Vec::new()) };
     let testbed = hosts.map_or_else(|| Testbed::Local(TargetDirs::new(&plan.cells, plan.is_steady)), Testbed::Remote);
     let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
     let passes = comparison.passes();
@@ -169,7 +172,12 @@ fn compare(
     let report = |comparison: &Comparison<'_>| {
         let (environment, hosts) = comparison.testbed.machines();
         let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
-        DisksReport { cpu_busy_percent, load_average, ..comparison.report(environment, hosts) }
+        DisksReport {
+            cpu_busy_percent,
+            load_average,
+            skipped: skipped.clone(),
+            ..comparison.report(environment, hosts)
+        }
     };
     let checkpoint = |comparison: &Comparison<'_>| {
         let why_interrupted = Some("the process was killed, or is still running".to_owned());

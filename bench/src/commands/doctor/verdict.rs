@@ -7,7 +7,7 @@ use super::other_writers::OtherWriters;
 use crate::commands::probe::diagnostics::Diagnostics;
 use crate::host::finding::{Finding, Part, Severity, loss, note, slow, sort};
 use corral_engine::disk::durability::Durability;
-use corral_engine::disk::{LogIo, LogSync, WriteMode};
+use corral_engine::disk::{LogSync, WriteMode};
 use serde::{Deserialize, Serialize};
 
 /// Differences below this part of the floor, or below so many µs, are noise.
@@ -123,11 +123,11 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
         );
     }
     let has_cause = known.iter().any(|one| matches!(one.id.as_str(), "no-io-uring" | "journaled-data" | "in-memory"));
-    (mode.io != LogIo::UringDirect && !has_cause).then(|| {
+    (!mode.prefers_direct() && !has_cause).then(|| {
         slow(
             "buffered-log",
             format!("the log is written through the page cache: {}", mode.why),
-            "the core thread that writes the log blocks until the disk has finished",
+            "each write is copied, and only one is in flight",
             "use a file system with direct I/O for the log, such as ext4 or XFS",
         )
     })
@@ -196,7 +196,7 @@ pub(crate) mod tests {
     use crate::commands::probe::diagnostics::ModeStats;
     use crate::commands::probe::figures::Floor;
     use crate::statistics::omission::StalledTime;
-    use corral_engine::disk::BlockSize;
+    use corral_engine::disk::{BlockSize, LogIo};
 
     /// A quiet machine: half of a commit is the flush.
     pub(crate) fn measured() -> Measured {

@@ -21,7 +21,7 @@ use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::trial::Trial;
-use corral_engine::disk::{BlockSize, LogIo, WriteMode, bulk, in_place};
+use corral_engine::disk::{BlockSize, WriteMode, bulk, in_place};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
@@ -134,7 +134,7 @@ impl<'a> Files<'a> {
         if let Some(why) = self.durability.why_unsynced(cell.sync).filter(|_| cell.is_durable()) {
             return Err(why);
         }
-        let direct = cell.io == LogIo::UringDirect;
+        let direct = mode(cell).prefers_direct();
         let (path, at) = match cell.state {
             State::Grow | State::Prealloc => {
                 let path = self.dir.path().join(cell.state.name());
@@ -168,7 +168,7 @@ impl<'a> Files<'a> {
         if state == State::Recycled {
             drop_cache(&file);
         }
-        if let Some(written) = self.written.get_mut(&(state, cell.io == LogIo::UringDirect)) {
+        if let Some(written) = self.written.get_mut(&(state, mode(cell).prefers_direct())) {
             written.next = at.next_multiple_of(CELL_ALIGN);
         } else {
             let _ = fs::remove_file(path);

@@ -71,7 +71,7 @@ pub(crate) const LARGE_BYTES: usize = 65_536;
 const SIZES: [usize; 3] = [512, FLOOR_BYTES, LARGE_BYTES];
 const DEPTHS: [usize; 4] = [1, 2, 4, 8];
 
-/// The two modes that `log.io=auto` picks on most disks: with io_uring, and without.
+/// The two modes that `log.io=auto` picks on most disks: with direct I/O, and without.
 pub(crate) const MAIN: [(LogIo, LogSync); 2] =
     [(LogIo::UringDirect, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
 
@@ -197,7 +197,8 @@ impl Plan {
 
     /// One round for the floor alone: all modes that `log.io=auto` may pick, at one size, and an echo.
     pub(crate) fn floor(bytes: usize) -> Plan {
-        let items = with_paced(&trial::MODES.map(|mode| one_at_a_time(mode, bytes))).chain([Item::Echo]).collect();
+        let cells: Vec<Cell> = trial::modes().iter().map(|mode| one_at_a_time(*mode, bytes)).collect();
+        let items = with_paced(&cells).chain([Item::Echo]).collect();
         Plan { items, rounds: 1, time: Duration::from_millis(50) }
     }
 

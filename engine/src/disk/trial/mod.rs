@@ -20,13 +20,13 @@
 mod times;
 mod writes;
 
-pub use times::{MODES, Mode};
+pub use times::{MODES, Mode, PWRITE_MODES};
 
-use super::LogIo;
 use super::block::BlockDevice;
 use super::files::Files;
 use super::filesystem::FileSystem;
 use super::metadata_file::MetadataFile;
+use super::{LogIo, ring};
 use crate::error::StorageError;
 use std::fmt::Write as _;
 use std::io;
@@ -39,7 +39,12 @@ pub const FILE: &str = "corral-log-speed";
 
 const VERSION: &str = "1";
 
-/// The times of a disk in each of [`MODES`].
+/// The modes that a trial compares in this process, the most wanted one first.
+pub fn modes() -> &'static [Mode] {
+    if ring::supported().is_ok() { &MODES } else { &PWRITE_MODES }
+}
+
+/// The times of a disk in each of the [`modes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
     /// The file system and the device that were tried.
@@ -53,16 +58,20 @@ impl Trial {
     /// # Errors
     /// The I/O error.
     pub fn run(dir: &Path) -> io::Result<Trial> {
-        Ok(Trial { location: location(dir), times: Times::measure(&mut Writes::open(dir)?)? })
+        let modes = modes();
+        let times = Times::measure(&mut Writes::open(dir, modes)?, modes)?;
+        Ok(Trial { location: location(dir), times })
     }
 
-    /// The trial that is kept in `home`, if `dir` is still on the same device.
+    /// The trial that is kept in `home`, if `dir` is still on the same device and the same modes are available.
     pub fn kept(home: &Path, dir: &Path) -> Option<Trial> {
         let note = MetadataFile::read(home, FILE).ok()??;
         let text = |name: &str| note.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
-        let [one, other, last] = MODES.map(times);
-        let trial = Trial { location: text("place")?, times: Times([one?, other?, last?]) };
+
+        let modes = modes();
+        let rounds = modes.iter().copied().map(times).collect::<Option<_>>()?;
+        let trial = Trial { location: text("place")?, times: Times { modes, rounds } };
         (text("version")? == VERSION && trial.location == location(dir)).then_some(trial)
     }
 
@@ -77,24 +86,25 @@ impl Trial {
     /// [`StorageError::Io`]. The disk is then tried again at the next start.
     pub fn keep(&self, files: &dyn Files, home: &Path) -> Result<(), StorageError> {
         let mut lines = format!("version={VERSION}\nplace={}\n", self.location);
-        for (mode, times) in MODES.into_iter().zip(&self.times.0) {
+        for (mode, times) in self.times.modes.iter().copied().zip(&self.times.rounds) {
             let times: Vec<String> = times.iter().map(u32::to_string).collect();
             let _ = writeln!(lines, "{}={}", name(mode), times.join(","));
         }
         MetadataFile::write(files, home, FILE, &lines)
     }
 
-    /// The mode for the log: the first of [`MODES`], unless another one is clearly faster. `io` allows only the modes that write
+    /// The mode for the log: the first of the [`modes`], unless another one is clearly faster. `io` allows only the modes that write
     /// like that.
     pub fn fastest(&self, io: Option<LogIo>) -> Mode {
         self.times.fastest(io)
     }
 
-    /// What a write takes in this mode and, if that is another one, in the first of [`MODES`].
+    /// What a write takes in this mode and, if that is another one, in the first of the [`modes`].
     pub fn figures(&self, mode: Mode) -> String {
         let us = |mode| self.times.median_us(mode).unwrap_or_default();
+        let wanted = self.times.modes[0];
         let first =
-            if mode == MODES[0] { String::new() } else { format!(", and {} us with {}", us(MODES[0]), name(MODES[0])) };
+            if mode == wanted { String::new() } else { format!(", and {} us with {}", us(wanted), name(wanted)) };
         format!("a write takes {} us with {}{first}", us(mode), name(mode))
     }
 }
@@ -123,8 +133,9 @@ mod tests {
     use super::*;
     use std::fs;
 
-    fn trial(dir: &Path) -> Trial {
-        Trial { location: location(dir), times: Times([vec![4000; 11], vec![1600; 11], vec![1700; 11]]) }
+    fn trial(dir: &Path, modes: &'static [Mode]) -> Trial {
+        let rounds = [4000, 1600, 1700].map(|us| vec![us; 11])[..modes.len()].to_vec();
+        Trial { location: location(dir), times: Times { modes, rounds } }
     }
 
     #[test]
@@ -132,7 +143,7 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (dir, file) = (dir.path(), dir.path().join(FILE));
         assert_eq!(Trial::kept(dir, dir), None);
-        let trial = trial(dir);
+        let trial = trial(dir, modes());
         trial.keep(&RealFiles, dir).unwrap();
         assert_eq!(Trial::kept(dir, dir), Some(trial.clone()));
         assert_eq!(Trial::kept(dir, Path::new("/proc")), None, "the log is elsewhere now");
@@ -151,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_figures_name_the_gain() {
-        let trial = trial(Path::new("."));
+        let trial = trial(Path::new("."), &MODES);
         let mode = trial.fastest(None);
         let expected = "a write takes 1600 us with uring-direct/fdatasync, and 4000 us with uring-direct/dsync";
         assert_eq!((mode, trial.figures(mode).as_str()), (MODES[1], expected));

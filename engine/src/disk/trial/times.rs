@@ -3,7 +3,7 @@
 //! The modes are interleaved, so that noise from other programs affects them equally. Each round contributes its median
 //! latency, because one stall says nothing about a mode.
 //!
-//! **Invariants**: no clock and no file. The same times always give the same answer. The first of [`MODES`] stays unless
+//! **Invariants**: no clock and no file. The same times always give the same answer. The first mode stays unless
 //! another one is clearly faster.
 //!
 //! **Not here**: the writes themselves ([`super::writes`]), and where their times are kept ([`super`]).
@@ -23,9 +23,13 @@ pub const MODES: [Mode; 3] = [
     (LogIo::Pwrite, LogSync::Fdatasync),
 ];
 
-/// How much of the time of a more wanted mode each mode may take to replace it. While `pwrite` waits for the disk, nothing else
-/// happens on its core. So it must be much faster.
-const PART_MAX: [f64; MODES.len()] = [1.0, 0.8, 0.5];
+/// The same without io_uring: direct and buffered writes.
+pub const PWRITE_MODES: [Mode; 2] = [(LogIo::Pwrite, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
+
+/// How much of the time of a more wanted mode another may take to replace it.
+const PART_MAX: f64 = 0.8;
+/// `pwrite` has only one write in flight, so it must be much faster to replace io_uring.
+const PWRITE_PART_MAX: f64 = 0.5;
 
 const ROUNDS: usize = 11;
 /// With fewer rounds, luck could decide.
@@ -36,29 +40,35 @@ const TURN: Duration = Duration::from_millis(30);
 /// No round begins after this time.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// A disk that writes blocks in all of [`MODES`].
+/// A disk that writes blocks in several modes.
 pub(super) trait TimedDisk {
     /// Writes a block in a mode, which is named by its index. Returns how long it took until the block was durable.
     fn write(&mut self, mode: usize) -> io::Result<Duration>;
 }
 
-/// For each of [`MODES`], the median time of a write in each round, in µs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Times(pub(super) [Vec<u32>; MODES.len()]);
+/// The results of the modes that were compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Times {
+    pub(super) modes: &'static [Mode],
+    /// For each mode, the median time of a write in each round, in µs.
+    pub(super) rounds: Vec<Vec<u32>>,
+}
 
 impl Times {
     /// Measures for about a second, or less if the disk is fast.
     ///
     /// # Errors
     /// The error of the first write that failed.
-    pub(super) fn measure(disk: &mut impl TimedDisk) -> io::Result<Times> {
-        let (mut times, mut spent) = (Times::default(), Duration::ZERO);
+    pub(super) fn measure(disk: &mut impl TimedDisk, modes: &'static [Mode]) -> io::Result<Times> {
+        let mut times = Times { modes, rounds: vec![Vec::new(); modes.len()] };
+        let mut spent = Duration::ZERO;
+
         for round in 0..ROUNDS {
             if spent >= LIMIT {
                 break;
             }
-            for turn in 0..MODES.len() {
-                let mode = (round + turn) % MODES.len();
+            for turn in 0..modes.len() {
+                let mode = (round + turn) % modes.len();
                 // This one pays for the change of the mode, and does not count.
                 let mut elapsed = disk.write(mode)?;
                 let mut writes = Vec::new();
@@ -68,7 +78,7 @@ impl Times {
                     writes.push(took.as_micros().try_into().unwrap_or(u32::MAX));
                 }
                 spent += elapsed;
-                times.0[mode].extend(median(&writes));
+                times.rounds[mode].extend(median(&writes));
             }
         }
         Ok(times)
@@ -76,21 +86,23 @@ impl Times {
 
     /// The mode in which a disk with these times gets the log's writes. `io` allows only the modes that write like that.
     pub(super) fn fastest(&self, io: Option<LogIo>) -> Mode {
-        let allowed = (0..MODES.len()).filter(|mode| io.is_none_or(|io| MODES[*mode].0 == io));
+        let allowed = (0..self.modes.len()).filter(|mode| io.is_none_or(|io| self.modes[*mode].0 == io));
         let best = allowed.reduce(|best, other| if self.is_clearly_faster(other, best) { other } else { best });
-        MODES[best.unwrap_or(0)]
+        self.modes[best.unwrap_or(0)]
     }
 
     /// The median time of a write in µs. `None` without any rounds.
     pub(super) fn median_us(&self, mode: Mode) -> Option<u32> {
-        median(&self.0[MODES.iter().position(|one| *one == mode)?])
+        median(&self.rounds[self.modes.iter().position(|one| *one == mode)?])
     }
 
     fn is_clearly_faster(&self, one: usize, other: usize) -> bool {
-        let rounds = self.0[one].iter().zip(&self.0[other]);
+        let rounds = self.rounds[one].iter().zip(&self.rounds[other]);
         let (count, lost) = (rounds.len(), rounds.filter(|(one, other)| one >= other).count());
-        let Some((time, limit)) = median(&self.0[one]).zip(median(&self.0[other])) else { return false };
-        count >= ROUNDS_MIN && lost <= count / 10 && f64::from(time) <= f64::from(limit) * PART_MAX[one]
+        let Some((time, limit)) = median(&self.rounds[one]).zip(median(&self.rounds[other])) else { return false };
+
+        let part_max = if self.modes[one].0 == self.modes[other].0 { PART_MAX } else { PWRITE_PART_MAX };
+        count >= ROUNDS_MIN && lost <= count / 10 && f64::from(time) <= f64::from(limit) * part_max
     }
 }
 
@@ -146,7 +158,7 @@ mod tests {
     }
 
     fn fastest(us: [f64; 3], seed: u64) -> Mode {
-        Times::measure(&mut Simulated::new(us, seed)).unwrap().fastest(None)
+        Times::measure(&mut Simulated::new(us, seed), &MODES).unwrap().fastest(None)
     }
 
     #[test]
@@ -155,6 +167,14 @@ mod tests {
             assert_eq!(fastest([4000.0, 1600.0, 1650.0], seed), FLUSH, "durable writes are slow");
             assert_eq!(fastest([1000.0, 3000.0, 3050.0], seed), DSYNC, "flushes are slow");
             assert_eq!(fastest([3000.0, 3100.0, 200.0], seed), PWRITE, "the kernel wakes this process up late");
+        }
+    }
+
+    #[test]
+    fn without_io_uring_direct_writes_stay_unless_buffered_ones_are_clearly_faster() {
+        for (buffered_us, expected) in [(950.0, PWRITE_MODES[0]), (600.0, PWRITE)] {
+            let times = Times::measure(&mut Simulated::new([1000.0, buffered_us, 0.0], 1), &PWRITE_MODES).unwrap();
+            assert_eq!(times.fastest(None), expected);
         }
     }
 
@@ -171,7 +191,7 @@ mod tests {
     fn noise_changes_nothing() {
         let wrong = (0..400).filter(|seed| {
             let mut disk = Simulated { jitter: 3.0, neighbour: 10.0, ..Simulated::new([200.0; 3], *seed) };
-            Times::measure(&mut disk).unwrap().fastest(None) != DSYNC
+            Times::measure(&mut disk, &MODES).unwrap().fastest(None) != DSYNC
         });
         assert!(wrong.count() <= 12, "equal modes differ by luck only");
     }
@@ -181,7 +201,7 @@ mod tests {
         for (ms, decides) in [(0.05, true), (8.0, true), (15.0, true), (100.0, false)] {
             let us = ms * 1000.0;
             let mut disk = Simulated { jitter: 0.0, stalls: 0.0, ..Simulated::new([us, us / 4.0, us / 4.0], 1) };
-            let times = Times::measure(&mut disk).unwrap();
+            let times = Times::measure(&mut disk, &MODES).unwrap();
             assert_eq!(times.fastest(None) == FLUSH, decides, "{ms} ms");
             assert!(disk.spent < Duration::from_millis(1500), "{:?}", disk.spent);
         }
@@ -189,8 +209,8 @@ mod tests {
 
     #[test]
     fn only_the_wanted_way_to_the_disk_is_compared() {
-        let times = Times::measure(&mut Simulated::new([1000.0, 400.0, 100.0], 1)).unwrap();
+        let times = Times::measure(&mut Simulated::new([1000.0, 400.0, 100.0], 1), &MODES).unwrap();
         assert_eq!([None, Some(LogIo::UringDirect)].map(|io| times.fastest(io)), [PWRITE, FLUSH]);
-        assert_eq!(Times::default().fastest(None), DSYNC, "nothing was measured");
+        assert_eq!(Times { modes: &MODES, rounds: vec![Vec::new(); 3] }.fastest(None), DSYNC, "nothing was measured");
     }
 }

@@ -8,8 +8,8 @@
 
 use super::super::aligned::AlignedBuf;
 use super::super::device::Device;
-use super::super::{BlockSize, Completion, Disk, LogIo, Write, WriteMode, bulk};
-use super::times::{MODES, Mode, TimedDisk};
+use super::super::{BlockSize, Completion, Disk, Write, WriteMode, bulk};
+use super::times::{Mode, TimedDisk};
 use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
@@ -47,16 +47,21 @@ impl Writes {
     ///
     /// # Errors
     /// The I/O error, also if a mode does not work there.
-    pub(super) fn open(dir: &Path) -> io::Result<Writes> {
+    pub(super) fn open(dir: &Path, modes: &[Mode]) -> io::Result<Writes> {
         // Direct writes would meet the cached pages of the others in the same file.
         let files = Removed(["trial-direct.new", "trial-cached.new"].map(|name| dir.join(name)));
-        let direct = make(&files.0[0], MODES[0])?;
-        let cached = make(&files.0[1], MODES[2])?;
-        let lane = |mode: Mode| {
-            let file = if mode.0 == LogIo::UringDirect { &direct } else { &cached };
-            Device::open(&write_mode(mode)).map(|device| (device, file.clone()))
-        };
-        let lanes = MODES.into_iter().map(lane).collect::<io::Result<_>>()?;
+        for path in &files.0 {
+            bulk::make_like_segment(path, [&AlignedBuf::zeroed(FILE_BYTES)])?;
+        }
+
+        let [direct, cached] = &files.0;
+        let mut lanes = Vec::new();
+        for &(io, sync) in modes {
+            let mode = WriteMode { io, sync, block: BlockSize::MAX, why: String::new() };
+            let file = mode.open(if mode.prefers_direct() { direct } else { cached })?;
+            lanes.push((Device::open(&mode)?, Arc::new(file)));
+        }
+
         let mut data = AlignedBuf::zeroed(BLOCK);
         SmallRng::seed_from_u64(1).fill_bytes(data.as_mut_slice());
         Ok(Writes { lanes, data: Bytes::from_owner(data), count: 0, done: Vec::new(), _files: files })
@@ -76,14 +81,4 @@ impl TimedDisk for Writes {
         let Completion { result, took, .. } = self.done.pop().expect("the write is complete");
         result.map(|()| took.total())
     }
-}
-
-fn write_mode((io, sync): Mode) -> WriteMode {
-    WriteMode { io, sync, block: BlockSize::MAX, why: String::new() }
-}
-
-/// Makes a file of zeros, and opens it for writes in `mode`.
-fn make(path: &Path, mode: Mode) -> io::Result<Arc<File>> {
-    bulk::make_like_segment(path, [&AlignedBuf::zeroed(FILE_BYTES)])?;
-    write_mode(mode).open(path).map(Arc::new)
 }

@@ -29,7 +29,9 @@ use crate::storage::bootstrap_policy::bootstrap_policy;
 use crate::storage::restore_progress;
 use crate::storage::store::{DirectoryLock, Store};
 use crate::storage::unclean_shutdowns;
+use corral_engine::disk::LogIo;
 use corral_engine::disk::device::Device;
+use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot::writer::SnapshotOptions;
@@ -266,9 +268,26 @@ fn first_session(config: &Config, wall_ms: i64) -> SessionId {
 }
 
 fn open_log(shared: &Arc<ServerState>, options: &LogOptions, recovered: &Recovered) -> Result<Log<Device>, String> {
-    let device = Device::open(&options.mode).map_err(|error| format!("cannot open the log's device: {error}"))?;
     let waker = shared.clone();
     let wake = Arc::new(move || waker.cores[0].wake_up.wake());
+
+    // A leader that blocked on its disk would stall the whole ensemble. A standalone server has to wait for its disk
+    // anyway, and saves two wake-ups for each commit.
+    let device = if options.mode.io == LogIo::Pwrite && shared.config.members.is_some() {
+        Pwrite::in_thread(options.mode.sync, wake.clone()).map(Device::Pwrite)
+    } else {
+        Device::open(&options.mode)
+    };
+    let device = device.map_err(|error| format!("cannot open the log's device: {error}"))?;
+
+    // While it opens the log, this thread runs on the CPUs of the background threads.
+    if let Device::Ring(ring) = &device
+        && !shared.config.host.processors.is_empty()
+        && let Err(error) = ring.confine_workers()
+    {
+        tracing::warn!("cpu.pin: io_uring's workers may run on the pinned CPUs: {error}");
+    }
+
     Log::open(options, device, recovered, wake).map_err(|error| error.to_string())
 }
 

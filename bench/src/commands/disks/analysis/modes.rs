@@ -8,7 +8,7 @@ type Words = [(&'static str, &'static str)];
 const IO: &Words = &[
     ("uring-direct", "io_uring, no page cache"),
     ("uring-buffered", "io_uring, page cache"),
-    ("pwrite", "system calls, page cache"),
+    ("pwrite", "system calls, page cache unless dsync"),
 ];
 /// How they become durable.
 const SYNC: &Words = &[
@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn only_the_words_of_the_report_are_explained() {
         let found = explained(["pwrite/dsync log.pipelineDepth=2", "auto/auto", "apache"].into_iter());
-        assert_eq!(found, ["pwrite: system calls, page cache", "dsync: a write returns once durable"]);
+        assert_eq!(found, ["pwrite: system calls, page cache unless dsync", "dsync: a write returns once durable"]);
         let all: Vec<&str> = IO.iter().chain(SYNC).map(|(word, _)| *word).collect();
         assert!(explained(all.into_iter()).iter().all(|line| line.len() < 150));
     }

@@ -112,6 +112,9 @@ pub(crate) struct DisksReport {
     pub floors: Vec<DiskFloor>,
     /// The cells that could not be measured, and why.
     pub failures: Vec<Failure>,
+    /// Why modes that this host does not offer were left out of `cells`.
+    #[serde(default)]
+    pub skipped: Vec<String>,
     /// The measurements that failed once, and succeeded on a new server.
     #[serde(default)]
     pub retries: Vec<Failure>,
@@ -321,6 +324,7 @@ impl DisksReport {
         self.warnings =
             slow_disks(&self.hosts)
                 .into_iter()
+                .chain(self.skipped.clone())
                 .chain(warnings)
                 .chain(self.shared_disks())
                 .chain(self.dir_reports.iter().filter_map(|it| zfs::warning(it.file_system.as_ref()?)))

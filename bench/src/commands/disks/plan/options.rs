@@ -73,7 +73,7 @@ pub(crate) struct DisksOptions {
     pub data_dir: Vec<PathBuf>,
 
     /// How the log is written: uring-direct (io_uring, bypassing the page cache), uring-buffered (io_uring, buffered),
-    /// pwrite (ordinary system calls, buffered), or auto [default: the first three; auto with several DIRs, --steady or --ensemble]
+    /// pwrite (ordinary system calls, buffered unless dsync), or auto [default: the first three; auto with several DIRs, --steady or --ensemble]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_io: Vec<String>,
 

@@ -4,6 +4,7 @@
 //! `member`. The `testbed` is this machine with its `target_dirs`, or the `remote` hosts of `--ensemble`.
 
 pub(crate) mod apache;
+pub(crate) mod availability;
 pub(crate) mod comparison;
 pub(crate) mod live;
 pub(crate) mod measurement;
