@@ -408,9 +408,17 @@ impl History {
     /// # Errors
     /// A directory was replaced, or the log's high-water mark cannot be deleted. The history must not be changed then.
     pub fn release(&self) -> Result<(), StorageError> {
-        self.log.check()?;
-        self.snapshots.check()?;
+        self.check_directories()?;
         HighWaterMark::forget(&*self.files, &self.layout.data_dir)
+    }
+
+    /// Checks that the directories are still those that were opened.
+    ///
+    /// # Errors
+    /// One of them was replaced or unmounted.
+    pub fn check_directories(&self) -> Result<(), StorageError> {
+        self.log.check()?;
+        self.snapshots.check()
     }
 
     /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories. Returns the

@@ -4,7 +4,8 @@
 //! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
 //!
 //! **Invariants**: the log is closed and no job runs while the files change; a full disk blocks the member but is not
-//! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree.
+//! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree; the stored
+//! commit point is deleted only after the copy that it calls for is complete.
 //!
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
 
@@ -98,6 +99,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         } else if discards {
             self.supersede(&segments, environment)?;
         }
+        self.history.release().map_err(error_message)?;
 
         let MemberOptions { snapshots, log, .. } = &self.options;
         let cut = aside(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
@@ -238,6 +240,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         });
         self.close_log(environment)?;
         self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
+        self.history.release().map_err(error_message)?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
@@ -377,7 +380,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.maintenance.forget_high_water_mark();
         self.scrubbing.reset();
         environment.cancel_jobs(&mut self.history);
-        self.history.release().map_err(error_message)
+        self.history.check_directories().map_err(error_message)
     }
 
     fn open_log(&mut self, recovered: &Recovered, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {

@@ -224,6 +224,37 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     assert!(dump(ensemble.address(1)).contains_key("/after"));
 }
 
+/// Regression: the commit point was deleted first, so the next attempt did not know that the history had to be kept.
+#[test]
+fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    let mut client = connect(&[ensemble.address(1)]);
+    for number in 0..100 {
+        create(&mut client, &format!("/n{number}"), b"").unwrap();
+    }
+    corral_testkit::signal(ensemble.pid(1), libc::SIGTERM);
+    eventually("the member stops", || ensemble.try_wait(1));
+
+    for id in 2..=3 {
+        ensemble.kill(id);
+        ensemble.wipe(id);
+    }
+    ensemble.set("db.autocreate=true");
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_serving(2);
+
+    // The name looks unused, but no directory can get it.
+    std::os::unix::fs::symlink("nowhere", ensemble.dir(1).join("corral-snapshots.given-up-1")).unwrap();
+    ensemble.start(1, &CORRAL);
+    eventually("the member fails", || ensemble.try_wait(1));
+
+    let mark = std::fs::read_to_string(ensemble.dir(1).join("corral-log-end")).unwrap_or_default();
+    assert!(mark.contains("committed="), "{mark}{}", ensemble.log_text(1));
+}
+
 /// Two of three members are reset to an old copy of their disks, and form a quorum while the third one is
 /// paused. The third one then has committed txns that the others lost.
 ///
