@@ -7,7 +7,7 @@
 use super::aligned::AlignedBuf;
 use super::filesystem::FileSystem;
 use super::{BlockSize, in_place};
-use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl};
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, ioctl_getflags};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -16,6 +16,9 @@ use std::path::Path;
 const TMPFS: u64 = 0x0102_1994;
 const RAMFS: u64 = 0x8584_58f6;
 
+/// The attributes with which ext4 may buffer direct writes: `FS_ENCRYPT_FL` and `FS_JOURNAL_DATA_FL`.
+const BUFFERING_ATTRIBUTES: u32 = 0x800 | 0x4000;
+
 /// Checks that writes to `file`, which was opened with `O_DIRECT`, bypass the page cache. Returns the required alignment
 /// of offsets, lengths and memory in bytes, or `None` if it is unknown.
 pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
@@ -23,10 +26,15 @@ pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
     // Kernels before 6.1 and some file systems do not report it.
     let is_reported = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::DIOALIGN);
     let is_in_memory = [TMPFS, RAMFS].contains(&in_place::type_of(file)?);
-    if (is_reported && seen.stx_dio_offset_align == 0) || is_in_memory || in_place::copies(file) {
+    let is_buffered = if is_reported { seen.stx_dio_offset_align == 0 } else { has_buffering_attribute(file) };
+    if is_buffered || is_in_memory || in_place::copies(file) {
         return Err(not_direct());
     }
     Ok(is_reported.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))
+}
+
+fn has_buffering_attribute(file: &File) -> bool {
+    ioctl_getflags(file).is_ok_and(|flags| flags.bits() & BUFFERING_ATTRIBUTES != 0)
 }
 
 /// Makes writes to `file` bypass the page cache, if its file system supports that.

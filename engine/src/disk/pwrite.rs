@@ -91,7 +91,10 @@ fn write_durably(write: &Write, sync: LogSync) -> io::Result<WriteTimes> {
     let write_all = || write.file.write_all_at(&write.data, write.offset);
     match write_all() {
         // Some file systems accept `O_DIRECT` and then reject the writes. `O_DSYNC` stays in effect.
-        Err(error) if direct::is_refusal(&error) && direct::disable(&write.file) => write_all()?,
+        Err(error) if direct::is_refusal(&error) && direct::disable(&write.file) => {
+            tracing::warn!("a direct write was rejected ({error}), so this log segment uses the page cache");
+            write_all()?;
+        }
         result => result?,
     }
     let written = begin.elapsed();

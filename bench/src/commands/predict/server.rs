@@ -10,6 +10,7 @@
 
 use super::device::Device;
 use super::wire::{Clock, Costs, Lane, OneWayDelay, Pipe};
+use crate::commands::probe::ServiceTimes;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -109,7 +110,7 @@ impl Server {
         me: ServerId,
         ensemble: &Arc<Ensemble>,
         device: Device,
-        submit_ns: Option<u64>,
+        times: &ServiceTimes,
         costs: Costs,
         seed: u64,
     ) -> Result<Server, String> {
@@ -126,7 +127,13 @@ impl Server {
             has_others: false,
             accept_loss: None,
         };
-        let options = member_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
+
+        let mut options = member_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
+        let is_member = layout.member.is_some();
+        if is_member && times.uses_pwrite() {
+            options.log.pipeline_depth = 1;
+        }
+
         let history = History::open(files, layout, Identity(seed)).map_err(text)?;
         let recovered = recover(&options.log.dir, |_| ()).map_err(text)?;
         let factory = SegmentFactory::new(&options.log, SmallRng::seed_from_u64(seed));
@@ -155,7 +162,7 @@ impl Server {
             exchange,
             disk,
             device,
-            submit_ns,
+            submit_ns: times.submit_ns(is_member),
             factory,
             maker,
             durable: Zxid::ZERO,

@@ -47,7 +47,7 @@ pub(super) fn run(hosts: &Hosts, load: Load, answers: u64, seed: u64) -> Result<
     let servers = (0..hosts.len()).map(|index| {
         let (id, times, costs) = (ServerId(index as i64 + 1), hosts.times(index), hosts.costs(index));
         let device = Device::new(times.clone(), SmallRng::seed_from_u64(random.random()));
-        Server::start(dir.path(), id, &ensemble, device, times.submit_ns(), costs, random.random())
+        Server::start(dir.path(), id, &ensemble, device, times, costs, random.random())
     });
     let mut world = World { servers: servers.collect::<Result<_, _>>()?, clients: None, hosts, random };
     while !world.servers.iter().all(|server| server.role().is_some()) {
@@ -198,6 +198,19 @@ mod tests {
         for (measured, expected) in [(first, 500.0..620.0), (second, 500.0..620.0), (third, 3_000.0..3_300.0)] {
             assert!(expected.contains(&measured), "{first}, {second} and {third} instead of {expected:?}");
         }
+    }
+
+    #[test]
+    fn a_leader_with_pwrite_does_not_wait_for_its_own_disk() {
+        let disks = [5_000.0, 100.0, 100.0].map(|us| {
+            let mut times = ServiceTimes::constant(us, us * 1.5, 20.0);
+            times.mode = "pwrite/dsync".to_owned();
+            Rc::new(times)
+        });
+        let links = [400.0; 3].map(|us| Rc::new(Link::constant(us)));
+
+        let latency_us = p50_us(&super::run(&Hosts::measured(&disks, &links, 0), ONE, 200, 1).unwrap());
+        assert!((500.0..620.0).contains(&latency_us), "{latency_us}");
     }
 
     /// The client sleeps for 140 µs in the meantime, and the server for less than an echo.

@@ -232,7 +232,8 @@ fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> String {
 
 /// The mode of a cell, for the device code.
 pub(crate) fn mode(cell: &Cell) -> WriteMode {
-    WriteMode { io: cell.io, sync: cell.sync, block: BlockSize::MAX, why: String::new() }
+    let block = u32::try_from(cell.bytes).ok().and_then(BlockSize::new).unwrap_or(BlockSize::MAX);
+    WriteMode { io: cell.io, sync: cell.sync, block, why: String::new() }
 }
 
 /// The size of each file. All files together take at most half of the free space, because others may use the

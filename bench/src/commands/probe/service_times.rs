@@ -148,9 +148,15 @@ impl ServiceTimes {
         }
     }
 
-    /// CPU time to submit a write, in ns. `None` if the thread waits until the write is done.
-    pub(crate) fn submit_ns(&self) -> Option<u64> {
-        (!self.mode.starts_with(LogIo::Pwrite.to_string().as_str())).then_some((self.write_cpu_us.0 * 1e3) as u64)
+    /// True if the log is written with `pwrite`.
+    pub(crate) fn uses_pwrite(&self) -> bool {
+        self.mode.starts_with(&LogIo::Pwrite.to_string())
+    }
+
+    /// CPU time to submit a write, in ns. `None` if the thread waits until the write is done, which the member of an
+    /// ensemble never does.
+    pub(crate) fn submit_ns(&self, is_member: bool) -> Option<u64> {
+        (is_member || !self.uses_pwrite()).then_some((self.write_cpu_us.0 * 1e3) as u64)
     }
 
     /// The time of a write of 4 KiB on a disk that does nothing else, at a quantile from 0 to 1. `idle_us` is the time since
