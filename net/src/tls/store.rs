@@ -98,7 +98,13 @@ impl StoreFile {
                 self.error(format!("the password in {prefix}password is incorrect"))
             }
             (Unreadable::Password, Password::File(path)) => {
-                self.error(format!("the password in {} ({prefix}passwordPath) is incorrect", path.display()))
+                let hint = match self.password() {
+                    Ok(Some(text)) if text.trim() != text || text.starts_with('\u{feff}') => {
+                        "; remove the spaces, blank lines or byte order mark around it"
+                    }
+                    _ => "",
+                };
+                self.error(format!("the password in {} ({prefix}passwordPath) is incorrect{hint}", path.display()))
             }
         }
     }

@@ -126,11 +126,35 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
     })
 }
 
+/// Reports TLS keys in another letter case, which Java ignores. It is an error if the connection would be plaintext as a result.
+fn check_letter_case(settings: &[Setting], warnings: &mut Vec<String>) -> Result<(), ConfigError> {
+    let secure = settings.iter().rfind(|setting| setting.key == SECURE).and_then(|it| keys::parse_bool(&it.value));
+    for Setting { key, value, origin } in settings {
+        let lower = key.to_ascii_lowercase();
+        let (expected, is_fatal) = if lower == SECURE && key != SECURE {
+            (SECURE, secure != Some(true) && keys::parse_bool(value) != Some(false))
+        } else if lower.starts_with("zookeeper.ssl.") && !key.starts_with("zookeeper.ssl.") {
+            ("zookeeper.ssl.", secure.is_none())
+        } else {
+            continue;
+        };
+
+        let why = format!("{key} has no effect, because keys are case-sensitive; write {expected:?} in lower case");
+        if is_fatal {
+            return Err(ConfigError::Syntax { origin: origin.clone(), why });
+        }
+        warnings.push(format!("{origin}: {why}"));
+    }
+    Ok(())
+}
+
 fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<ClientOptions>, ConfigError> {
+    check_letter_case(&settings, warnings)?;
+
     let Some(secure) = settings.iter().rfind(|setting| setting.key == SECURE).cloned() else {
         // In `JVMFLAGS` the stores may be those of a server.
         let is_for_tls = |setting: &&Setting| {
-            setting.key.ends_with("client.secure")
+            setting.key.to_ascii_lowercase().ends_with("client.secure")
                 || setting.key.starts_with("zookeeper.ssl.") && !setting.key.starts_with("zookeeper.ssl.quorum.")
         };
         let idle = settings.iter().find(is_for_tls);

@@ -103,6 +103,9 @@ pub(super) fn members(
 ) -> Result<Option<Members>, ConfigError> {
     let voters = listed.iter().filter(|member| !member.spec.is_observer).count();
     if let Some(setting) = given.get("standaloneEnabled").filter(|_| voters == 0 && !given.flag("standaloneEnabled")) {
+        if let Some(file) = given.get("dynamicConfigFile") {
+            return Err(bad(file, format!("{:?} lists no participant", file.value), "a file with server.N lines"));
+        }
         return Err(bad(setting, "there is no participant".to_owned(), "true, or a line server.N for this server"));
     }
     let Some(last) = listed.last() else { return Ok(None) };
