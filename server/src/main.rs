@@ -120,6 +120,8 @@ fn main() -> ExitCode {
     // systemd sets this for a service. Someone who tries the server by hand needs no such warning.
     if launch.environment.contains_key("NOTIFY_SOCKET") {
         warn_of_settings(&path_warnings(&config));
+    } else {
+        warn_of_settings(&package_warnings(&config));
     }
     match launch.check(&config) {
         Ok(warnings) => warn_of_settings(&warnings),
@@ -174,7 +176,17 @@ fn path_warnings(config: &config::Config) -> Vec<String> {
         Some(format!("{}: {why}, so the data does not survive a power loss", dir.display()))
     };
     warnings.extend([&config.data_dir, &config.log_dir].into_iter().find_map(in_memory));
+    warnings.extend(package_warnings(config));
     warnings
+}
+
+/// A line for each data directory that ZooKeeper's package would take back or delete.
+fn package_warnings(config: &config::Config) -> Vec<String> {
+    if !config::old_package::is_present() {
+        return Vec::new();
+    }
+    let owned = config::old_package::owned_data_paths(&config.settings);
+    owned.iter().map(|(what, remedy)| format!("{what}; {remedy}")).collect()
 }
 
 /// Prints each problem of the configuration, and whether a server would start with it.

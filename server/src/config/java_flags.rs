@@ -2,6 +2,7 @@
 //!
 //! As in `zkEnv.sh`, the environment comes first, then `zookeeper-env.sh`, then `java.env`. A server gets `SERVER_JVMFLAGS` and a
 //! client `CLIENT_JVMFLAGS`. `JVMFLAGS` follows and wins. The JVM adds three variables of its own.
+//! The files of Debian's package precede those scripts, and a server also gets their `JAVA_OPTS`.
 //!
 //! **Invariant**: a property of ZooKeeper that is written in one of these places is returned, or is for the other side, or is named
 //! in a warning or an error. No message has its value, which may be a password.
@@ -9,7 +10,8 @@
 //! **Not here**: the syntax of the scripts ([`super::shell`]), what the properties mean ([`super::java_settings`],
 //! [`super::client`]).
 
-use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Word};
+use super::old_package::{self, JAVA_OPTS};
+use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Value, Word};
 use super::{ConfigError, Environment, Origin, Setting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -73,7 +75,7 @@ impl Side {
 pub(super) struct JavaFlags {
     /// All properties with their full names, in Java's order: the last one of several counts.
     pub(super) properties: Vec<Setting>,
-    /// A JAAS file that is named only in a variable which the scripts do not pass on, such as Debian's `JAVA_OPTS`.
+    /// A JAAS file that is named only in a variable which the scripts do not pass on, such as `KAFKA_OPTS`.
     pub(super) stray_jaas: Option<Setting>,
     pub(super) warnings: Vec<String>,
 }
@@ -96,21 +98,61 @@ impl JavaFlags {
             shell.set(name, environment.get(name).map_or("", String::as_str));
             shell.assigned.push((name.to_owned(), shell.get(name)));
         }
+
+        let mut flags = JavaFlags::default();
+        let mut java_opts = Value::default();
         if let Some(dir) = dir {
+            java_opts = flags.read_package(side, dir, &mut shell);
             shell.set(DIR, &dir.to_string_lossy());
             for script in SCRIPTS {
                 shell.source(&dir.join(script), true).map_err(|(location, why)| error(&location, why))?;
             }
         }
-        let mut flags = JavaFlags::default();
         shell.unsupported.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
+
         let passed: Vec<&str> =
             passed.into_iter().filter(|name| !OF_JVM.contains(name) || shell.is_exported(name)).collect();
-        for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {
-            flags.take(side, word, environment)?;
+        let mut words = Vec::new();
+        for name in &passed {
+            if side == Side::Server && *name == own {
+                words.extend(java_opts.words(true));
+            }
+            words.extend(shell.get(name).words(OF_JVM.contains(name)));
         }
-        flags.find_strays(side, &shell, &passed);
+
+        for word in without_copies(words) {
+            if let Err(error) = flags.take(side, word, environment) {
+                flags.warnings.push(old_package::tolerate(error)?);
+            }
+        }
+        flags.find_strays(side, &shell, &passed, &java_opts);
         Ok(flags)
+    }
+
+    /// Reads the files of Debian's package, and returns the value that they give to `JAVA_OPTS`.
+    fn read_package(&mut self, side: Side, dir: &Path, shell: &mut Shell<'_>) -> Value {
+        let mut files = vec![dir.join(old_package::ENVIRONMENT)];
+        if side == Side::Server && old_package::owns_configuration(dir) {
+            files.push(old_package::DEFAULTS.into());
+        }
+
+        shell.set(DIR, &dir.to_string_lossy());
+        for file in files {
+            if let Err((location, why)) = shell.source(&file, true) {
+                self.warnings.push(old_package::skipped(&error(
+                    &location,
+                    format!("{why}; correct that, or set {DIR} to another directory"),
+                )));
+            }
+        }
+        for doubt in std::mem::take(&mut shell.unsupported) {
+            if let Err(error) = self.judge(side, &doubt) {
+                self.warnings.push(old_package::skipped(&error));
+            }
+        }
+
+        let is_assigned = shell.assigned.iter().any(|(name, _)| name == JAVA_OPTS);
+        if is_assigned { shell.get(JAVA_OPTS) } else { Value::default() }
     }
 
     /// What `${name}` stands for in a JAAS file.
@@ -188,16 +230,19 @@ impl JavaFlags {
     }
 
     /// Warns of properties that reach neither side: their variable is overwritten, or is not passed on.
-    fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str]) {
+    fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str], java_opts: &Value) {
         let (own, other) = side.variables();
         let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.location.clone()));
         let used = passed.iter().chain([&other]).flat_map(|name| shell.get(name).words(false));
-        let mut seen: BTreeSet<_> = used.filter_map(|word| identify(&word)).collect();
+        let mut seen: BTreeSet<_> = used.chain(java_opts.words(false)).filter_map(|word| identify(&word)).collect();
         for (variable, value) in shell.assigned.iter().filter(|(variable, _)| variable != other) {
             for word in value.words(false) {
                 let Some((name, location)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
                 let why = match variable.as_str() {
-                    variable if passed.contains(&variable) => {
+                    variable
+                        if passed.contains(&variable)
+                            || variable == JAVA_OPTS && old_package::has_location(&location) =>
+                    {
                         format!("a later line replaces {variable}; add ${variable} to that line")
                     }
                     variable if OF_JVM.contains(&variable) => format!("{variable} is not exported; use {own}"),
@@ -217,6 +262,15 @@ impl JavaFlags {
             }
         }
     }
+}
+
+/// Keeps the last copy of a word that reaches Java through several variables, as with Puppet's `SERVER_JVMFLAGS=$JAVA_OPTS`.
+fn without_copies(mut words: Vec<Word>) -> Vec<Word> {
+    let mut seen = BTreeSet::new();
+    words.reverse();
+    words.retain(|word| seen.insert((word.text.clone(), word.location.clone())));
+    words.reverse();
+    words
 }
 
 /// Why a property with which Java itself restricts TLS or Kerberos has no effect. `None` for any other property.

@@ -9,7 +9,7 @@
 
 use super::effective::bad;
 use super::java_flags::{self, DIR, JAAS, JavaFlags, SCRIPTS, Side, is_of_zookeeper};
-use super::{ConfigError, Environment, Origin, Setting, keys, security};
+use super::{ConfigError, Environment, Origin, Setting, keys, old_package, security};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -40,9 +40,15 @@ pub(super) fn merge(
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Merged, ConfigError> {
     let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
-    let scripts = |dir: &Path| SCRIPTS.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
+    let names = [SCRIPTS[0], SCRIPTS[1], old_package::ENVIRONMENT];
+    let scripts = |dir: &Path| names.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
     let has_scripts = |dir: &&Path| scripts(dir).iter().any(|text| *text != Err(io::ErrorKind::NotFound));
     let named = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new).filter(has_scripts);
+    // The package's file alone does not displace ZooKeeper's own scripts beside the configuration.
+    let has_own_scripts =
+        |dir: &Path| scripts(dir)[..SCRIPTS.len()].iter().any(|text| *text != Err(io::ErrorKind::NotFound));
+    let displaced = named.filter(|named| !has_own_scripts(named) && beside.is_some_and(has_own_scripts));
+    let named = named.filter(|_| displaced.is_none());
     let mut flags = JavaFlags::read(Side::Server, named.or(beside), environment, read)?;
     if let Some((_, beside)) =
         named.zip(beside.filter(has_scripts)).filter(|(named, beside)| scripts(named) != scripts(beside))
@@ -52,6 +58,13 @@ pub(super) fn merge(
             beside.display()
         ));
     }
+    if let Some(dir) = displaced {
+        flags.warnings.push(format!(
+            "{}: is not read, because there are Java flag scripts beside the configuration; copy it there",
+            dir.join(old_package::ENVIRONMENT).display()
+        ));
+    }
+
     let properties = flags.for_jaas(environment);
     let JavaFlags { properties: mut given, stray_jaas, mut warnings } = flags;
     if let Some(stray) = stray_jaas.filter(|_| !properties.contains_key(JAAS)) {
@@ -77,7 +90,8 @@ pub(super) fn merge(
         } else if !is_known {
             let nearest = keys::nearest(&key);
             if nearest.is_some_and(security::is_security_key) {
-                return Err(ConfigError::UnknownKey { origin: setting.origin, key, nearest });
+                warnings.push(old_package::tolerate(ConfigError::UnknownKey { origin: setting.origin, key, nearest })?);
+                continue;
             }
             let nearest = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
             warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{nearest}"));
@@ -86,7 +100,9 @@ pub(super) fn merge(
         } else if !settings.iter().any(|other| other.key == key && other.value == setting.value) {
             let why = "ZooKeeper reads this key only from zoo.cfg, so the flag has no effect";
             if security::is_security_key(&key) && !settings.iter().any(|other| other.key == key) {
-                return Err(bad(&setting, why.into(), "a line in zoo.cfg instead of the flag"));
+                let error = bad(&setting, why.into(), "a line in zoo.cfg instead of the flag");
+                warnings.push(old_package::tolerate(error)?);
+                continue;
             }
             warnings.push(format!("{origin}: {key}: {why}; move it there"));
         }

@@ -148,7 +148,7 @@ fn parse_interval(value: &str) -> Option<i64> {
 }
 
 /// Returns true if a value of [`Kind::Interval`] is a time. 0 and negative numbers mean never.
-pub(super) fn is_interval_on(value: &str) -> bool {
+pub fn is_interval_on(value: &str) -> bool {
     parse_interval(value).is_some_and(|number| number > 0)
 }
 

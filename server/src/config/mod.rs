@@ -31,6 +31,7 @@ mod loading;
 mod member_source;
 mod members;
 mod membership_files;
+pub mod old_package;
 #[cfg(test)]
 mod ordinary_files_tests;
 mod peer_sasl;

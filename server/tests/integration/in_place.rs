@@ -142,3 +142,16 @@ fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
     let output = command(empty.path(), &[]).arg("--revert").output().unwrap();
     assert!(output.status.code() == Some(3) && stderr(&output).contains("no data to convert"), "{}", stderr(&output));
 }
+
+#[test]
+fn a_removed_fence_is_reported() {
+    let volumes = Volumes::of_zookeeper(true);
+    let mut server = volumes.start();
+    server.terminate(libc::SIGTERM);
+    assert!(!server.log_text().contains("the fence is missing"));
+
+    fs::remove_file(volumes.data.join("version-2")).unwrap();
+    let mut server = volumes.start();
+    server.terminate(libc::SIGTERM);
+    assert!(server.log_text().contains("the fence is missing"));
+}

@@ -23,6 +23,7 @@ mod membership_files;
 mod memory;
 mod missing_disks;
 mod model;
+mod old_package;
 mod packaging;
 mod peer_addresses;
 mod pipeline;

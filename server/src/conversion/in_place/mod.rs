@@ -22,6 +22,7 @@ mod volumes;
 
 pub(crate) use volumes::Volumes;
 
+use super::apache::directory::LEVEL;
 use super::error::ConversionError;
 use crate::config::Config;
 use corral_engine::history::restore::Progress;
@@ -48,7 +49,16 @@ pub(crate) fn take_over(volumes: Volumes<'_>, config: &Config) -> Result<(), Con
 
 /// Puts up the fences that an operator has removed, or that the configuration asks for. Corral has opened its data.
 pub(crate) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
-    let is_wanted = config.fences_data_dir || matches!(volumes.imported(), Ok(Some(_)));
+    let was_imported = matches!(volumes.imported(), Ok(Some(_)));
+    if was_imported && let Some(fence) = volumes.each().map(|dir| dir.join(LEVEL)).find(|fence| !fence.is_file()) {
+        tracing::warn!(
+            "{}: the fence is missing, and is put back. Removing it does not reset Corral's data; to start empty, stop the \
+             server and move everything except myid out of dataDir and dataLogDir",
+            fence.display()
+        );
+    }
+
+    let is_wanted = config.fences_data_dir || was_imported;
     // A server must start on a full disk.
     if is_wanted && let Err(error) = volumes.fence() {
         tracing::warn!("{error}; nothing keeps ZooKeeper from starting here without Corral's data");

@@ -6,7 +6,7 @@
 use crate::config::Members;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;
-use corral_zab::server_spec::Endpoint;
+use corral_zab::server_spec::{Endpoint, is_loopback};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
@@ -45,7 +45,28 @@ impl Ports {
         };
         let (election, _) = open(members.own.election_endpoints(), "election")?;
         let (_, quorum) = open(members.own.quorum_endpoints(), "quorum")?;
+        warn_of_loopback(members, &quorum);
         Ok(Ports { election, quorum })
+    }
+}
+
+/// Warns if this member listens only on loopback although another one is not known to be on this host. Debian's installer maps
+/// the host name to 127.0.1.1.
+fn warn_of_loopback(members: &Members, own: &[SocketAddr]) {
+    if !own.iter().all(|address| address.ip().is_loopback()) {
+        return;
+    }
+
+    // The other names are not resolved, because a slow name server would delay the start.
+    let name = &members.own_address().host;
+    let may_be_remote = members.all.values().any(|member| member.host != *name && !is_loopback(&member.host));
+    if may_be_remote && let Some(address) = own.first() {
+        tracing::warn!(
+            "server.{}: {name} resolves to the loopback address {}, so members on other hosts cannot reach this one; \
+             correct /etc/hosts or that line, or set quorumListenOnAllIPs=true",
+            members.me,
+            address.ip()
+        );
     }
 }
 

@@ -1,0 +1,60 @@
+//! The Java flags in the files of Debian's `zookeeper` package.
+//!
+//! **Not here**: the package's data directory, which the test of the migration guide covers.
+
+use corral_server::config::{self, Config, Defaults, old_package};
+use corral_testkit::{editors, temp_dir};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+const SETTINGS: &str = "dataDir=/d\nclientPort=2181\n";
+
+fn load(environment: &[u8]) -> (Config, Vec<String>) {
+    let dir = temp_dir();
+    let path = dir.path().join("zoo.cfg");
+    fs::write(&path, SETTINGS).unwrap();
+    fs::write(dir.path().join("environment"), environment).unwrap();
+    config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap()
+}
+
+#[test]
+fn the_flags_of_debian_and_puppet_are_applied() {
+    let debian = "JAVA_OPTS=\"-Djute.maxbuffer=0x400000 -Djava.security.auth.login.config=/jaas.conf\"\n";
+    let puppet = format!("{debian}SERVER_JVMFLAGS=$JAVA_OPTS\n");
+    for bytes in [debian, &puppet].into_iter().flat_map(editors::saved) {
+        let (config, warnings) = load(&bytes);
+        assert_eq!(config.frame_bytes_max, 4 << 20);
+        assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
+        assert_eq!(warnings, [""; 0]);
+    }
+}
+
+#[test]
+fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
+    for line in [
+        "JAVA_OPTS=-Xmx1g -Dzookeeper.ssl.keyStore.password=secret",
+        "JAVA_OPTS=-Dzookeeper.ssl.keyStore.password=secret$UNSET",
+        "JAVA_OPTS=-Dzookeeper.sslQuorum=true",
+        "JAVA_OPTS=-Dzookeeper.sessionRequireClientSaslAuth=true",
+    ] {
+        let (config, warnings) = load(format!("{line}\nJVMFLAGS=-Djute.maxbuffer=0x400000").as_bytes());
+        assert_eq!(config.frame_bytes_max, 4 << 20);
+        assert!(old_package::is_about_skipped_flags(&warnings[0]), "{warnings:?}");
+        assert!(!warnings.concat().contains("secret"), "{warnings:?}");
+    }
+}
+
+#[test]
+fn the_defaults_file_counts_only_for_the_packages_configuration() {
+    let read = |path: &Path| match path.to_str() {
+        Some("/etc/default/zookeeper") => Ok("JAVA_OPTS=-Dzookeeper.forceSync=no".to_owned()),
+        _ => Err(ErrorKind::NotFound.into()),
+    };
+    for (path, is_read) in [("/etc/zookeeper/conf/zoo.cfg", true), ("/srv/other/zoo.cfg", false)] {
+        let path = Path::new(path);
+        let settings = config::parse(path, SETTINGS).unwrap();
+        let (_, warnings) = config::check_settings(settings, Some(path), &Defaults { cores: 1 }, read);
+        assert_eq!(warnings.concat().contains("log.sync is none"), is_read, "{warnings:?}");
+    }
+}
