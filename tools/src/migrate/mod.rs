@@ -6,6 +6,7 @@
 //! **Not here**: the migration itself, in which the operator replaces one server at a time.
 
 mod acls;
+mod local_process;
 mod rules;
 mod server;
 
@@ -89,6 +90,10 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     if let Some((path, text)) = &file {
         found.extend(rules::of_file(path, text, &members, &corral_server::os::variables()));
     }
+    if options.check.is_empty() {
+        let what = "Java flags that are set elsewhere, such as in ZooKeeper's systemd unit, were not checked";
+        found.push(Finding::new(Weight::Note, what, "add --check with the address of the running server"));
+    }
     let found = rules::joined(found);
     if options.json {
         let seen = |server: &ServerView| {
@@ -99,6 +104,10 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         writeln!(out, "{:#}", json!({"servers": servers, "findings": found}))?;
     } else {
         print(&servers, &found, out)?;
+        writeln!(
+            out,
+            "\nReview cron jobs and runbooks: neither zkCleanup.sh nor removing version-2 affects Corral's data."
+        )?;
     }
     let in_the_way = found.iter().filter(|finding| finding.weight < Weight::Note).count();
     match in_the_way {

@@ -6,7 +6,7 @@ use super::acls::AclScan;
 use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
-use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting};
+use corral_server::config::{self, ConfigError, Defaults, Environment, Origin, Setting, old_package};
 use corral_zab::server_spec::ServerSpec;
 use serde::Serialize;
 use std::io::{self, ErrorKind};
@@ -79,6 +79,11 @@ pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) 
         let what = format!("it leads, but only {synced} of {} followers are synchronized", voters - 1);
         found.push(Finding::new(Weight::Blocks, what, "bring them back first: each replacement stops one member"));
     }
+    if server.has_unknown_flags {
+        let what = "its Java flags could not be read, and may have security settings";
+        let action = "check this server alone, as root on its host, or enable its admin server (--admin-port)";
+        found.push(Finding::new(Weight::Change, what, action));
+    }
     let check = |text, server| of_config(Path::new("zoo.cfg"), text, server, members);
     match (&server.config, file) {
         (Some(text), _) => found.extend(check(text, server)),
@@ -127,8 +132,7 @@ fn of_settings(
             && default != setting.value
         {
             let what = format!(
-                "{key} is set on the Java command line; Corral finds it only in java.env, zookeeper-env.sh or their \
-                 variables"
+                "{key} is set on the Java command line; Corral finds it only in the scripts beside zoo.cfg or their variables"
             );
             found.push(Finding::new(Weight::Change, what, format!("add {key}={} to zoo.cfg", setting.shown())));
         }
@@ -148,6 +152,13 @@ fn of_settings(
             .into_iter()
             .map(|(what, action)| Finding::new(Weight::Change, what, action)),
     );
+    found.extend(of_cleanup(&settings));
+    if local.is_some() && old_package::is_present() {
+        for (what, action) in old_package::owned_data_paths(&settings) {
+            found.push(Finding::new(Weight::Note, what, action));
+        }
+    }
+
     let id = server.id.or_else(|| likely_id(&settings, local.is_some()));
     let read = |path: &Path| match id {
         Some(id) if path.ends_with("myid") => Ok(id.to_string()),
@@ -158,8 +169,21 @@ fn of_settings(
     let (errors, warnings) =
         config::check_settings_in(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
     found.extend(errors.iter().map(problem));
-    found.extend(warnings.into_iter().map(|warning| Finding::new(Weight::Note, warning, "")));
+    for warning in warnings {
+        let weight = if old_package::is_about_skipped_flags(&warning) { Weight::Change } else { Weight::Note };
+        found.push(Finding::new(weight, warning, ""));
+    }
     found
+}
+
+/// A host that turns purging off usually leaves it to a cron job, which does not find Corral's files.
+fn of_cleanup(settings: &[Setting]) -> Option<Finding> {
+    let interval = settings.iter().rfind(|setting| setting.key == "autopurge.purgeInterval")?;
+    if keys::is_interval_on(&interval.value) {
+        return None;
+    }
+    let what = "purging is off, and zkCleanup.sh does not delete Corral's snapshots and logs, so the disk will fill";
+    Some(Finding::new(Weight::Note, what, "set autopurge.purgeInterval=1, and remove the cron job"))
 }
 
 /// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or else those of

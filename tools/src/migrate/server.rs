@@ -1,6 +1,7 @@
 //! Queries a running server through the four-letter words, of which most servers allow only `srvr`, and through the admin
 //! server, which is enabled by default and also shows the configuration.
 
+use super::local_process;
 use crate::http::Route;
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;
@@ -27,6 +28,8 @@ pub(super) struct ServerView {
     pub(super) config: Option<String>,
     /// The properties of its Java process.
     pub(super) properties: BTreeMap<String, String>,
+    /// It is a ZooKeeper server whose properties could not be read.
+    pub(super) has_unknown_flags: bool,
     /// Its server id, if it shows that.
     pub(super) id: Option<i64>,
 }
@@ -78,13 +81,23 @@ impl ServerView {
         if metrics.is_empty() {
             metrics = four_letter_word(endpoint, "mntr", TIMEOUT).map_or_else(|_| BTreeMap::new(), |it| pairs(&it));
         }
+
+        let mut properties = Some(fields("system_properties")).filter(|shown| !shown.is_empty());
+        let is_corral = srvr.field("Zookeeper version").is_some_and(|version| version.contains("corral"));
+        if properties.is_none() && !is_corral {
+            properties = local_process::properties(address);
+        }
+
+        // A standalone server reports the id 0, whatever its `myid` says.
+        let has_id = is_own && srvr.mode() != Some("standalone");
         ServerView {
             name: name.to_owned(),
             srvr,
             metrics,
             config,
-            properties: fields("system_properties"),
-            id: settings.remove("server_id").filter(|_| is_own).and_then(|id| id.parse().ok()),
+            has_unknown_flags: properties.is_none() && !is_corral,
+            properties: properties.unwrap_or_default(),
+            id: settings.remove("server_id").filter(|_| has_id).and_then(|id| id.parse().ok()),
         }
     }
 

@@ -18,6 +18,7 @@ mod log;
 mod log_damage;
 mod log_judgement;
 mod members;
+mod migrate;
 mod notices;
 mod reconfigured;
 mod released;

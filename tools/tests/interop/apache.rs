@@ -223,7 +223,34 @@ fn a_check_finds_what_must_change() {
 
     let server = start(Release::V3_9, &old, &old, "", "");
     let address = server.address.to_string();
-    let fine =
-        tool([&"migrate", &"--check", &address, &"--admin-port", &closed, &"--config", &old.with_extension("cfg")]);
+    let config = old.with_extension("cfg");
+    let check = || tool([&"migrate", &"--check", &address, &"--admin-port", &closed, &"--config", &config]);
+    let from_process = check();
+    from_process.expect_exit(1);
+    assert!(from_process.out.contains("add snapCount=20 to zoo.cfg"), "{}", from_process.out);
+
+    let flags = "snapCount=20\npreAllocSize=64\nznode.container.checkIntervalMs=2000000000\n";
+    fs::write(&config, fs::read_to_string(&config).unwrap() + flags).unwrap();
+    let fine = check();
     assert!(fine.expect_success().contains("nothing blocks a migration to Corral"));
+}
+
+#[test]
+fn a_check_hides_passwords_and_accepts_a_standalone_servers_own_line() {
+    let dir = temp_dir();
+    fs::create_dir(dir.path().join("data")).unwrap();
+    fs::write(dir.path().join("data/myid"), "1").unwrap();
+    let ports = Ports::reserve();
+    let settings = format!("admin.enableServer=true\nadmin.serverPort={}\nserver.1=localhost:2888:3888", ports.first);
+    let flags = ["zookeeper.ssl.keyStore.password=secret".to_owned()];
+    let server = Standalone::start(Release::V3_9, &dir.path().join("data"), &settings, &flags);
+
+    let address = server.address.to_string();
+    let config = dir.path().join("data.cfg");
+    for port in [ports.first, ports.last] {
+        let found = tool([&"migrate", &"--check", &address, &"--admin-port", &port.to_string(), &"--config", &config]);
+        assert!(found.out.contains("ssl.keyStore.password=(hidden)"), "{found:#?}");
+        assert!(!found.out.contains("secret"), "{found:#?}");
+        assert!(!found.out.contains("is not in the list"), "{found:#?}");
+    }
 }

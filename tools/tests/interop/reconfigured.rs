@@ -12,7 +12,9 @@ fn data_and_members_move_to_corral_and_back() {
     let ports = Ports::reserve();
     let observer_master = format!("observerMasterPort={}", ports.last);
     let features = ["localSessionsEnabled=true", "localSessionsUpgradingEnabled=true", "multiAddress.enabled=true"];
-    let settings = features.into_iter().chain([&*observer_master]).flat_map(|setting| ["-o", setting]);
+    // The launcher passes these as Java flags, and the check requires them in the file.
+    let flags = ["preAllocSize=64", "znode.container.checkIntervalMs=2000000000"];
+    let settings = features.into_iter().chain(flags).chain([&*observer_master]).flat_map(|setting| ["-o", setting]);
     let options: Vec<&str> = settings.chain(["--servers", "1"]).collect();
     let ensemble = LocalEnsemble::start(Kind::Apache, &options);
     let migrate = |id: u16, more: &[&str]| {

@@ -1,9 +1,22 @@
 # shellcheck shell=bash
+# Debian's installer maps a host's own name to a loopback address.
+on zk4 bash -e <<'END'
+sed -i 's/.* zk4$/127.0.1.1 zk4/' /etc/hosts
+echo 4 >/var/lib/corral/myid
+printf '%s\n' initLimit=5 syncLimit=2 server.{3=zk3,4=zk4}:2888:3888 >>/etc/corral/zoo.cfg
+systemctl start corral
+END
+eventually grep 'zk4 resolves to the loopback address 127.0.1.1' zk4/var/log/corral.log
+on zk4 systemctl stop corral
+
 # Three members of Debian's ZooKeeper are replaced in place, and brought back.
 for host in zk1 zk2 zk3; do
   on $host bash -e <<END
 install -d -o zookeeper -g zookeeper /var/lib/zookeeper
+install -D /dev/null /var/lib/dpkg/info/zookeeper.postrm
+ln -s /etc/zookeeper/conf/myid /var/lib/zookeeper/myid
 echo ${host#zk} >/var/lib/zookeeper/myid
+echo JAVA_OPTS=-Dzookeeper.4lw.commands.whitelist=ruok >/etc/default/zookeeper
 sed -i s,^dataDir=.*,dataDir=/var/lib/zookeeper, /etc/zookeeper/conf/zoo.cfg
 for id in 1 2 3; do echo server.\$id=zk\$id:2888:3888; done >>/etc/zookeeper/conf/zoo.cfg
 echo 'User=zookeeper
@@ -16,12 +29,18 @@ cli zk1 create /before
 prints 'its configuration is not known' run zk4 migration 'migrate --check' 's/--config.*/|| [ $? = 1 ]/'
 prints 'add jute.maxbuffer=4194304' run zk1 migration 'migrate --check' 's/$/ || [ $? = 1 ]/'
 for host in zk1 zk2 zk3; do on $host tee -a /etc/zookeeper/conf/zoo.cfg <<<jute.maxbuffer=4194304; done
-run zk1 migration 'migrate --check'
+prints 'belongs to the zookeeper package' run zk1 migration 'migrate --check'
+prints 'belongs to the zookeeper package' on zk1 corral-server --config /etc/zookeeper/conf/zoo.cfg --check-config
+# Without admin servers, only the flags of the local member can be read.
+prints '^change +zk2:2181 zk3:2181 +its Java flags could not be read' run zk1 migration 'migrate --check' 's/$/ --admin-port 1 || [ $? = 1 ]/'
 for host in zk1 zk2 zk3; do
   run $host migration 'disable --now zookeeper'
   serves zk1 zk2 zk3
 done
 prints corral on zk1 sh -c 'echo srvr | nc zk3 2181'
+prints imok on zk1 sh -c 'echo ruok | nc zk3 2181'
+on zk1 test ! -e /var/lib/zookeeper
+on zk1 test ! -L /var/lib/corral/myid
 cli zk1 create /during
 for host in zk1 zk2 zk3; do
   run $host migration --revert

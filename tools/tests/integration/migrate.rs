@@ -1,0 +1,68 @@
+//! `corral-tool migrate` without ZooKeeper, and the messages about the files that it reads.
+
+use corral_server::config::{self, Defaults};
+use corral_testkit::output::{Run, run};
+use corral_testkit::{temp_dir, workspace};
+use std::fs;
+use std::process::Command;
+
+/// Checks a configuration with these further lines, in a directory that has these files.
+fn check(lines: &str, files: &[(&str, &str)]) -> Run {
+    let dir = temp_dir();
+    fs::write(dir.path().join("zoo.cfg"), format!("dataDir=/d\nclientPort=2181\n{lines}")).unwrap();
+    fs::write(dir.path().join("client.cfg"), "").unwrap();
+    for (name, text) in files {
+        fs::write(dir.path().join(name), text).unwrap();
+    }
+
+    let arguments = ["migrate", "--config", "zoo.cfg", "--client-configuration", "client.cfg"];
+    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).current_dir(dir.path()))
+}
+
+#[test]
+fn a_check_of_a_file_names_what_stays_behind() {
+    let report = check("autopurge.purgeInterval=0", &[]).expect_success();
+    for part in ["set autopurge.purgeInterval=1", "removing version-2", "were not checked"] {
+        assert!(report.contains(part), "{part}: {report}");
+    }
+}
+
+#[test]
+fn a_flag_that_the_server_would_skip_fails_the_check() {
+    let found = check("", &[("environment", "JAVA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=$(cat x)")]);
+    found.expect_exit(1);
+    assert!(found.out.contains("environment:1: zookeeper.sessionRequireClientSASLAuth"), "{found:#?}");
+}
+
+#[test]
+fn tls_keys_in_another_case_do_not_lead_to_plaintext() {
+    for text in [
+        "ZOOKEEPER.CLIENT.SECURE=TRUE",
+        "zookeeper.client.secure=false\nzookeeper.client.Secure=true",
+        "Zookeeper.SSL.trustStore.location=/t",
+    ] {
+        let found = check("", &[("client.cfg", text)]);
+        assert!(found.expect_exit(2).contains("keys are case-sensitive"), "{found:#?}");
+    }
+}
+
+#[test]
+fn white_space_in_a_password_file_is_named() {
+    let client = format!(
+        "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location={}\nzookeeper.ssl.trustStore.passwordPath=password",
+        workspace().join("net/tests/keystores/trust.jks").display()
+    );
+    let found = check("", &[("client.cfg", &client), ("password", "secret \n")]);
+    assert!(found.expect_exit(2).contains("is incorrect; remove the spaces"), "{found:#?}");
+}
+
+#[test]
+fn an_empty_dynamic_file_is_named() {
+    let dir = temp_dir();
+    let path = dir.path().join("members");
+    fs::write(&path, "").unwrap();
+
+    let settings = ["standaloneEnabled=false".to_owned(), format!("dynamicConfigFile={}", path.display())];
+    let error = config::load(None, &settings, &Defaults { cores: 1 }).unwrap_err().to_string();
+    assert!(error.contains("members\" lists no participant"), "{error}");
+}
