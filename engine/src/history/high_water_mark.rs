@@ -7,7 +7,8 @@
 //! The file also records that its writer has verified the identity of the segments' directory. Earlier releases drop
 //! that line when they rewrite the file, so it does not outlive a downgrade.
 //!
-//! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`HighWaterMark::forget`]).
+//! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`HighWaterMark::forget`]), or the
+//! epochs record that the history was set aside.
 //!
 //! **Not here**: when the mark is written, and what a server does with a log that is too short.
 

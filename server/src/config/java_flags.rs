@@ -2,7 +2,7 @@
 //!
 //! As in `zkEnv.sh`, the environment comes first, then `zookeeper-env.sh`, then `java.env`. A server gets `SERVER_JVMFLAGS` and a
 //! client `CLIENT_JVMFLAGS`. `JVMFLAGS` follows and wins. The JVM adds three variables of its own.
-//! The files of Debian's package precede those scripts, and a server also gets their `JAVA_OPTS`.
+//! The files of Debian's package are evaluated separately, so that a leftover cannot displace any of these sources.
 //!
 //! **Invariant**: a property of ZooKeeper that is written in one of these places is returned, or is for the other side, or is named
 //! in a warning or an error. No message has its value, which may be a password.
@@ -11,7 +11,7 @@
 //! [`super::client`]).
 
 use super::old_package::{self, JAVA_OPTS};
-use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Value, Word};
+use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Word};
 use super::{ConfigError, Environment, Origin, Setting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -98,61 +98,68 @@ impl JavaFlags {
             shell.set(name, environment.get(name).map_or("", String::as_str));
             shell.assigned.push((name.to_owned(), shell.get(name)));
         }
-
-        let mut flags = JavaFlags::default();
-        let mut java_opts = Value::default();
         if let Some(dir) = dir {
-            java_opts = flags.read_package(side, dir, &mut shell);
             shell.set(DIR, &dir.to_string_lossy());
             for script in SCRIPTS {
                 shell.source(&dir.join(script), true).map_err(|(location, why)| error(&location, why))?;
             }
         }
+        let mut flags = JavaFlags::default();
         shell.unsupported.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
-
         let passed: Vec<&str> =
             passed.into_iter().filter(|name| !OF_JVM.contains(name) || shell.is_exported(name)).collect();
-        let mut words = Vec::new();
-        for name in &passed {
-            if side == Side::Server && *name == own {
-                words.extend(java_opts.words(true));
-            }
-            words.extend(shell.get(name).words(OF_JVM.contains(name)));
+        for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {
+            flags.take(side, word, environment)?;
         }
-
-        for word in without_copies(words) {
-            if let Err(error) = flags.take(side, word, environment) {
-                flags.warnings.push(old_package::tolerate(error)?);
-            }
-        }
-        flags.find_strays(side, &shell, &passed, &java_opts);
+        flags.find_strays(side, &shell, &passed);
         Ok(flags)
     }
 
-    /// Reads the files of Debian's package, and returns the value that they give to `JAVA_OPTS`.
-    fn read_package(&mut self, side: Side, dir: &Path, shell: &mut Shell<'_>) -> Value {
+    /// Reads a server's flags from the files of Debian's package in `dir`. What cannot be read becomes a warning.
+    pub(super) fn of_package(
+        dir: &Path,
+        environment: &Environment,
+        read: &dyn Fn(&Path) -> io::Result<String>,
+    ) -> JavaFlags {
+        let side = Side::Server;
+        let (own, other) = side.variables();
+        let passed = [JAVA_OPTS, own, "JVMFLAGS"];
+
+        let mut shell = Shell::new(environment, read);
+        for name in passed.into_iter().chain([other]) {
+            shell.set(name, "");
+        }
+        shell.set(DIR, &dir.to_string_lossy());
+
         let mut files = vec![dir.join(old_package::ENVIRONMENT)];
-        if side == Side::Server && old_package::owns_configuration(dir) {
+        if old_package::owns_configuration(dir) {
             files.push(old_package::DEFAULTS.into());
         }
 
-        shell.set(DIR, &dir.to_string_lossy());
+        let mut flags = JavaFlags::default();
+        let mut errors = Vec::new();
         for file in files {
             if let Err((location, why)) = shell.source(&file, true) {
-                self.warnings.push(old_package::skipped(&error(
-                    &location,
-                    format!("{why}; correct that, or set {DIR} to another directory"),
-                )));
+                errors.push(error(&location, why));
             }
         }
-        for doubt in std::mem::take(&mut shell.unsupported) {
-            if let Err(error) = self.judge(side, &doubt) {
-                self.warnings.push(old_package::skipped(&error));
-            }
+        for doubt in &shell.unsupported {
+            errors.extend(flags.judge(side, doubt).err());
         }
 
-        let is_assigned = shell.assigned.iter().any(|(name, _)| name == JAVA_OPTS);
-        if is_assigned { shell.get(JAVA_OPTS) } else { Value::default() }
+        let words = passed.iter().flat_map(|name| shell.get(name).words(*name == JAVA_OPTS));
+        for word in without_copies(words.collect()) {
+            if word.text.starts_with(UNKNOWN) {
+                flags
+                    .warnings
+                    .push(format!("{}: a variable is not set, so any flags in it are missing", word.location));
+            }
+            errors.extend(flags.take(side, word, environment).err());
+        }
+
+        flags.warnings.extend(errors.iter().map(old_package::skipped));
+        flags.find_strays(side, &shell, &passed);
+        flags
     }
 
     /// What `${name}` stands for in a JAAS file.
@@ -230,19 +237,16 @@ impl JavaFlags {
     }
 
     /// Warns of properties that reach neither side: their variable is overwritten, or is not passed on.
-    fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str], java_opts: &Value) {
+    fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str]) {
         let (own, other) = side.variables();
         let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.location.clone()));
         let used = passed.iter().chain([&other]).flat_map(|name| shell.get(name).words(false));
-        let mut seen: BTreeSet<_> = used.chain(java_opts.words(false)).filter_map(|word| identify(&word)).collect();
+        let mut seen: BTreeSet<_> = used.filter_map(|word| identify(&word)).collect();
         for (variable, value) in shell.assigned.iter().filter(|(variable, _)| variable != other) {
             for word in value.words(false) {
                 let Some((name, location)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
                 let why = match variable.as_str() {
-                    variable
-                        if passed.contains(&variable)
-                            || variable == JAVA_OPTS && old_package::has_location(&location) =>
-                    {
+                    variable if passed.contains(&variable) => {
                         format!("a later line replaces {variable}; add ${variable} to that line")
                     }
                     variable if OF_JVM.contains(&variable) => format!("{variable} is not exported; use {own}"),

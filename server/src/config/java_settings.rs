@@ -40,15 +40,9 @@ pub(super) fn merge(
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Merged, ConfigError> {
     let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
-    let names = [SCRIPTS[0], SCRIPTS[1], old_package::ENVIRONMENT];
-    let scripts = |dir: &Path| names.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
+    let scripts = |dir: &Path| SCRIPTS.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
     let has_scripts = |dir: &&Path| scripts(dir).iter().any(|text| *text != Err(io::ErrorKind::NotFound));
     let named = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new).filter(has_scripts);
-    // The package's file alone does not displace ZooKeeper's own scripts beside the configuration.
-    let has_own_scripts =
-        |dir: &Path| scripts(dir)[..SCRIPTS.len()].iter().any(|text| *text != Err(io::ErrorKind::NotFound));
-    let displaced = named.filter(|named| !has_own_scripts(named) && beside.is_some_and(has_own_scripts));
-    let named = named.filter(|_| displaced.is_none());
     let mut flags = JavaFlags::read(Side::Server, named.or(beside), environment, read)?;
     if let Some((_, beside)) =
         named.zip(beside.filter(has_scripts)).filter(|(named, beside)| scripts(named) != scripts(beside))
@@ -58,11 +52,10 @@ pub(super) fn merge(
             beside.display()
         ));
     }
-    if let Some(dir) = displaced {
-        flags.warnings.push(format!(
-            "{}: is not read, because there are Java flag scripts beside the configuration; copy it there",
-            dir.join(old_package::ENVIRONMENT).display()
-        ));
+
+    let package_dir = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new);
+    for dir in beside.into_iter().chain(package_dir.filter(|dir| Some(*dir) != beside)) {
+        add_package_flags(&mut flags, JavaFlags::of_package(dir, environment, read), &settings);
     }
 
     let properties = flags.for_jaas(environment);
@@ -110,4 +103,42 @@ pub(super) fn merge(
     let (of_command_line, of_file): (Vec<_>, Vec<_>) =
         settings.into_iter().partition(|it| it.origin == Origin::CommandLine);
     Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, warnings })
+}
+
+/// Adds the flags of Debian's package as the weakest source. Its files may be stale, so they only fill in what is set
+/// nowhere else, and never turn off ACLs or durability.
+fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Setting]) {
+    flags.warnings.extend(package.warnings);
+
+    let mut added = Vec::new();
+    for flag in package.stray_jaas.into_iter().chain(package.properties) {
+        let key = if flag.key == JAAS { "sasl.jaasFile" } else { flag.key.trim_start_matches("zookeeper.") };
+        let in_flags = flags.stray_jaas.iter().chain(&flags.properties).rfind(|other| other.key == flag.key);
+        let in_settings = settings.iter().rfind(|other| other.key == key);
+
+        if let Some(other) = in_settings.or(in_flags) {
+            if other.value != flag.value {
+                flags.warnings.push(format!("{}: {key} has no effect, because {} sets it", flag.origin, other.origin));
+            }
+        } else if is_unsafe(key, &flag.value) {
+            let why = format!("{key} removes a safeguard; if that is intended, set it in zoo.cfg");
+            flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
+        } else if !security::is_security_key(key)
+            && keys::find(key).is_some_and(|known| known.kind.wrong(&flag.value).is_some())
+        {
+            let why = format!("{key} has an invalid value; correct it");
+            flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
+        } else {
+            added.push(flag);
+        }
+    }
+    flags.properties.extend(added);
+}
+
+fn is_unsafe(key: &str, value: &str) -> bool {
+    match key {
+        "skipACL" => value != "no",
+        "forceSync" => value != "yes",
+        _ => false,
+    }
 }

@@ -36,6 +36,7 @@ fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
         "JAVA_OPTS=-Xmx1g -Dzookeeper.ssl.keyStore.password=secret",
         "JAVA_OPTS=-Dzookeeper.ssl.keyStore.password=secret$UNSET",
         "JAVA_OPTS=-Dzookeeper.sslQuorum=true",
+        "JAVA_OPTS=-Dzookeeper.snapCount=1k",
         "JAVA_OPTS=-Dzookeeper.sessionRequireClientSaslAuth=true",
     ] {
         let (config, warnings) = load(format!("{line}\nJVMFLAGS=-Djute.maxbuffer=0x400000").as_bytes());
@@ -55,6 +56,22 @@ fn the_defaults_file_counts_only_for_the_packages_configuration() {
         let path = Path::new(path);
         let settings = config::parse(path, SETTINGS).unwrap();
         let (_, warnings) = config::check_settings(settings, Some(path), &Defaults { cores: 1 }, read);
-        assert_eq!(warnings.concat().contains("log.sync is none"), is_read, "{warnings:?}");
+        assert_eq!(warnings.concat().contains("forceSync removes a safeguard"), is_read, "{warnings:?}");
     }
+}
+
+#[test]
+fn a_leftover_displaces_no_other_source() {
+    let dir = temp_dir();
+    let path = dir.path().join("zoo.cfg");
+    fs::write(&path, format!("{SETTINGS}jute.maxbuffer=8000000\n")).unwrap();
+    let leftover = "SERVER_JVMFLAGS='-Djute.maxbuffer=2000000 -Dzookeeper.skipACL=yes'";
+    fs::write(dir.path().join("environment"), leftover).unwrap();
+    let script = "SERVER_JVMFLAGS=${SERVER_JVMFLAGS:--Djava.security.auth.login.config=/jaas.conf}";
+    fs::write(dir.path().join("java.env"), script).unwrap();
+
+    let (config, _) = config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap();
+    assert_eq!(config.frame_bytes_max, 8_000_000);
+    assert!(config.settings.iter().all(|setting| setting.key != "skipACL"));
+    assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
 }

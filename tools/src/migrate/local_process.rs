@@ -54,6 +54,7 @@ fn listening_socket(address: SocketAddr) -> Option<PathBuf> {
 }
 
 /// The kernel prints an address as 32-bit words in the host's byte order.
+#[expect(clippy::host_endian_bytes, reason = "the kernel defines this format")]
 fn parse_address(text: &str) -> Option<SocketAddr> {
     let (words, port) = text.split_once(':')?;
     let mut bytes = Vec::new();
@@ -96,9 +97,7 @@ fn parse(command_line: &str, environment: &str) -> Option<BTreeMap<String, Strin
         }
         if let Some(property) = flag.strip_prefix("-D") {
             let (name, value) = property.split_once('=').unwrap_or((property, ""));
-            // Wrong quotes can make further flags, with their passwords, a part of a value.
-            let value = value.split_once(" -D").map_or_else(|| value.to_owned(), |(own, _)| format!("{own} …"));
-            properties.insert(name.to_owned(), value);
+            properties.insert(name.to_owned(), value.to_owned());
         }
     }
     Some(properties)

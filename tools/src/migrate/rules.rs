@@ -242,9 +242,11 @@ fn java_settings(server: &ServerView, file: &[Setting]) -> Vec<Setting> {
         name => name.trim_start_matches("zookeeper.").to_owned(),
     };
     let properties = server.properties.iter().map(|(name, value)| (key(name), value));
-    let known = properties.filter(|(key, _)| {
+    let known = properties.filter(|(key, value)| {
         let is_used = keys::find(key).is_some_and(|known| !matches!(known.support, KeySupport::Ignored(_)));
-        is_used && !file.iter().any(|setting| setting.key == *key)
+        // ZooKeeper reads `jute.maxbuffer` only from its flags, so another value in the file does not replace it.
+        let replaces = |setting: &Setting| setting.key == *key && (key != "jute.maxbuffer" || setting.value == **value);
+        is_used && !file.iter().any(replaces)
     });
     let origin = Origin::File { path: PathBuf::from("java"), line: 0 };
     known.map(|(key, value)| Setting { key, value: value.clone(), origin: origin.clone() }).collect()

@@ -88,6 +88,13 @@ impl ServerView {
             properties = local_process::properties(address);
         }
 
+        // Wrong quotes can make further flags, with their passwords, a part of a value.
+        for value in properties.iter_mut().flat_map(BTreeMap::values_mut) {
+            if let Some(end) = value.find(" -D") {
+                value.replace_range(end.., " …");
+            }
+        }
+
         // A standalone server reports the id 0, whatever its `myid` says.
         let has_id = is_own && srvr.mode() != Some("standalone");
         ServerView {

@@ -39,7 +39,7 @@ for host in zk1 zk2 zk3; do
 done
 prints corral on zk1 sh -c 'echo srvr | nc zk3 2181'
 prints imok on zk1 sh -c 'echo ruok | nc zk3 2181'
-on zk1 test ! -e /var/lib/zookeeper
+on zk1 test -f /var/lib/zookeeper/version-2
 on zk1 test ! -L /var/lib/corral/myid
 cli zk1 create /during
 for host in zk1 zk2 zk3; do
