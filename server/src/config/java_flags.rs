@@ -149,11 +149,6 @@ impl JavaFlags {
 
         let words = passed.iter().flat_map(|name| shell.get(name).words(*name == JAVA_OPTS));
         for word in without_copies(words.collect()) {
-            if word.text.starts_with(UNKNOWN) {
-                flags
-                    .warnings
-                    .push(format!("{}: a variable is not set, so any flags in it are missing", word.location));
-            }
             errors.extend(flags.take(side, word, environment).err());
         }
 

@@ -106,12 +106,17 @@ pub(super) fn merge(
 }
 
 /// Adds the flags of Debian's package as the weakest source. Its files may be stale, so they only fill in what is set
-/// nowhere else, and never turn off ACLs or durability.
+/// nowhere else, and only the keys of [`FROM_PACKAGE`].
 fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Setting]) {
     flags.warnings.extend(package.warnings);
 
+    if let Some(stray) = package.stray_jaas {
+        let why = format!("{JAAS} is in a variable that does not reach Java; move it to JAVA_OPTS, or delete it");
+        flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: stray.origin, why }));
+    }
+
     let mut added = Vec::new();
-    for flag in package.stray_jaas.into_iter().chain(package.properties) {
+    for flag in package.properties {
         let key = if flag.key == JAAS { "sasl.jaasFile" } else { flag.key.trim_start_matches("zookeeper.") };
         let in_flags = flags.stray_jaas.iter().chain(&flags.properties).rfind(|other| other.key == flag.key);
         let in_settings = settings.iter().rfind(|other| other.key == key);
@@ -120,8 +125,8 @@ fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Sett
             if other.value != flag.value {
                 flags.warnings.push(format!("{}: {key} has no effect, because {} sets it", flag.origin, other.origin));
             }
-        } else if is_unsafe(key, &flag.value) {
-            let why = format!("{key} removes a safeguard; if that is intended, set it in zoo.cfg");
+        } else if needs_confirmation(key) {
+            let why = format!("{key} is not taken from this file; if it is still wanted, set it in zoo.cfg");
             flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
         } else if !security::is_security_key(key)
             && keys::find(key).is_some_and(|known| known.kind.wrong(&flag.value).is_some())
@@ -135,10 +140,21 @@ fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Sett
     flags.properties.extend(added);
 }
 
-fn is_unsafe(key: &str, value: &str) -> bool {
-    match key {
-        "skipACL" => value != "no",
-        "forceSync" => value != "yes",
-        _ => false,
-    }
+/// The beginnings of the keys that the package's files may set: those that require authentication, and sizes. Any other
+/// could widen access, weaken durability, or conflict with a related key.
+const FROM_PACKAGE: [&str; 9] = [
+    "sasl.jaasFile",
+    "sessionRequireClientSASLAuth",
+    "enforce.auth.",
+    "authProvider.",
+    "jute.maxbuffer",
+    "snapCount",
+    "snapSizeLimitInKb",
+    "preAllocSize",
+    "globalOutstandingLimit",
+];
+
+fn needs_confirmation(key: &str) -> bool {
+    let has_effect = keys::find(key).is_some_and(|known| !matches!(known.support, keys::KeySupport::Ignored(_)));
+    has_effect && !FROM_PACKAGE.iter().any(|start| key.starts_with(start))
 }

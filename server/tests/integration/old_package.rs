@@ -36,6 +36,10 @@ fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
         "JAVA_OPTS=-Xmx1g -Dzookeeper.ssl.keyStore.password=secret",
         "JAVA_OPTS=-Dzookeeper.ssl.keyStore.password=secret$UNSET",
         "JAVA_OPTS=-Dzookeeper.sslQuorum=true",
+        "JAVA_OPTS=-Dzookeeper.ssl.clientAuth=none",
+        "JAVA_OPTS=-Dzookeeper.admin.serverAddress=0.0.0.0",
+        "JAVA_OPTS=-Dzookeeper.DigestAuthenticationProvider.superDigest=super:secret",
+        "OLD_OPTS=-Djava.security.auth.login.config=/gone",
         "JAVA_OPTS=-Dzookeeper.snapCount=1k",
         "JAVA_OPTS=-Dzookeeper.sessionRequireClientSaslAuth=true",
     ] {
@@ -56,7 +60,7 @@ fn the_defaults_file_counts_only_for_the_packages_configuration() {
         let path = Path::new(path);
         let settings = config::parse(path, SETTINGS).unwrap();
         let (_, warnings) = config::check_settings(settings, Some(path), &Defaults { cores: 1 }, read);
-        assert_eq!(warnings.concat().contains("forceSync removes a safeguard"), is_read, "{warnings:?}");
+        assert_eq!(warnings.concat().contains("forceSync is not taken"), is_read, "{warnings:?}");
     }
 }
 

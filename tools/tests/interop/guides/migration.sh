@@ -16,7 +16,7 @@ install -d -o zookeeper -g zookeeper /var/lib/zookeeper
 install -D /dev/null /var/lib/dpkg/info/zookeeper.postrm
 ln -s /etc/zookeeper/conf/myid /var/lib/zookeeper/myid
 echo ${host#zk} >/var/lib/zookeeper/myid
-echo JAVA_OPTS=-Dzookeeper.4lw.commands.whitelist=ruok >/etc/default/zookeeper
+echo JAVA_OPTS=-Dzookeeper.preAllocSize=2048 >/etc/default/zookeeper
 sed -i s,^dataDir=.*,dataDir=/var/lib/zookeeper, /etc/zookeeper/conf/zoo.cfg
 for id in 1 2 3; do echo server.\$id=zk\$id:2888:3888; done >>/etc/zookeeper/conf/zoo.cfg
 echo 'User=zookeeper
@@ -38,7 +38,7 @@ for host in zk1 zk2 zk3; do
   serves zk1 zk2 zk3
 done
 prints corral on zk1 sh -c 'echo srvr | nc zk3 2181'
-prints imok on zk1 sh -c 'echo ruok | nc zk3 2181'
+grep 'segments  2 MiB' zk3/var/log/corral.log
 on zk1 test -f /var/lib/zookeeper/version-2
 on zk1 test ! -L /var/lib/corral/myid
 cli zk1 create /during
