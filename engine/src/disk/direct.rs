@@ -16,8 +16,9 @@ use std::path::Path;
 const TMPFS: u64 = 0x0102_1994;
 const RAMFS: u64 = 0x8584_58f6;
 
-/// The attributes with which ext4 may buffer direct writes: `FS_ENCRYPT_FL` and `FS_JOURNAL_DATA_FL`.
-const BUFFERING_ATTRIBUTES: u32 = 0x800 | 0x4000;
+/// The attributes with which ext4 may buffer direct writes.
+const FS_ENCRYPT_FL: u32 = 0x800;
+const FS_JOURNAL_DATA_FL: u32 = 0x4000;
 
 /// Checks that writes to `file`, which was opened with `O_DIRECT`, bypass the page cache. Returns the required alignment
 /// of offsets, lengths and memory in bytes, or `None` if it is unknown.
@@ -34,7 +35,7 @@ pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
 }
 
 fn has_buffering_attribute(file: &File) -> bool {
-    ioctl_getflags(file).is_ok_and(|flags| flags.bits() & BUFFERING_ATTRIBUTES != 0)
+    ioctl_getflags(file).is_ok_and(|flags| flags.bits() & (FS_ENCRYPT_FL | FS_JOURNAL_DATA_FL) != 0)
 }
 
 /// Makes writes to `file` bypass the page cache, if its file system supports that.
