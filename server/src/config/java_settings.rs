@@ -82,9 +82,8 @@ pub(super) fn merge(
         } else if begins_with(CLIENTS_ONLY) {
         } else if !is_known {
             let nearest = keys::nearest(&key);
-            if nearest.is_some_and(security::is_security_key) {
-                warnings.push(old_package::tolerate(ConfigError::UnknownKey { origin: setting.origin, key, nearest })?);
-                continue;
+            if is_misspelt_security_key(&key) {
+                return Err(ConfigError::UnknownKey { origin: setting.origin, key, nearest });
             }
             let nearest = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
             warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{nearest}"));
@@ -93,9 +92,7 @@ pub(super) fn merge(
         } else if !settings.iter().any(|other| other.key == key && other.value == setting.value) {
             let why = "ZooKeeper reads this key only from zoo.cfg, so the flag has no effect";
             if security::is_security_key(&key) && !settings.iter().any(|other| other.key == key) {
-                let error = bad(&setting, why.into(), "a line in zoo.cfg instead of the flag");
-                warnings.push(old_package::tolerate(error)?);
-                continue;
+                return Err(bad(&setting, why.into(), "a line in zoo.cfg instead of the flag"));
             }
             warnings.push(format!("{origin}: {key}: {why}; move it there"));
         }
@@ -125,7 +122,11 @@ fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Sett
             if other.value != flag.value {
                 flags.warnings.push(format!("{}: {key} has no effect, because {} sets it", flag.origin, other.origin));
             }
-        } else if needs_confirmation(key) {
+        } else if is_of_zookeeper(&flag.key) && is_misspelt_security_key(key) {
+            let error =
+                ConfigError::UnknownKey { origin: flag.origin, key: key.to_owned(), nearest: keys::nearest(key) };
+            flags.warnings.push(old_package::skipped(&error));
+        } else if must_be_in_zoo_cfg(key) {
             let why = format!("{key} is not taken from this file; if it is still wanted, set it in zoo.cfg");
             flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
         } else if !security::is_security_key(key)
@@ -154,7 +155,16 @@ const FROM_PACKAGE: [&str; 9] = [
     "globalOutstandingLimit",
 ];
 
-fn needs_confirmation(key: &str) -> bool {
+fn is_misspelt_security_key(key: &str) -> bool {
+    let is_known = keys::find(key).is_some() || CLIENTS_ONLY.split(' ').any(|start| key.starts_with(start));
+    !is_known && keys::nearest(key).is_some_and(security::is_security_key)
+}
+
+fn must_be_in_zoo_cfg(key: &str) -> bool {
+    if security::is_security_key(key) && FILE_ONLY.split(' ').any(|start| key.starts_with(start)) {
+        return true;
+    }
+
     let has_effect = keys::find(key).is_some_and(|known| !matches!(known.support, keys::KeySupport::Ignored(_)));
     has_effect && !FROM_PACKAGE.iter().any(|start| key.starts_with(start))
 }

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: reading the flags in those files (`java_flags`).
 
-use super::{ConfigError, Origin, Setting};
+use super::{ConfigError, Setting};
 use std::path::Path;
 
 /// The script beside `zoo.cfg` that replaces `zkEnv.sh`. The package's service reads it, too.
@@ -48,26 +48,9 @@ pub(super) fn owns_configuration(dir: &Path) -> bool {
     is_below(dir, "/etc/zookeeper") || Path::new("/etc/zookeeper/conf").canonicalize().is_ok_and(|own| dir == own)
 }
 
-/// Turns an error in one of the package's files into a warning, and returns any other error. Servers already run beside such
-/// files, and must still start after an upgrade.
-pub(super) fn tolerate(error: ConfigError) -> Result<String, ConfigError> {
-    let (ConfigError::Syntax { origin: Origin::Java(location), .. }
-    | ConfigError::UnknownKey { origin: Origin::Java(location), .. }
-    | ConfigError::BadValue { origin: Origin::Java(location), .. }) = &error
-    else {
-        return Err(error);
-    };
-    if has_location(location) { Ok(skipped(&error)) } else { Err(error) }
-}
-
-/// The warning that replaces an error.
+/// The warning that replaces an error in one of the package's files. Servers already run beside such files.
 pub(super) fn skipped(error: &ConfigError) -> String {
     format!("{error}{SKIPPED}")
-}
-
-/// Returns true if `FILE:LINE` is in one of the package's files.
-pub(super) fn has_location(location: &str) -> bool {
-    location.rsplit_once(':').is_some_and(|(file, _)| file == DEFAULTS || Path::new(file).ends_with(ENVIRONMENT))
 }
 
 fn is_below(path: &Path, dir: &str) -> bool {

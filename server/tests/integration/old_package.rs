@@ -36,6 +36,7 @@ fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
         "JAVA_OPTS=-Xmx1g -Dzookeeper.ssl.keyStore.password=secret",
         "JAVA_OPTS=-Dzookeeper.ssl.keyStore.password=secret$UNSET",
         "JAVA_OPTS=-Dzookeeper.sslQuorum=true",
+        "JAVA_OPTS=-Dzookeeper.sslQuorumReloadCertFiles=true",
         "JAVA_OPTS=-Dzookeeper.ssl.clientAuth=none",
         "JAVA_OPTS=-Dzookeeper.admin.serverAddress=0.0.0.0",
         "JAVA_OPTS=-Dzookeeper.DigestAuthenticationProvider.superDigest=super:secret",
@@ -78,4 +79,18 @@ fn a_leftover_displaces_no_other_source() {
     assert_eq!(config.frame_bytes_max, 8_000_000);
     assert!(config.settings.iter().all(|setting| setting.key != "skipACL"));
     assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
+}
+
+/// Regression: the name of the file turned this error into a warning, and the server started without authentication.
+#[test]
+fn a_misspelt_security_flag_is_an_error_if_java_env_includes_the_file() {
+    let dir = temp_dir();
+    let path = dir.path().join("zoo.cfg");
+    fs::write(&path, SETTINGS).unwrap();
+    let included = dir.path().join("environment");
+    fs::write(&included, "SERVER_JVMFLAGS=-Dzookeeper.sessionRequireClientSaslAuth=true").unwrap();
+    fs::write(dir.path().join("java.env"), format!(". '{}'", included.display())).unwrap();
+
+    let error = config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap_err();
+    assert!(matches!(error, config::ConfigError::UnknownKey { .. }), "{error}");
 }
