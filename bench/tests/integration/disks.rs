@@ -162,7 +162,7 @@ fn a_directory_in_memory_never_wins() {
     let winner = report["tables"][0]["winner"].as_u64().unwrap() as usize;
     assert_eq!(report["cells"][winner]["log_dirs"][0], dirs[1], "{table}");
     assert!(table.contains("! pwrite/fdatasync in B") && table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
-    assert!(table.contains("skipped the modes that need "), "{table}");
+    assert!(table.contains("skipped the modes that need O_DIRECT, which does not work in /dev/shm"), "{table}");
     assert_eq!(report["failures"], serde_json::json!([]));
 }
 

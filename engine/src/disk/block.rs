@@ -221,6 +221,21 @@ mod tests {
     }
 
     #[test]
+    fn the_largest_physical_block_covers_all_devices_below() {
+        let device =
+            |physical_block_bytes, below| BlockDevice { physical_block_bytes, below, ..BlockDevice::default() };
+        let small = device(Some(512), vec![]);
+
+        let mirror = device(Some(512), vec![small.clone(), device(Some(4096), vec![])]);
+        assert_eq!(mirror.largest_physical_block(), Some(4096));
+        assert_eq!(device(None, vec![small.clone()]).largest_physical_block(), Some(512));
+        assert_eq!(device(None, vec![]).largest_physical_block(), None);
+
+        let loop_device = BlockDevice { file: Some("/image".into()), ..small };
+        assert_eq!(loop_device.largest_physical_block(), None);
+    }
+
+    #[test]
     fn a_partition_leads_to_its_disk_and_a_volume_to_its_parts() {
         let dir = tempfile::tempdir().unwrap();
         make_sys(dir.path());

@@ -261,7 +261,18 @@ fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
 /// Regression: a member voted with the last zxid of its snapshot, although its log had more.
 #[test]
 fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
+    truncate_committed_txns("");
+}
+
+/// The truncation stops the thread that writes the log, and starts another one.
+#[test]
+fn a_log_that_is_written_with_pwrite_is_truncated() {
+    truncate_committed_txns("log.io=pwrite\nlog.sync=dsync");
+}
+
+fn truncate_committed_txns(settings: &str) {
     let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(settings);
     ensemble.start_all(&CORRAL);
     let fill = |ensemble: &Ensemble, name: &str| {
         let mut client = connect(&[ensemble.address(1)]);
