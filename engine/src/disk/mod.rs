@@ -159,20 +159,21 @@ impl WriteMode {
         block: Option<BlockSize>,
         trial: impl FnOnce() -> Option<Trial>,
     ) -> Result<WriteMode, String> {
+        let support = Support::probe(dir, io);
         if let Some(io) = io
-            && let Some(feature) = WriteMode::missing_feature(dir, io)
+            && let Some(feature) = support.missing_feature(dir, io)
         {
             return Err(format!("log.io={io} needs {feature}; use log.io=pwrite"));
         }
 
-        // A seccomp filter may kill a process that tries io_uring.
-        let ring = if io == Some(LogIo::Pwrite) { Ok(()) } else { ring::supported() };
-        let direct = match direct::test(dir, BlockSize::MAX) {
-            Err(error) if !direct::is_unsupported(&error) && matches!(io, None | Some(LogIo::UringDirect)) => {
-                return Err(format!("cannot determine whether O_DIRECT works in {}: {error}", dir.display()));
-            }
-            tested => tested,
-        };
+        let Support { ring, direct } = support;
+        if let Err(error) = &direct
+            && !direct::is_unsupported(error)
+            && matches!(io, None | Some(LogIo::UringDirect))
+        {
+            return Err(format!("cannot determine whether O_DIRECT works in {}: {error}", dir.display()));
+        }
+
         let durability = Durability::of(dir);
         let ignores_dsync = durability.why_unsynced(LogSync::Dsync);
         let wished = io;
@@ -222,19 +223,7 @@ impl WriteMode {
 
     /// What `io` needs but does not get in `dir`, with the reason, such as `io_uring, which is not available here (…)`.
     pub fn missing_feature(dir: &Path, io: LogIo) -> Option<String> {
-        if io != LogIo::Pwrite
-            && let Err(error) = ring::supported()
-        {
-            return Some(format!("io_uring, which is not available here ({})", RingRefusal::of(&error)));
-        }
-
-        if io == LogIo::UringDirect
-            && let Err(error) = direct::test(dir, BlockSize::MAX)
-            && direct::is_unsupported(&error)
-        {
-            return Some(format!("O_DIRECT, which does not work in {} ({error})", dir.display()));
-        }
-        None
+        Support::probe(dir, Some(io)).missing_feature(dir, io)
     }
 
     /// True if writes bypass the page cache where the file system supports that.
@@ -265,6 +254,37 @@ impl WriteMode {
             direct::prefer(&file);
         }
         Ok(file)
+    }
+}
+
+/// Whether io_uring and direct I/O work in a directory.
+struct Support {
+    ring: io::Result<()>,
+    /// The alignment that direct I/O needs, if the file system reports it.
+    direct: io::Result<Option<u64>>,
+}
+
+impl Support {
+    fn probe(dir: &Path, configured: Option<LogIo>) -> Support {
+        // A seccomp filter may kill a process that tries io_uring.
+        let ring = if configured == Some(LogIo::Pwrite) { Ok(()) } else { ring::supported() };
+        Support { ring, direct: direct::test(dir, BlockSize::MAX) }
+    }
+
+    fn missing_feature(&self, dir: &Path, io: LogIo) -> Option<String> {
+        if io != LogIo::Pwrite
+            && let Err(error) = &self.ring
+        {
+            return Some(format!("io_uring, which is not available here ({})", RingRefusal::of(error)));
+        }
+
+        if io == LogIo::UringDirect
+            && let Err(error) = &self.direct
+            && direct::is_unsupported(error)
+        {
+            return Some(format!("O_DIRECT, which does not work in {} ({error})", dir.display()));
+        }
+        None
     }
 }
 

@@ -15,7 +15,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::{self, RealFiles};
 use corral_engine::disk::removal;
 use corral_engine::disk::replace_file::sync_dir;
-use corral_engine::disk::trial::{self, Trial};
+use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
@@ -190,13 +190,14 @@ impl ChosenMode {
             tracing::info!("the log's disk could not be measured ({why}); this is tried again at the next start");
         }
 
-        let has_measured_io_uring = self.trial.is_some() && trial::modes() == trial::MODES;
+        let has_measured_io_uring =
+            self.trial.as_ref().is_some_and(|trial| trial.default_mode().0 == LogIo::UringDirect);
         if config.log.io == Choice::Auto && mode.io == LogIo::Pwrite && !has_measured_io_uring {
             tracing::warn!("the log is written with pwrite, not with io_uring: {}", mode.why);
         }
         let Some(trial) = self.trial.as_ref().filter(|_| self.is_new) else { return };
         let chosen = (mode.io, mode.sync);
-        let others = if chosen == trial::modes()[0] {
+        let others = if chosen == trial.default_mode() {
             "; no other mode is clearly faster"
         } else {
             ", so the log uses this mode"

@@ -72,7 +72,7 @@ impl ServerView {
             // A member of a ZooKeeper ensemble may report null as its configuration.
             fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))).collect()
         };
-        let mut settings = fields("configuration");
+        let settings = fields("configuration");
         let mut config = fields("initial_configuration").remove("initial_configuration");
         let is_own = admin_port.is_some() || !is_of_another(&settings, config.as_deref(), port, address.port());
         let fields = |command: &str| if is_own { fields(command) } else { BTreeMap::new() };
@@ -97,6 +97,8 @@ impl ServerView {
 
         // A standalone server reports the id 0, whatever its `myid` says.
         let has_id = is_own && srvr.mode() != Some("standalone");
+        let id = if has_id { settings.get("server_id").and_then(|id| id.parse().ok()) } else { None };
+
         ServerView {
             name: name.to_owned(),
             srvr,
@@ -104,7 +106,7 @@ impl ServerView {
             config,
             has_unknown_flags: properties.is_none() && !is_corral,
             properties: properties.unwrap_or_default(),
-            id: settings.remove("server_id").filter(|_| has_id).and_then(|id| id.parse().ok()),
+            id,
         }
     }
 

@@ -235,7 +235,7 @@ impl Client {
     pub(crate) fn ping(&mut self, now: u64) -> Result<(), ClientError> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         self.sent_at = now;
-        // A ping behind other requests waits for them.
+        // A ping that is queued behind requests includes their latency, so it is not timed.
         if self.pipeline.is_idle() {
             self.pinged_at.get_or_insert(now);
         }

@@ -39,7 +39,7 @@ pub const FILE: &str = "corral-log-speed";
 
 const VERSION: &str = "1";
 
-/// The modes that a trial compares in this process, the most wanted one first.
+/// The modes that a trial compares in this process, in order of preference.
 pub fn modes() -> &'static [Mode] {
     if ring::supported().is_ok() { &MODES } else { &PWRITE_MODES }
 }
@@ -93,6 +93,11 @@ impl Trial {
         MetadataFile::write(files, home, FILE, &lines)
     }
 
+    /// The mode that is used unless another one is clearly faster.
+    pub fn default_mode(&self) -> Mode {
+        self.times.modes[0]
+    }
+
     /// The mode for the log: the first of the [`modes`], unless another one is clearly faster. `io` allows only the modes that write
     /// like that.
     pub fn fastest(&self, io: Option<LogIo>) -> Mode {
@@ -102,9 +107,9 @@ impl Trial {
     /// What a write takes in this mode and, if that is another one, in the first of the [`modes`].
     pub fn figures(&self, mode: Mode) -> String {
         let us = |mode| self.times.median_us(mode).unwrap_or_default();
-        let wanted = self.times.modes[0];
+        let default = self.default_mode();
         let first =
-            if mode == wanted { String::new() } else { format!(", and {} us with {}", us(wanted), name(wanted)) };
+            if mode == default { String::new() } else { format!(", and {} us with {}", us(default), name(default)) };
         format!("a write takes {} us with {}{first}", us(mode), name(mode))
     }
 }

@@ -26,10 +26,10 @@ pub const MODES: [Mode; 3] = [
 /// The same without io_uring: direct and buffered writes.
 pub const PWRITE_MODES: [Mode; 2] = [(LogIo::Pwrite, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
 
-/// How much of the time of a more wanted mode another may take to replace it.
-const PART_MAX: f64 = 0.8;
+/// A mode replaces a preferred one only if the ratio of their latencies is at most this.
+const LATENCY_RATIO_MAX: f64 = 0.8;
 /// `pwrite` has only one write in flight, so it must be much faster to replace io_uring.
-const PWRITE_PART_MAX: f64 = 0.5;
+const PWRITE_LATENCY_RATIO_MAX: f64 = 0.5;
 
 const ROUNDS: usize = 11;
 /// With fewer rounds, luck could decide.
@@ -101,8 +101,9 @@ impl Times {
         let (count, lost) = (rounds.len(), rounds.filter(|(one, other)| one >= other).count());
         let Some((time, limit)) = median(&self.rounds[one]).zip(median(&self.rounds[other])) else { return false };
 
-        let part_max = if self.modes[one].0 == self.modes[other].0 { PART_MAX } else { PWRITE_PART_MAX };
-        count >= ROUNDS_MIN && lost <= count / 10 && f64::from(time) <= f64::from(limit) * part_max
+        let ratio_max =
+            if self.modes[one].0 == self.modes[other].0 { LATENCY_RATIO_MAX } else { PWRITE_LATENCY_RATIO_MAX };
+        count >= ROUNDS_MIN && lost <= count / 10 && f64::from(time) <= f64::from(limit) * ratio_max
     }
 }
 

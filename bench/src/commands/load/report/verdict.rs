@@ -155,7 +155,8 @@ impl LoadReport {
         self.longest_unresponsive_ms.filter(|ms| *ms as f64 > OUTAGE_MS)
     }
 
-    /// The members that stopped replying for longer than the other members explain. A ping needs no other member.
+    /// The members that stopped replying for longer than the other members explain.
+    /// A server answers pings locally, so no other member explains a late ping.
     pub(crate) fn silent_members(&self) -> impl Iterator<Item = &Member> {
         self.by_server.iter().filter(|member| {
             let own_ms = member.longest_gap_ms.saturating_sub(self.explained_gap_ms(member));
