@@ -8,7 +8,6 @@
 #![expect(clippy::disallowed_methods, reason = "the entry point of the process: one thread waits for signals")]
 
 use clap::{CommandFactory, Parser};
-use corral_engine::disk::durability::Durability;
 use corral_server::cli::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::cli::{manuals, usage};
 use corral_server::config::{self, Defaults};
@@ -171,11 +170,6 @@ fn path_warnings(config: &config::Config) -> Vec<String> {
     let mut warnings = Vec::from_iter(
         config::unsafe_data_paths(&config.settings).iter().map(|(what, remedy)| format!("{what}; {remedy}")),
     );
-    let in_memory = |dir: &PathBuf| {
-        let why = Durability::of(dir.ancestors().find(|above| above.exists())?).volatile?;
-        Some(format!("{}: {why}, so the data does not survive a power loss", dir.display()))
-    };
-    warnings.extend([&config.data_dir, &config.log_dir].into_iter().find_map(in_memory));
     warnings.extend(package_warnings(config));
     warnings
 }

@@ -1,10 +1,11 @@
 //! The settings of a block device that decide how long a write takes: queue, power management, RAID, volumes.
 //!
 //! **Not here**: finding the devices under a directory, and what the server needs to know of them
-//! ([`corral_engine::disk::block`]).
+//! ([`corral_engine::disk::stack`]).
 
 use super::root::{Root, text};
 use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::stack::{DeviceState, StorageStack};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;
@@ -58,12 +59,12 @@ pub(crate) struct Raid {
 }
 
 impl DeviceSettings {
-    /// Reads the settings of a device and of all devices below it, each before those below it.
-    pub(crate) fn of_all(root: &Root, device: &BlockDevice) -> Vec<DeviceSettings> {
-        with_those_below(device).into_iter().map(|device| DeviceSettings::read(root, device)).collect()
+    /// Reads the settings of all devices of a stack, each before those below it.
+    pub(crate) fn of_all(root: &Root, stack: &StorageStack) -> Vec<DeviceSettings> {
+        stack.devices().into_iter().map(|device| DeviceSettings::read(root, device, stack.state(device))).collect()
     }
 
-    fn read(root: &Root, device: &BlockDevice) -> DeviceSettings {
+    fn read(root: &Root, device: &BlockDevice, state: &DeviceState) -> DeviceSettings {
         let sysfs_path = |name: &str| root.path(&format!("/sys/class/block/{name}"));
         let disk = sysfs_path(&device.name);
         let read = |file: &str| text(&disk.join(file));
@@ -74,9 +75,8 @@ impl DeviceSettings {
         let sleep = |folder: &Path| text(&folder.join("power/pm_qos_latency_tolerance_us"));
         let raid = || {
             Some(Raid {
-                // While the number of disks changes, the old one follows: `5 (4)`.
-                disks: read("md/raid_disks")?.split(' ').next()?.parse().ok()?,
-                missing: number("md/degraded").unwrap_or(0),
+                disks: state.raid_disks?,
+                missing: state.missing_disks,
                 chunk_bytes: number("md/chunk_size").unwrap_or(0),
                 bitmap: read("md/bitmap/location"),
                 action: read("md/sync_action"),
@@ -89,7 +89,7 @@ impl DeviceSettings {
             firmware: device.firmware(&root.path("/sys")),
             // The kernel counts in units of 512 bytes, whatever the disk's blocks are.
             partition_start_bytes: device.partition.as_ref().and_then(start).map(|sectors| sectors * 512),
-            disk_cache: first_below(&hardware.join("scsi_disk"), "cache_type"),
+            disk_cache: state.drive_cache.clone(),
             queue_requests: number("queue/nr_requests"),
             background_write_target_us: number("queue/wbt_lat_usec"),
             read_ahead_kib: number("queue/read_ahead_kb"),
@@ -100,22 +100,12 @@ impl DeviceSettings {
                 text(&folder.join("scsi_host").join(host).join("link_power_management_policy"))
             }),
             raid: raid(),
-            volume: read("dm/uuid"),
+            volume: state.volume_uuid.clone(),
         }
     }
-}
-
-/// A device and all devices below it, each before those below it.
-pub(crate) fn with_those_below(device: &BlockDevice) -> Vec<&BlockDevice> {
-    [vec![device], device.below.iter().flat_map(with_those_below).collect()].concat()
 }
 
 /// Asks for a fact at a piece of hardware, then at what it is attached to, and so on.
 fn above<T>(hardware: &Path, fact: impl Fn(&Path) -> Option<T>) -> Option<T> {
     fs::canonicalize(hardware).ok()?.ancestors().find_map(fact)
-}
-
-/// Reads a file in the only folder below `dir`.
-fn first_below(dir: &Path, file: &str) -> Option<String> {
-    text(&fs::read_dir(dir).ok()?.next()?.ok()?.path().join(file))
 }

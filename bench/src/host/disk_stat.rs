@@ -1,13 +1,16 @@
-//! Parses the I/O counters of a block device, `/sys/class/block/NAME/stat` (the kernel's `Documentation/block/stat.rst`).
+//! Reads the I/O counters of a block device, `/sys/class/block/NAME/stat` (the kernel's `Documentation/block/stat.rst`).
 //!
-//! **Invariants**: no I/O. The kernel counts a request, its bytes and its time when the request completes.
+//! **Invariants**: the kernel counts a request, its bytes and its time when the request completes.
+
+use super::root::text;
+use std::path::PathBuf;
 
 /// The kernel counts in units of 512 bytes, whatever the disk's blocks are.
 const SECTORS_PER_KIB: f64 = 2.0;
 
 /// The counters of a device since it appeared. The times of requests that overlap add up.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct DiskStat {
+pub(crate) struct DiskStat {
     pub read_kib: f64,
     pub read_ms: f64,
     pub writes: f64,
@@ -24,6 +27,30 @@ pub(super) struct DiskStat {
 }
 
 impl DiskStat {
+    /// Reads the counter files of one device.
+    pub(crate) fn read(files: &[PathBuf]) -> Option<DiskStat> {
+        DiskStat::sum(files.iter().map(|file| DiskStat::parse(&text(file)?)))
+    }
+
+    /// Adds up the paths of a device. The sum is unknown if one of them is.
+    pub(super) fn sum(paths: impl Iterator<Item = Option<DiskStat>>) -> Option<DiskStat> {
+        paths.reduce(|sum, path| Some(sum?.plus(path?))).flatten()
+    }
+
+    fn plus(self, other: DiskStat) -> DiskStat {
+        DiskStat {
+            read_kib: self.read_kib + other.read_kib,
+            read_ms: self.read_ms + other.read_ms,
+            writes: self.writes + other.writes,
+            written_kib: self.written_kib + other.written_kib,
+            write_ms: self.write_ms + other.write_ms,
+            busy_ms: self.busy_ms + other.busy_ms,
+            requests_ms: self.requests_ms + other.requests_ms,
+            discard_ms: self.discard_ms + other.discard_ms,
+            is_idle: self.is_idle && other.is_idle,
+        }
+    }
+
     pub(super) fn parse(stat: &str) -> Option<DiskStat> {
         let columns: Vec<f64> = stat.split_ascii_whitespace().map_while(|column| column.parse().ok()).collect();
         let requests_ms = *columns.get(10)?;

@@ -3,11 +3,11 @@
 //!
 //! **Invariant**: the wait is limited, because another program may use the disk all the time. The caller learns that.
 //!
-//! **Not here**: facts about the disk ([`corral_engine::disk::block`]).
+//! **Not here**: facts about the disk ([`corral_engine::disk::stack`]).
 
 #![expect(clippy::disallowed_methods, reason = "a disk sends no message when it becomes idle")]
 
-use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::stack::StorageStack;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -34,7 +34,10 @@ impl Disks {
     pub(crate) fn below<'a>(dirs: impl IntoIterator<Item = &'a Path>) -> Disks {
         let dirs: Vec<PathBuf> = dirs.into_iter().map(Path::to_owned).collect();
         let mut counters = Vec::new();
-        dirs.iter().filter_map(|dir| BlockDevice::of(dir)).for_each(|device| add_counters(&device, &mut counters));
+        for dir in &dirs {
+            let stack = StorageStack::of(dir);
+            counters.extend(stack.devices().into_iter().flat_map(|device| stack.state(device).counter_files.clone()));
+        }
         Disks { dirs, counters }
     }
 
@@ -50,11 +53,6 @@ impl Disks {
         }
         wait_until_quiet(DISK_TIMEOUT, || self.counters.iter().map(|file| completed(file)).collect())
     }
-}
-
-fn add_counters(device: &BlockDevice, counters: &mut Vec<PathBuf>) {
-    counters.push(Path::new("/sys/class/block").join(&device.name).join("stat"));
-    device.below.iter().for_each(|below| add_counters(below, counters));
 }
 
 /// The counters of a device; `None` while it has requests in flight. Their number is the ninth counter.

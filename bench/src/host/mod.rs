@@ -23,7 +23,7 @@ mod cgroup;
 pub(crate) mod cpu;
 pub(crate) mod cpu_usage;
 pub(crate) mod device;
-mod disk_stat;
+pub(crate) mod disk_stat;
 pub(crate) mod finding;
 pub(crate) mod hardware;
 pub(crate) mod idle;
@@ -47,7 +47,7 @@ pub(crate) use messages::NetworkInfo;
 
 use cgroup::Cgroup;
 use cpu::Cpu;
-use finding::Finding;
+use finding::{Finding, Severity};
 use network::NetworkCard;
 use root::Root;
 use serde::{Deserialize, Serialize};
@@ -106,6 +106,12 @@ impl Machine {
         finding::sort(&mut findings);
         Machine { findings, ..self }
     }
+
+    /// A warning for each finding that endangers data. Reports have their own words for a directory in memory.
+    pub(crate) fn data_risks(&self) -> Vec<String> {
+        let risks = self.findings.iter().filter(|it| it.severity == Severity::Loss && it.id != "in-memory");
+        risks.map(|finding| format!("{}: {}", finding.what, finding.why)).collect()
+    }
 }
 
 /// True for a debug build.
@@ -138,6 +144,7 @@ impl Host {
     /// if that is known.
     pub(crate) fn findings(&self, log: &Storage, snapshots: Option<&Storage>) -> Vec<Finding> {
         let mut found = storage_findings::durability(log);
+        found.extend(storage_findings::torn_writes(log));
         found.extend(storage_findings::latency(log, self.cpu.virtual_machine.is_some()));
         found.extend(machine_findings::of(self, log));
         if let Some(snapshots) = snapshots {
@@ -156,3 +163,6 @@ impl Host {
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod stack_tests;

@@ -11,6 +11,7 @@ use super::root::Root;
 use super::storage::Storage;
 use crate::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 
 /// With fewer writes, a member's mean latency says too little. A spare has none.
 const WRITES_MIN: f64 = 50.0;
@@ -21,9 +22,15 @@ const SLOW_US: f64 = 20.0;
 /// The counters of all RAID members below a directory, at one moment.
 #[derive(Debug)]
 pub(crate) struct MemberCounters {
-    root: Root,
-    /// The names of the array and of the member, and the member's counters.
-    members: Vec<(String, String, DiskStat)>,
+    members: Vec<Member>,
+}
+
+#[derive(Debug)]
+struct Member {
+    array: String,
+    name: String,
+    counter_files: Vec<PathBuf>,
+    before: DiskStat,
 }
 
 /// The writes that a member completed during a measurement.
@@ -39,23 +46,34 @@ pub(crate) struct MemberWrites {
 impl MemberCounters {
     /// Reads the counters on this machine.
     pub(crate) fn now(storage: &Storage) -> MemberCounters {
-        MemberCounters::read(Root::real(), storage)
+        MemberCounters::read(&Root::real(), storage)
     }
 
-    pub(super) fn read(root: Root, storage: &Storage) -> MemberCounters {
+    pub(super) fn read(root: &Root, storage: &Storage) -> MemberCounters {
         let mut members = Vec::new();
         for (array, _) in storage.devices().filter(|(_, settings)| settings.raid.is_some()) {
-            for name in array.below.iter().map(|member| member.partition.as_ref().unwrap_or(&member.name)) {
-                members.extend(stat(&root, name).map(|stat| (array.name.clone(), name.clone(), stat)));
+            for device in &array.below {
+                let name = device.node_name().to_owned();
+                let state = storage.stack.state(device);
+
+                // The paths of a multipath disk have no counters for its partitions.
+                let counter_files = if state.paths.is_empty() {
+                    vec![root.path(&format!("/sys/class/block/{name}/stat"))]
+                } else {
+                    state.counter_files.clone()
+                };
+                if let Some(before) = DiskStat::read(&counter_files) {
+                    members.push(Member { array: array.name.clone(), name, counter_files, before });
+                }
             }
         }
-        MemberCounters { root, members }
+        MemberCounters { members }
     }
 
     /// What the members have written since then. Those with too few writes are left out.
     pub(crate) fn writes_since(self) -> Vec<MemberWrites> {
-        let since = |(array, member, before): (String, String, DiskStat)| {
-            let now = stat(&self.root, &member)?;
+        let since = |Member { array, name: member, counter_files, before }| {
+            let now = DiskStat::read(&counter_files)?;
             let (writes, ms) = (now.writes - before.writes, now.write_ms - before.write_ms);
             let mean_us = tenths(ms * 1e3 / writes);
             (writes >= WRITES_MIN && ms >= 0.0).then_some(MemberWrites {
@@ -67,10 +85,6 @@ impl MemberCounters {
         };
         self.members.into_iter().filter_map(since).collect()
     }
-}
-
-fn stat(root: &Root, device: &str) -> Option<DiskStat> {
-    DiskStat::parse(&root.text(&format!("/sys/class/block/{device}/stat"))?)
 }
 
 /// A finding for each member that is much slower than the others of its array.

@@ -2,15 +2,17 @@
 //!
 //! **Not here**: what is wrong with it ([`super::storage_findings`]).
 
-use super::device::{DeviceSettings, with_those_below};
+use super::device::DeviceSettings;
 use super::root::Root;
 use super::zfs;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::disk::in_place;
+use corral_engine::disk::stack::StorageStack;
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// A directory, down to the physical disks.
@@ -26,11 +28,17 @@ pub(crate) struct Storage {
     /// What a power loss does to it. Reports do not have it, but what follows from it.
     #[serde(skip)]
     pub durability: Durability,
+    /// The stack from which the other fields are derived. It is empty in a saved report.
+    #[serde(skip)]
+    pub stack: StorageStack,
     /// The free space. `None` if the file system does not say.
     pub space: Option<Space>,
     /// The device below the file system.
     pub block_device: Option<BlockDevice>,
-    /// Settings of this device and of all devices below it, each before those below it.
+    /// The other devices of a btrfs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_block_devices: Vec<BlockDevice>,
+    /// Settings of these devices and of all devices below them, each before those below it.
     pub devices: Vec<DeviceSettings>,
 }
 
@@ -68,27 +76,27 @@ impl Storage {
 
     /// Reads what `/proc` and `/sys` say about a file system and its device.
     pub(crate) fn read(root: &Root, file_system: Option<FileSystem>, block_device: Option<BlockDevice>) -> Storage {
-        let journal = block_device.as_ref().and_then(|device| {
-            let name = device.partition.as_ref().unwrap_or(&device.name);
-            journal(&root.text(&format!("/proc/fs/ext4/{name}/options"))?)
-        });
-        let devices = block_device.as_ref().map(|device| DeviceSettings::of_all(root, device)).unwrap_or_default();
+        let stack = StorageStack::read(&root.path("/"), file_system.clone(), block_device);
+
         // On btrfs, the log is made so that it is overwritten in place.
         let copies = |system: &FileSystem| matches!(system.kind.as_str(), "zfs" | "bcachefs");
         Storage {
             copies_on_write: file_system.as_ref().is_some_and(copies),
-            durability: Durability::new(file_system.as_ref(), block_device.as_ref()),
+            durability: Durability::from(&stack),
             file_system,
-            journal,
+            journal: stack.journal().map(str::to_owned),
             space: None,
-            block_device,
-            devices,
+            block_device: stack.members().first().cloned(),
+            other_block_devices: stack.members().iter().skip(1).cloned().collect(),
+            devices: DeviceSettings::of_all(root, &stack),
+            stack,
         }
     }
 
     /// All devices with their settings, each before those below it.
     pub(crate) fn devices(&self) -> impl Iterator<Item = (&BlockDevice, &DeviceSettings)> {
-        self.block_device.iter().flat_map(with_those_below).zip(&self.devices)
+        let members = self.block_device.iter().chain(&self.other_block_devices);
+        members.flat_map(BlockDevice::with_those_below).zip(&self.devices)
     }
 
     /// The devices that consist of no others: disks, and whatever else holds the data in the end.
@@ -96,15 +104,17 @@ impl Storage {
         self.devices().filter(|(device, _)| device.below.is_empty())
     }
 
-    /// The name of a disk that both directories are on.
-    pub(crate) fn shared_disk<'a>(&'a self, other: &Storage) -> Option<&'a str> {
-        let is_shared = |name: &str| other.disks().any(|(disk, _)| disk.name == name);
-        self.disks().map(|(disk, _)| disk.name.as_str()).find(|name| is_shared(name))
+    /// The name of a drive that both directories are on.
+    pub(crate) fn shared_disk(&self, other: &Storage) -> Option<String> {
+        self.stack.drives().intersection(&other.stack.drives()).next().cloned()
     }
 }
 
-/// Finds the journal mode in the kernel's list of all options, one on each line. Without a journal there is none.
-fn journal(options: &str) -> Option<String> {
-    let mode = options.lines().find_map(|option| option.strip_prefix("data="));
-    Some(mode.unwrap_or("none").to_owned())
+/// The names by which directories on the same disk are recognized: their `drives`, or else the source of their mount.
+/// ZFS, network file systems and older reports have no drives.
+pub(crate) fn disk_names<'a>(drives: &'a BTreeSet<String>, system: Option<&'a FileSystem>) -> BTreeSet<&'a str> {
+    if drives.is_empty() {
+        return BTreeSet::from_iter(system.map(zfs::device_or_pool));
+    }
+    drives.iter().map(String::as_str).collect()
 }

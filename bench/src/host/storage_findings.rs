@@ -8,8 +8,11 @@
 use super::device::DeviceSettings;
 use super::finding::{Finding, Part, loss, note, slow};
 use super::storage::Storage;
+use super::zfs::SYNC_DISABLED;
 use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::block_size::BlockSize;
 use corral_engine::disk::durability::Volatile;
+use corral_engine::disk::stack::Risk;
 
 /// A server needs this much free space for its log and snapshots, in bytes.
 const FREE_BYTES: u64 = 1 << 30;
@@ -20,28 +23,19 @@ const ALIGN_BYTES: u64 = 4096;
 
 /// Findings that matter for log and snapshots: how data can be lost, and missing space.
 pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
-    let mut found = mounted_unsafely(storage);
-    for (disk, settings) in storage.devices() {
-        let name = &disk.name;
-        let reports_volatile = settings.disk_cache.as_ref().is_some_and(|cache| cache.starts_with("write back"));
-        if reports_volatile && disk.write_cache.as_deref() == Some("write through") {
-            found.push(loss(
-                "ignored-cache",
-                format!("{name} has a volatile write cache, but the kernel is configured to treat it as write-through"),
-                "the kernel never flushes the cache: a power loss deletes acknowledged writes",
-                format!("echo write back > /sys/block/{name}/queue/write_cache"),
-            ));
-        }
-        if let Some(raid) = settings.raid.as_ref().filter(|raid| raid.missing > 0) {
-            found.push(loss(
-                "degraded-raid",
-                format!("{name} is missing {} of its {} disks", raid.missing, raid.disks),
-                "if one more disk fails, the data may be lost",
-                format!("find the missing disk with mdadm --detail /dev/{name}, and replace it"),
-            ));
-        }
-    }
+    let mut found: Vec<Finding> = storage.stack.risks().into_iter().map(risk_of_loss).collect();
+    found.extend(storage.stack.uninspected().into_iter().map(|part| note(part.id, part.what, part.why, part.remedy)));
+
     let device = storage.file_system.as_ref().map_or("the disk", |system| &system.device);
+    if storage.durability.volatile == Some(Volatile::Unflushed(SYNC_DISABLED.to_owned())) {
+        found.push(loss(
+            "no-barriers",
+            format!("{device} is mounted with {SYNC_DISABLED}"),
+            "ZFS ignores syncs, so a power loss deletes acknowledged writes",
+            format!("zfs set sync=standard {device}"),
+        ));
+    }
+
     if let Some(space) = storage.space.filter(|space| space.free_bytes < FREE_BYTES) {
         found.push(slow(
             "little-space",
@@ -61,45 +55,13 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
     found
 }
 
-fn mounted_unsafely(storage: &Storage) -> Vec<Finding> {
-    let Some(system) = &storage.file_system else { return Vec::new() };
-    let mut found = Vec::new();
-    let (kind, device) = (&system.kind, &system.device);
-    match &storage.durability.volatile {
-        Some(Volatile::InMemory(what)) => found.push(loss(
-            "in-memory",
-            format!("{} is on {what}, which is in memory", system.dir),
-            "a power loss or a restart deletes everything",
-            "choose a directory on a disk",
-        )),
-        Some(Volatile::Unflushed(option)) => found.push(loss(
-            "no-barriers",
-            format!("{device} is mounted with {option}"),
-            "the kernel does not flush the disk's cache: a power loss deletes acknowledged writes",
-            match option == super::zfs::SYNC_DISABLED {
-                true => format!("zfs set sync=standard {device}"),
-                false => format!("remove {option} from the options of {device} in /etc/fstab, and mount it again"),
-            },
-        )),
-        None => {}
-    }
-    if kind == "overlay" {
-        found.push(loss(
-            "container-layer",
-            format!("{} is in the writable layer of a container or live system", system.dir),
-            "the data is deleted together with the container",
-            "mount a volume there",
-        ));
-    }
-    if storage.journal.as_deref() == Some("none") {
-        found.push(loss(
-            "no-journal",
-            format!("the {kind} file system on {device} has no journal"),
-            "a crash can corrupt the file system and its files",
-            format!("unmount it and run tune2fs -O has_journal {device}"),
-        ));
-    }
-    found
+/// Finds physical blocks that are larger than any block of the log.
+pub(crate) fn torn_writes(log: &Storage) -> Option<Finding> {
+    log.stack.torn_write_risk(BlockSize::MAX, None).map(risk_of_loss)
+}
+
+fn risk_of_loss(risk: Risk) -> Finding {
+    loss(risk.id, risk.what, risk.why, risk.remedy)
 }
 
 /// Drivers of disks that only a hypervisor has.

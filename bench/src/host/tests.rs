@@ -13,14 +13,14 @@ use std::os::unix::fs::symlink;
 use tempfile::TempDir;
 
 /// A sample, unpacked to a directory.
-struct Sample {
+pub(super) struct Sample {
     dir: TempDir,
-    host: Host,
+    pub host: Host,
 }
 
 impl Sample {
     /// Unpacks a text from `samples/record.sh`.
-    fn new(text: &str) -> Sample {
+    pub(super) fn new(text: &str) -> Sample {
         let dir = tempfile::tempdir().unwrap();
         let full_path = |path: &str| {
             let full_path = dir.path().join(path.trim_start_matches('/'));
@@ -49,7 +49,7 @@ impl Sample {
     }
 
     /// The storage of a directory, whose device has this number.
-    fn storage(&self, dir: &str, number: &str) -> Storage {
+    pub(super) fn storage(&self, dir: &str, number: &str) -> Storage {
         let root = Root::sample(self.dir.path());
         let mounts = root.text("/proc/self/mountinfo").unwrap();
         let device = BlockDevice::numbered(&root.path("/sys"), number);
@@ -181,14 +181,14 @@ fn heat_a_slow_link_and_remote_interrupts_are_findings() {
 fn a_slow_raid_member_is_named() {
     let sample = Sample::new(TWO_SOCKETS);
     let root = Root::sample(sample.dir.path());
-    let before = MemberCounters::read(root.clone(), &sample.storage("/srv/log", "9:0"));
+    let before = MemberCounters::read(&root, &sample.storage("/srv/log", "9:0"));
     for (member, ms) in [("nvme0n1", 90), ("nvme1n1", 830)] {
         let stat = format!("10 0 80 1 3000 0 24000 {ms} 0 900 900 0 0 0 0 0 0");
         fs::write(root.path(&format!("/sys/class/block/{member}/stat")), stat).unwrap();
     }
     let found: Vec<String> = raid::slow_members(&before.writes_since()).into_iter().map(|it| it.what).collect();
     assert_eq!(found, ["nvme1n1 took 400 us per write, and the other members of md0 took 30 us"]);
-    let idle = MemberCounters::read(root, &sample.storage("/srv/log", "9:0"));
+    let idle = MemberCounters::read(&root, &sample.storage("/srv/log", "9:0"));
     assert_eq!(idle.writes_since(), []);
 }
 

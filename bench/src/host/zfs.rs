@@ -16,7 +16,7 @@ pub(super) fn ignores_syncs(system: &FileSystem) -> bool {
 }
 
 /// The device of a file system, or the pool of a dataset. File systems with the same one share their disks.
-pub(crate) fn device_or_pool(system: &FileSystem) -> &str {
+pub(super) fn device_or_pool(system: &FileSystem) -> &str {
     system.device.split_once('/').filter(|_| system.kind == "zfs").map_or(&system.device, |(pool, _)| pool)
 }
 

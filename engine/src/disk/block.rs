@@ -1,5 +1,5 @@
 //! The block device under a directory, as the kernel describes it in `/sys`: the kind of disk, its block sizes
-//! and its write cache. The banner and reports show it, and the block size of the log depends on it.
+//! and its write cache. Reports show it.
 //!
 //! A directory's device number (also in `/proc/self/mountinfo`) leads to `/sys/dev/block/MAJOR:MINOR`. From
 //! there a partition leads to its disk, a loop device to the device under its file, and dm and md devices to
@@ -7,7 +7,8 @@
 //!
 //! **Invariants**: the search never fails; unknown values are left out.
 //!
-//! **Not here**: the file system and its mount ([`super::filesystem`]); the speed of the device.
+//! **Not here**: the file system and its mount ([`super::filesystem`]); what follows from the whole
+//! tree (`stack`).
 
 use super::filesystem::FileSystem;
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,42 @@ impl BlockDevice {
         read_device(sys, &sys.join("dev/block").join(number), DEPTH_MAX)
     }
 
+    /// Reads the directory of a disk or partition in `sys`.
+    pub(super) fn at(sys: &Path, dir: &Path) -> Option<BlockDevice> {
+        read_device(sys, dir, DEPTH_MAX)
+    }
+
+    /// Finds the device that the mount table names.
+    pub(super) fn mounted(sys: &Path, system: &FileSystem) -> Option<BlockDevice> {
+        BlockDevice::at(sys, &source_dir(sys, &system.device)?)
+    }
+
+    /// The name in `/dev`: that of the partition, or else of the disk.
+    pub fn node_name(&self) -> &str {
+        self.partition.as_ref().unwrap_or(&self.name)
+    }
+
+    /// This device and all devices below it, each before those below it.
+    pub fn with_those_below(&self) -> Vec<&BlockDevice> {
+        let mut all = vec![self];
+        all.extend(self.below.iter().flat_map(BlockDevice::with_those_below));
+        all
+    }
+
+    /// Whether this device and all below it have FUA. md always claims it, and its members then emulate it with a flush.
+    pub fn passes_fua(&self) -> Option<bool> {
+        let levels: Option<Vec<bool>> = self.with_those_below().iter().map(|device| device.fua).collect();
+        Some(!levels?.contains(&false))
+    }
+
+    pub(super) fn is_write_back(&self) -> bool {
+        self.write_cache.as_deref() == Some("write back")
+    }
+
+    pub(super) fn is_write_through(&self) -> bool {
+        self.write_cache.as_deref() == Some("write through")
+    }
+
     /// The largest physical block of this device and all devices below it, in bytes. `None` if it is unknown,
     /// for example for a loop device whose file lies on an unknown device.
     pub fn largest_physical_block(&self) -> Option<u64> {
@@ -104,40 +141,61 @@ impl BlockDevice {
 
 fn find(sys: &Path, path: &Path, depth: usize) -> Option<BlockDevice> {
     let depth = depth.checked_sub(1)?;
-    let by_number = |number: u64| {
-        let name = format!("{}:{}", libc::major(number), libc::minor(number));
-        read_device(sys, &sys.join("dev/block").join(name), depth)
+    let number = fs::metadata(path).ok()?.dev();
+
+    // A btrfs has a synthetic device number, but its mount names one of its devices.
+    read_device(sys, &numbered_dir(sys, number), depth)
+        .or_else(|| read_device(sys, &source_dir(sys, &FileSystem::of(path)?.device)?, depth))
+}
+
+fn numbered_dir(sys: &Path, number: u64) -> PathBuf {
+    sys.join(format!("dev/block/{}:{}", libc::major(number), libc::minor(number)))
+}
+
+/// The directory in `sys` of a mount's source. The name is tried first, because containers and systemd's
+/// `PrivateDevices` hide the device node.
+fn source_dir(sys: &Path, source: &str) -> Option<PathBuf> {
+    let name = source.strip_prefix("/dev/")?;
+    let is_source = |dir: &PathBuf| match name.strip_prefix("mapper/") {
+        Some(volume) => attribute(&dir.join("dm/name")).as_deref() == Some(volume),
+        None => dir.ends_with(name),
     };
-    by_number(fs::metadata(path).ok()?.dev()).or_else(|| {
-        // File systems that span devices (btrfs) have made-up device numbers. Their mount names one of the
-        // devices.
-        by_number(fs::metadata(FileSystem::of(path)?.device).ok()?.rdev())
-    })
+
+    let named = entries(&sys.join("class/block")).into_iter().find(is_source);
+    named.or_else(|| Some(numbered_dir(sys, fs::metadata(source).ok()?.rdev())))
+}
+
+/// The file behind a loop device, or its directory if the kernel marks the file as deleted.
+pub(super) fn image_path(file: &str) -> &Path {
+    match file.strip_suffix(" (deleted)").map(Path::new) {
+        Some(deleted) if !Path::new(file).exists() => deleted.parent().unwrap_or(deleted),
+        _ => Path::new(file),
+    }
 }
 
 /// Reads the `/sys` directory of a disk or partition.
 fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     let depth = depth.checked_sub(1)?;
     let folder = fs::canonicalize(folder).ok()?;
-    let name = |folder: &Path| Some(folder.file_name()?.to_string_lossy().into_owned());
-    let (disk, partition) =
-        if folder.join("partition").exists() { (folder.parent()?, name(&folder)) } else { (folder.as_path(), None) };
+    let (disk, partition) = if folder.join("partition").exists() {
+        (folder.parent()?, file_name(&folder))
+    } else {
+        (folder.as_path(), None)
+    };
     let read = |path: &str| attribute(&disk.join(path));
     let number = |path: &str| read(path)?.parse::<u64>().ok();
+
     let file = read("loop/backing_file");
-    let mut below: Vec<BlockDevice> =
-        file.iter().filter_map(|file| find(sys, Path::new(file.trim_end_matches(" (deleted)")), depth)).collect();
-    let mut slaves: Vec<PathBuf> =
-        fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    slaves.sort();
-    below.extend(slaves.iter().filter_map(|slave| read_device(sys, slave, depth)));
+    let mut below = Vec::from_iter(file.as_ref().and_then(|file| find(sys, image_path(file), depth)));
+    below.extend(entries(&disk.join("slaves")).iter().filter_map(|slave| read_device(sys, slave, depth)));
+
     let ids = ["wwid", "device/wwid", "serial", "device/serial", "dm/uuid", "md/uuid"];
     Some(BlockDevice {
-        name: name(disk)?,
+        name: file_name(disk)?,
         id: ids.into_iter().find_map(read),
         partition,
         model: ["device/model", "device/name", "dm/name", "md/level"].into_iter().find_map(read),
-        driver: fs::canonicalize(disk.join("device/driver")).ok().and_then(|driver| name(&driver)),
+        driver: fs::canonicalize(disk.join("device/driver")).ok().and_then(|driver| file_name(&driver)),
         rotational: number("queue/rotational").map(|is| is != 0),
         logical_block_bytes: number("queue/logical_block_size"),
         physical_block_bytes: number("queue/physical_block_size"),
@@ -150,8 +208,19 @@ fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
     })
 }
 
+/// The entries of a directory in `/sys`, sorted. One that cannot be read has none.
+pub(super) fn entries(dir: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
+
+pub(super) fn file_name(path: &Path) -> Option<String> {
+    Some(path.file_name()?.to_string_lossy().into_owned())
+}
+
 /// The value in a file of `/sys`, unless it is empty.
-fn attribute(file: &Path) -> Option<String> {
+pub(super) fn attribute(file: &Path) -> Option<String> {
     Some(fs::read_to_string(file).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
 }
 

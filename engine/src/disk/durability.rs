@@ -3,16 +3,15 @@
 //!
 //! **Invariants**: detection never fails. Files are assumed to be durable unless the system reports otherwise.
 //!
-//! **Not here**: what the disk itself does with a flush. Only a power-cut test shows that.
+//! **Not here**: the devices and the rules that this summarizes ([`super::stack`]).
 
 use super::LogSync;
 use super::block::BlockDevice;
 use super::filesystem::FileSystem;
-use std::fmt;
+use super::stack::StorageStack;
 use std::path::Path;
 
-/// Upper bound for file systems and devices on top of each other. More would be a cycle.
-const LEVELS_MAX: usize = 8;
+pub use super::stack::Volatile;
 
 /// What a power loss does to the files of a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,20 +23,11 @@ pub struct Durability {
     pub only_syncs: Option<String>,
 }
 
-/// Why a power loss deletes what was synced.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Volatile {
-    /// This file system or device is in memory.
-    InMemory(String),
-    /// This mount option makes syncs ineffective.
-    Unflushed(String),
-}
-
-impl fmt::Display for Volatile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Volatile::InMemory(what) => write!(f, "{what} is in memory"),
-            Volatile::Unflushed(option) => write!(f, "the mount option {option} makes syncs ineffective"),
+impl From<&StorageStack> for Durability {
+    fn from(stack: &StorageStack) -> Durability {
+        Durability {
+            volatile: stack.risks().into_iter().find_map(|risk| risk.volatile),
+            only_syncs: stack.ignores_dsync().map(str::to_owned),
         }
     }
 }
@@ -45,28 +35,12 @@ impl fmt::Display for Volatile {
 impl Durability {
     /// Looks at a directory or file.
     pub fn of(path: &Path) -> Durability {
-        Durability::inspect(path, LEVELS_MAX)
+        Durability::from(&StorageStack::of(path))
     }
 
     /// The same for a directory whose file system and device are known.
     pub fn new(system: Option<&FileSystem>, device: Option<&BlockDevice>) -> Durability {
-        Durability::judge(system, device, LEVELS_MAX)
-    }
-
-    fn inspect(path: &Path, levels: usize) -> Durability {
-        match levels.checked_sub(1) {
-            Some(levels) => Durability::judge(FileSystem::of(path).as_ref(), BlockDevice::of(path).as_ref(), levels),
-            None => Durability::default(),
-        }
-    }
-
-    fn judge(system: Option<&FileSystem>, device: Option<&BlockDevice>, levels: usize) -> Durability {
-        let upper = system.and_then(FileSystem::upper_dir).map(|dir| Durability::inspect(&dir, levels));
-        let upper = upper.unwrap_or_default();
-        let own = system.and_then(|system| volatile_mount(system, device));
-        let below = || device.and_then(|device| volatile_device(device, levels));
-        let only_syncs = system.filter(|system| passes_only_syncs(system)).map(|system| system.kind.clone());
-        Durability { volatile: own.or_else(below).or(upper.volatile), only_syncs: only_syncs.or(upper.only_syncs) }
+        Durability::from(&StorageStack::read(Path::new("/"), system.cloned(), device.cloned()))
     }
 
     /// Why nothing has synced a write that completes with `sync`.
@@ -81,47 +55,6 @@ impl Durability {
     /// Why a power loss deletes what was written with `sync`.
     pub fn why_lost(&self, sync: LogSync) -> Option<String> {
         self.why_unsynced(sync).or_else(|| self.volatile.as_ref().map(Volatile::to_string))
-    }
-}
-
-/// Direct writes to these return without a sync, also with `RWF_DSYNC`: the kernel leaves it to the program or host behind them,
-/// and many of these ignore it.
-fn passes_only_syncs(system: &FileSystem) -> bool {
-    system.kind.starts_with("fuse") || matches!(system.kind.as_str(), "virtiofs" | "9p" | "cifs" | "smb3")
-}
-
-fn volatile_mount(system: &FileSystem, device: Option<&BlockDevice>) -> Option<Volatile> {
-    if system.is_in_memory() {
-        return Some(Volatile::InMemory(system.kind.clone()));
-    }
-    // Without a volatile cache in the device there is nothing to flush.
-    let has_cache = device.is_none_or(|device| device.write_cache.as_deref() != Some("write through"));
-    let skips_sync = |option: &&str| match *option {
-        "barrier=0" => has_cache,
-        "volatile" | "fsync=volatile" => system.kind == "overlay",
-        // f2fs has `fsync_mode=nobarrier`.
-        option => has_cache && option.ends_with("nobarrier"),
-    };
-    system.options.split(',').find(skips_sync).map(|option| Volatile::Unflushed(option.to_owned()))
-}
-
-/// A RAM disk, or a loop device whose file is lost, at any depth.
-fn volatile_device(device: &BlockDevice, levels: usize) -> Option<Volatile> {
-    let BlockDevice { name, file, below, .. } = device;
-    let digits =
-        |stem: &str| name.strip_prefix(stem).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()));
-    if digits("ram") || digits("zram") {
-        return Some(Volatile::InMemory(name.clone()));
-    }
-    let file = file.as_ref().and_then(|file| Durability::inspect(image(file), levels).volatile);
-    file.or_else(|| below.iter().find_map(|below| volatile_device(below, levels)))
-}
-
-/// The file behind a loop device, or its directory if the file was deleted since. Then the kernel adds a word to its name.
-fn image(file: &str) -> &Path {
-    match file.strip_suffix(" (deleted)").map(Path::new) {
-        Some(deleted) if !Path::new(file).exists() => deleted.parent().unwrap_or(deleted),
-        _ => Path::new(file),
     }
 }
 

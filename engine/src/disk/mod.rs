@@ -53,6 +53,7 @@ pub mod ring;
 pub mod ring_support;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated;
+pub mod stack;
 pub mod trial;
 
 pub use block_size::BlockSize;

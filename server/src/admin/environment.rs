@@ -6,6 +6,7 @@
 use super::report::VERSION;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_engine::disk::stack::StorageStack;
 use std::path::Path;
 use std::time::Duration;
 
@@ -43,11 +44,11 @@ pub fn environment() -> Vec<(&'static str, String)> {
 /// The lines of `envi` about the storage under `log_dir`, which is written in `write_mode`. A volume has a value for each of its disks.
 pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, String)> {
     let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
-    let (system, device) = (FileSystem::of(log_dir), BlockDevice::of(log_dir));
-    let of_system = |fact: fn(&FileSystem) -> &String| known(system.as_ref().map(fact).cloned());
+    let stack = StorageStack::of(log_dir);
+    let of_system = |fact: fn(&FileSystem) -> &String| known(stack.file_system().map(fact).cloned());
     let of_disks = |fact: fn(&BlockDevice) -> Option<String>| {
-        let each = |device: &BlockDevice| device.disks().into_iter().map(fact).map(known).collect::<Vec<_>>();
-        known(device.as_ref().map(|device| each(device).join(", ")))
+        let values: Vec<String> = stack.disks().into_iter().map(fact).map(known).collect();
+        known((!values.is_empty()).then(|| values.join(", ")))
     };
     vec![
         ("log.fileSystem", of_system(|system| &system.kind)),

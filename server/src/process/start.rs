@@ -22,6 +22,7 @@ use crate::config::processors::listed;
 use crate::config::{Config, check_not_replaced, check_voters, has_stored_members};
 use crate::requests::audit::log_server;
 use crate::storage::restore_progress;
+use crate::storage::risks;
 use crate::storage::store::Store;
 use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
@@ -112,6 +113,7 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     if logins.as_ref().is_some_and(|it| it.may_block) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
+    risks::log(&config, &store.mode);
     config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());
     let seed = rand::rngs::SmallRng::from_os_rng().random();
     let before = Instant::now();

@@ -6,6 +6,7 @@ pub(crate) mod bootstrap_policy;
 pub(crate) mod forecast;
 pub(crate) mod restore_progress;
 mod revert;
+pub mod risks;
 pub mod store;
 pub(crate) mod unclean_shutdowns;
 pub(crate) mod volume_size;

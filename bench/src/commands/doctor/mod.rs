@@ -72,7 +72,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
         let dir = ScratchDir::make(log_dir, "doctor-")?;
         ChosenMode::new(server, log_dir, dir.path())?
     };
-    let other_writers = log.disks().next().and_then(|(disk, _)| OtherWriters::watch(&disk.name));
+    let other_writers = OtherWriters::watch(&log.stack);
     let members_before = MemberCounters::now(&log);
     let diagnostics = Diagnostics::measure(log_dir, stop)?;
     let raid_members = members_before.writes_since();

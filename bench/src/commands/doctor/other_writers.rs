@@ -4,6 +4,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "it waits for a second")]
 
+use crate::host::disk_stat::DiskStat;
+use corral_engine::disk::stack::StorageStack;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,28 +26,33 @@ pub(crate) struct OtherWriters {
 }
 
 impl OtherWriters {
-    /// Watches the disk with this name for a second.
-    pub(crate) fn watch(disk: &str) -> Option<OtherWriters> {
-        let read = || parse_stat(&fs::read_to_string(format!("/sys/class/block/{disk}/stat")).ok()?);
-        let (before, processes) = (read()?, written_by_processes());
+    /// Watches the disks of a stack for a second, and reports the busiest.
+    pub(crate) fn watch(stack: &StorageStack) -> Option<OtherWriters> {
+        let mut disks = Vec::new();
+        for disk in stack.disks() {
+            let files = &stack.state(disk).counter_files;
+            disks.extend(DiskStat::read(files).map(|before| (files, before)));
+        }
+        if disks.is_empty() {
+            return None;
+        }
+
+        let processes = written_by_processes();
         thread::sleep(TIME);
-        let after = read()?;
+
+        let written = disks.into_iter().filter_map(|(files, before)| {
+            let after = DiskStat::read(files)?;
+            let bytes = (after.written_kib - before.written_kib) * 1024.0;
+            Some((bytes as u64, (after.writes - before.writes) as u64))
+        });
+        let (bytes, writes) = written.max()?;
+
         let grown = written_by_processes().into_iter().filter_map(|(process, bytes)| {
             let more = bytes.checked_sub(*processes.get(&process)?)?;
             (more > 0).then_some((more, process))
         });
-        Some(OtherWriters {
-            writes: after.0.saturating_sub(before.0),
-            bytes: after.1.saturating_sub(before.1),
-            biggest: grown.max().map(|(_, process)| process),
-        })
+        Some(OtherWriters { writes, bytes, biggest: grown.max().map(|(_, process)| process) })
     }
-}
-
-/// Parses a disk's `stat`: the numbers of writes and of written bytes. The kernel counts in units of 512 bytes.
-fn parse_stat(stat: &str) -> Option<(u64, u64)> {
-    let mut columns = stat.split_whitespace().map(|column| column.parse::<u64>().ok());
-    Some((columns.nth(4)??, columns.nth(1)?? * 512))
 }
 
 /// The bytes that each process has written so far.
@@ -60,18 +67,4 @@ fn written_by_processes() -> BTreeMap<String, u64> {
         }
     }
     written
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn writes_and_written_bytes_of_a_disk_are_read() {
-        let stat =
-            "  535649    50543 25600906   105664 18476397   190708 223107178   942591        0   412656  1367946";
-        assert_eq!(parse_stat(stat), Some((18_476_397, 223_107_178 * 512)));
-        assert_eq!(parse_stat("1 2 3"), None);
-        assert!(written_by_processes().values().all(|bytes| *bytes < u64::MAX / 2));
-    }
 }

@@ -9,16 +9,16 @@ use super::plan::FLOOR_BYTES;
 use super::{FloorRounds, progress};
 use crate::cli::numbers::cell;
 use crate::cli::output::{SCHEMA, as_text};
+use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
-use crate::host::storage::Storage;
-use crate::host::{Machine, zfs};
+use crate::host::storage::{Storage, disk_names};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::shuffled;
 use crate::statistics::{Candidate, Ratio, rank};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -84,15 +84,28 @@ fn ratio_note(floors: &[DiskFloor]) -> Option<String> {
     ))
 }
 
-/// A warning for each device that several of these directories are on. A mount point without its disk belongs to the disk above it.
-pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, &'a str)>) -> Vec<String> {
-    let mut devices = BTreeMap::<&str, Vec<_>>::new();
-    dirs.for_each(|(dir, device)| devices.entry(device).or_default().push(dir.to_string_lossy()));
-    let shared = devices.into_iter().filter(|(_, dirs)| dirs.len() > 1).map(|(device, dirs)| {
-        let dirs = dirs.join(" and ");
-        format!("the directories {dirs} are on the same disk, {device}: check that each disk to compare is mounted")
-    });
-    shared.collect()
+/// A warning for each group of directories that share a disk. A mount point without its disk is on the disk above it.
+pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, BTreeSet<&'a str>)>) -> Vec<String> {
+    let mut dirs_by_disk = BTreeMap::<&str, Vec<_>>::new();
+    for (dir, disks) in dirs {
+        for disk in disks {
+            dirs_by_disk.entry(disk).or_default().push(dir.to_string_lossy());
+        }
+    }
+
+    // The disks of an array get one warning.
+    let mut disks_by_group = BTreeMap::<String, Vec<&str>>::new();
+    for (disk, dirs) in dirs_by_disk {
+        if dirs.len() > 1 {
+            disks_by_group.entry(dirs.join(" and ")).or_default().push(disk);
+        }
+    }
+
+    let warning = |(dirs, disks): (String, Vec<&str>)| {
+        let disks = disks.join(" and ");
+        format!("the directories {dirs} are on the same disk, {disks}: check that each disk to compare is mounted")
+    };
+    disks_by_group.into_iter().map(warning).collect()
 }
 
 /// The report of a probe of several directories. Its names are those of `disks`.
@@ -114,6 +127,7 @@ pub(super) struct FloorsReport {
 struct DirReport {
     dir: PathBuf,
     storage: Option<FileSystem>,
+    drives: BTreeSet<String>,
     floor: Floor,
     stalled_time: StalledTime,
     why_volatile: Option<String>,
@@ -144,9 +158,17 @@ impl FloorsReport {
             ended?;
         }
         let dir_report = |(dir, rounds): (&PathBuf, &FloorRounds)| {
-            let why_volatile = Storage::inspect(dir).durability.volatile.map(|why| why.to_string());
+            let Storage { file_system, durability, stack, .. } = Storage::inspect(dir);
+            let why_volatile = durability.volatile.map(|why| why.to_string());
             let (floor, stalled_time) = (rounds.floor()?.0, rounds.stalled_time());
-            Some(DirReport { dir: as_text(dir), storage: FileSystem::of(dir), floor, stalled_time, why_volatile })
+            Some(DirReport {
+                dir: as_text(dir),
+                storage: file_system,
+                drives: stack.drives(),
+                floor,
+                stalled_time,
+                why_volatile,
+            })
         };
         let dir_reports: Option<Vec<DirReport>> = dirs.iter().zip(&measured).map(dir_report).collect();
         let dir_reports = dir_reports.ok_or("interrupted before the first round was complete")?;
@@ -188,8 +210,8 @@ impl FloorsReport {
 
     fn warnings(&self) -> Vec<String> {
         let durable = self.dir_reports.iter().filter(|it| it.why_volatile.is_none());
-        let mut lines =
-            shared_disks(durable.filter_map(|it| Some((&*it.dir, zfs::device_or_pool(it.storage.as_ref()?)))));
+        let mut lines = self.environment.data_risks();
+        lines.extend(shared_disks(durable.map(|it| (&*it.dir, disk_names(&it.drives, it.storage.as_ref())))));
         for DirReport { dir, why_volatile, stalled_time, .. } in &self.dir_reports {
             let stalls = stalled_time.warning().filter(|_| self.limit.is_none());
             lines.extend(stalls.map(|stalls| format!("in {}, {stalls}; the floor is only a median", dir.display())));

@@ -46,8 +46,6 @@ use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, Machine};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::{seed, shuffled};
-use corral_engine::disk::block::BlockDevice;
-use corral_engine::disk::filesystem::FileSystem;
 use figures::{Figures, Floor, Measured, best, finalists, write_only};
 use files::Files;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -199,7 +197,7 @@ fn why_no_floor(results: &Results, dir: &Path) -> String {
 fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -> Result<(ProbeReport, Cell), String> {
     let survey = Plan::survey(extent);
     let mut files = Files::make(dir, seed, stop)?;
-    let (file_system, block_device) = (FileSystem::of(dir), BlockDevice::of(dir));
+    let Storage { file_system, block_device, durability, stack, .. } = Storage::inspect(dir);
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
     let auto = files.log_mode()?;
@@ -224,7 +222,6 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let is_compared = |one: &Measured| (one.cell.bytes, one.cell.depth) == (FLOOR_BYTES, 1);
     let (survey, mut last) = (first.measured(), results.measured());
     last.retain(is_compared);
-    let durability = Storage::inspect(dir).durability;
     let why_volatile = durability.volatile.as_ref().map(ToString::to_string);
     let figures = |item| results.figures(item);
     let (engine, flush, echo) = (figures(Item::Engine), figures(Item::Flush), figures(Item::Echo));
@@ -237,7 +234,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         engine: engine.as_ref(),
         flush: flush.as_ref(),
         echo: echo.as_ref(),
-        device: block_device.as_ref(),
+        stack: &stack,
         why_volatile: why_volatile.as_deref(),
         auto: &format!("{}/{}", auto.io, auto.sync),
         load_average: &load_average,

@@ -220,6 +220,9 @@ impl ProbeReport {
         if let Some(warning) = self.stalled_time.warning().filter(|_| self.limit.is_none()) {
             line(out, "WARNING", &format!("{warning}, which the percentiles do not show"));
         }
+        for risk in self.environment.data_risks() {
+            line(out, "WARNING", &risk);
+        }
         if let Some(fs) = &self.file_system {
             if let Some(why) = &self.why_volatile {
                 line(out, "WARNING", &format!("{} is VOLATILE: {why}", fs.dir));

@@ -7,7 +7,7 @@
 use super::figures::{Figures, Floor, Measured, find, write_only};
 use super::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
 use crate::statistics::Ratio;
-use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::stack::StorageStack;
 
 /// Limit in µs. A faster flush did not wait for a write.
 const FREE_US: f64 = 5.0;
@@ -29,7 +29,7 @@ pub(crate) struct Facts<'a> {
     pub engine: Option<&'a Figures>,
     pub flush: Option<&'a Figures>,
     pub echo: Option<&'a Figures>,
-    pub device: Option<&'a BlockDevice>,
+    pub stack: &'a StorageStack,
     /// Why a power loss deletes what is written there.
     pub why_volatile: Option<&'a str>,
     /// The mode that a server picks here by default.
@@ -114,19 +114,17 @@ impl Facts<'_> {
 
     fn about_flush(&self) -> Option<String> {
         let flush = self.flush?.p50_us;
-        let cache = self.device.and_then(|device| device.write_cache.as_deref());
         if self.flush_is_free() {
-            let why = match cache {
+            let why = match self.stack.has_volatile_cache() {
                 _ if self.why_volatile.is_some() => " (here: not durable)",
-                Some("write through") => " (the device reports no volatile cache)",
+                Some(false) => " (the device reports no volatile cache)",
                 _ => "",
             };
             return Some(format!(
                 "a flush costs nothing: the device has power-loss protection, or writes are not durable{why}"
             ));
         }
-        let fua = self.device.and_then(|device| device.fua) == Some(true);
-        let fua = if fua { "; the device has FUA: a direct dsync write needs no flush" } else { "" };
+        let fua = if self.stack.has_fua() { "; the device has FUA: a direct dsync write needs no flush" } else { "" };
         match self.sync_us() {
             Some((true, sync)) if flush < FREE_US => Some(format!(
                 "the sync of a file without new data is skipped here; syncing a direct write costs {sync:.1} us{fua}"
@@ -159,6 +157,7 @@ fn us(percentile: Option<f64>) -> String {
 mod tests {
     use super::super::figures::tests::{figures, measured};
     use super::*;
+    use corral_engine::disk::block::BlockDevice;
     use corral_engine::disk::{LogIo, LogSync};
 
     fn cells(durable: f64, write: f64) -> Vec<Measured> {
@@ -171,8 +170,13 @@ mod tests {
         ]
     }
 
-    fn facts<'a>(measured: &'a [Measured], flush: &'a Figures, device: &'a BlockDevice) -> Facts<'a> {
-        let (device, auto, load_average) = (Some(device), "uring-direct/dsync", "1.50");
+    fn stack_of(device: BlockDevice) -> StorageStack {
+        StorageStack::read("/nonexistent".as_ref(), None, Some(device))
+    }
+
+    fn facts<'a>(measured: &'a [Measured], flush: &'a Figures, stack: &'a StorageStack) -> Facts<'a> {
+        let auto = "uring-direct/dsync";
+        let load_average = "1.50";
         let (best, why_volatile, flush) = (&measured[0], None, Some(flush));
         let Measured { cell, figures: Figures { p50_us, p99_us, .. } } = best;
         let (mode, paced_p50_us) = (cell.mode(), Some(*p50_us));
@@ -191,7 +195,7 @@ mod tests {
             engine,
             flush,
             echo,
-            device,
+            stack,
             why_volatile,
             auto,
             load_average,
@@ -204,7 +208,7 @@ mod tests {
 
     #[test]
     fn mode_floor_and_target_are_named() {
-        let (cells, flush, device) = (cells(100.0, 50.0), figures(52.0, 1.0), BlockDevice::default());
+        let (cells, flush, device) = (cells(100.0, 50.0), figures(52.0, 1.0), StorageStack::default());
         let text = text(&facts(&cells, &flush, &device));
         for part in [
             "best mode: log.io=uring-direct log.sync=dsync, zeroed file; auto picks the same\n",
@@ -225,7 +229,7 @@ mod tests {
         let free = "a flush costs nothing: the device has power-loss protection, or writes are not durable";
         let (plp, skips) = (cells(21.0, 20.0), cells(400.0, 20.0));
         let flush = figures(1.0, 1.0);
-        let device = BlockDevice { write_cache: Some("write through".into()), ..BlockDevice::default() };
+        let device = stack_of(BlockDevice { write_cache: Some("write through".into()), ..BlockDevice::default() });
         assert!(text(&facts(&plp, &flush, &device)).contains(&format!("{free} (the device reports")));
         let skipped = text(&facts(&skips, &flush, &device));
         assert!(!skipped.contains(free) && skipped.contains("costs 380.0 us"), "{skipped}");
@@ -238,7 +242,7 @@ mod tests {
     fn noise_and_a_slower_auto_mode_are_reported() {
         let (mut cells, flush) = (cells(100.0, 50.0), figures(52.0, 1.0));
         cells[0].figures.p50_us_high = 300.0;
-        let device = BlockDevice { fua: Some(true), ..BlockDevice::default() };
+        let device = stack_of(BlockDevice { fua: Some(true), ..BlockDevice::default() });
         let auto = one_at_a_time((LogIo::Pwrite, LogSync::Fdatasync), FLOOR_BYTES);
         let ratio = |interval| [(auto, Ratio { ratio: 1.5, interval: Some(interval) })];
         let verdict_for = |ratios: &[(Cell, Ratio)]| {

@@ -11,8 +11,9 @@ use super::process::{Activity, Process, reread};
 use super::{Counts, Watched};
 use crate::host::disk_stat::DiskStat;
 use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::stack::StorageStack;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Most bytes of a file that are read. `/proc/stat` has a line for each CPU.
 const BYTES_MAX: usize = 64 << 10;
@@ -32,8 +33,8 @@ pub(super) struct Counters {
 struct Server {
     process: Process,
     layout: Layout,
-    /// The `stat` of the log's disk, and its last content.
-    disk: Option<(File, DiskStat)>,
+    /// The counter files of the log's disk, and their last sum.
+    disk: Option<(Vec<File>, DiskStat)>,
     writes: Ledger,
     reads: Ledger,
     sum: Counts,
@@ -86,7 +87,10 @@ impl Counters {
     pub(super) fn read(&mut self) -> Vec<Counts> {
         let Counters { servers, cpus, stolen, ms_per_tick, buffer } = self;
         // The disks come first, so that the servers' counters include everything that has completed.
-        let stat = |server: &Server| DiskStat::parse(reread(&server.disk.as_ref()?.0, buffer)?);
+        let stat = |server: &Server| {
+            let (files, _) = server.disk.as_ref()?;
+            DiskStat::sum(files.iter().map(|file| DiskStat::parse(reread(file, buffer)?)))
+        };
         let stats: Vec<Option<DiskStat>> = servers.iter().map(stat).collect();
         let activities: Vec<Activity> = servers.iter_mut().map(|server| server.process.sample(buffer)).collect();
         let stolen_now = cpus.as_ref().and_then(|file| reread(file, buffer)).map(parse_stolen).unwrap_or_default();
@@ -111,17 +115,18 @@ impl Counters {
 
 impl Server {
     fn open(watched: &Watched) -> Server {
-        let disk_of = |dir: &Path| BlockDevice::of(dir).map(|device| lowest(&device).name.clone());
+        let (log_disk, counter_files) = watched.log_dir.as_deref().and_then(counted_disk).unzip();
         let process = Process::open(watched.pid);
         let layout = Layout {
-            log_disk: watched.log_dir.as_deref().and_then(disk_of),
-            data_disk: watched.data_dir.as_deref().and_then(disk_of),
+            log_disk,
+            data_disk: watched.data_dir.as_deref().and_then(counted_disk).map(|(name, _)| name),
             syncs_log: watched.syncs_log,
             has_io: process.has_io(),
             has_log_thread: process.has_log_thread(),
         };
-        let stat = layout.log_disk.as_ref().and_then(|name| File::open(format!("/sys/class/block/{name}/stat")).ok());
-        let disk = stat.map(|file| (file, DiskStat::default()));
+
+        let files = counter_files.and_then(|paths| paths.iter().map(|path| File::open(path).ok()).collect());
+        let disk = files.map(|files| (files, DiskStat::default()));
         Server { process, layout, disk, writes: Ledger::default(), reads: Ledger::default(), sum: Counts::default() }
     }
 
@@ -147,6 +152,13 @@ impl Server {
             sum.unattributed_kib += writes.others + reads.others;
         }
     }
+}
+
+/// The name and the counter files of the device on which the I/O of `dir` is counted.
+fn counted_disk(dir: &Path) -> Option<(String, Vec<PathBuf>)> {
+    let stack = StorageStack::of(dir);
+    let disk = lowest(stack.members().first()?);
+    Some((disk.name.clone(), stack.state(disk).counter_files.clone()))
 }
 
 /// The disk below volumes and partitions, where all programs meet. Of several disks, none stands for all, so it is the array.

@@ -72,7 +72,7 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
         verdict: model.conclusion.recommendation.unwrap_or(model.conclusion.headline),
         lead,
         summary: Vec::new(),
-        warnings: model.warnings.iter().map(|warning| sentence(warning)).collect(),
+        warnings: model.risks.iter().chain(&model.warnings).map(|warning| sentence(warning)).collect(),
         sections: sections.into_iter().flatten().collect(),
         command: disks.command.clone(),
     }
@@ -417,8 +417,9 @@ fn dir_reports(disks: &DisksReport) -> Vec<(String, String)> {
     let line = |dir_report: &DirReport| {
         let storage = dir_report.file_system.as_ref().map(|it| format!("{} on {}", it.kind, it.device));
         let device = dir_report.block_device.as_ref().map(|it| {
-            let fua = it.fua.map(|fua| if fua { "with FUA" } else { "without FUA" }.to_owned());
-            let cache = it.write_cache.as_ref().map(|cache| format!("write cache: {cache}"));
+            let fua = it.passes_fua().map(|fua| if fua { "with FUA" } else { "without FUA" }.to_owned());
+            let cache = it.disks().into_iter().filter_map(|disk| disk.write_cache.as_deref()).min();
+            let cache = cache.map(|cache| format!("write cache: {cache}"));
             [it.model.clone(), it.driver.clone(), cache, fua].into_iter().flatten().collect::<Vec<_>>().join(", ")
         });
         let floor = dir_report.floor.as_ref().map(|floor| format!("floor {} with {}", time(floor.p50_us), floor.mode));

@@ -88,6 +88,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
         .conclusion
         .caveats
         .iter()
+        .chain(&model.risks)
         .chain(&model.warnings)
         .for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
     let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));

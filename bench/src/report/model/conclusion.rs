@@ -12,7 +12,6 @@ use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL, looks_slow
 use crate::commands::disks::plan::Criterion;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Row, Table};
-use crate::host::zfs::device_or_pool;
 use crate::statistics::Ratio;
 
 /// The loads after the first one that get a sentence.
@@ -191,15 +190,16 @@ impl Writer<'_> {
     /// Whether snapshots need a disk of their own, if the run has measured the log of `cell` with and without one.
     fn snapshots(&self, cell: usize) -> Option<String> {
         let cells = &self.report.cells;
-        let device =
-            |dir| self.report.dir_reports.iter().find(|it| it.dir == dir)?.file_system.as_ref().map(device_or_pool);
+        let disks =
+            |dir| self.report.dir_reports.iter().find(|it| it.dir == dir).map(|it| it.disk_names()).unwrap_or_default();
         // How far the snapshots are from the log: on another device, or at least in another directory.
         let distance = |cell: usize| {
             let (log, data) = (
                 cells[cell].log_dirs.first().unwrap_or(&cells[cell].data_dir).as_path(),
                 cells[cell].data_dir.as_path(),
             );
-            (device(log) != device(data), log != data)
+            let is_separate = disks(log) != disks(data) && disks(log).is_disjoint(&disks(data));
+            (is_separate, log != data)
         };
         let tables =
             self.report.tables.iter().filter(|table| table.noise == Noise::Snapshots.name() && table.limit.is_none());

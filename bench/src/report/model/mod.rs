@@ -15,6 +15,7 @@ use crate::cli::numbers::{counted, listed, short};
 use crate::commands::disks::plan::once;
 use crate::commands::disks::{Advice, DirReport, DisksReport, Row, Table};
 use crate::commands::load::stalls::ENOUGH;
+use std::collections::BTreeMap;
 
 /// What a report of `disks` says.
 #[derive(Debug)]
@@ -29,6 +30,8 @@ pub(crate) struct DisksModel<'a> {
     pub remarks: Vec<(&'static str, String)>,
     /// One line for each reason why cells failed.
     pub failures: Vec<String>,
+    /// The warnings about data loss. No presentation omits or shortens them.
+    pub risks: Vec<String>,
     pub warnings: Vec<String>,
 }
 
@@ -38,8 +41,6 @@ impl DisksModel<'_> {
         let advised = report.advice.as_ref().map(|advice| advice.cell);
         let mut tables = report.deciding_tables().into_iter().filter(|_| report.why_no_advice.is_none());
         let subject = tables.find_map(|table| Some((table, table.row(advised.or(table.winner)?)?)));
-        let volatile =
-            |it: &DirReport| Some(format!("nothing in {} is durable: {}", it.dir.display(), it.why_volatile.as_ref()?));
         DisksModel {
             report,
             subject,
@@ -51,9 +52,27 @@ impl DisksModel<'_> {
                 .map_or(Vec::new(), |(advice, (table, _))| zoo_cfg(report, advice, table)),
             remarks: subject.map_or(Vec::new(), |(table, row)| remarks(report, table, row, time)),
             failures: failures(report),
-            warnings: report.dir_reports.iter().filter_map(volatile).chain(report.warnings.iter().cloned()).collect(),
+            risks: risks(report),
+            warnings: report.warnings.clone(),
         }
     }
+}
+
+fn risks(report: &DisksReport) -> Vec<String> {
+    let volatile =
+        |it: &DirReport| Some(format!("nothing in {} is durable: {}", it.dir.display(), it.why_volatile.as_ref()?));
+    let mut risks: Vec<String> = report.dir_reports.iter().filter_map(volatile).collect();
+    risks.extend(report.environment.data_risks());
+
+    // Hosts that are set up alike get one line.
+    let mut hosts_by_risk = BTreeMap::<String, Vec<&str>>::new();
+    for host in &report.hosts {
+        for risk in host.environment.data_risks() {
+            hosts_by_risk.entry(risk).or_default().push(&host.name);
+        }
+    }
+    risks.extend(hosts_by_risk.iter().map(|(risk, hosts)| format!("on {}, {risk}", hosts.join(", "))));
+    risks
 }
 
 fn zoo_cfg(report: &DisksReport, advice: &Advice, main: &Table) -> Vec<String> {

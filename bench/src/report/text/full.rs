@@ -63,7 +63,9 @@ impl DisksModel<'_> {
         let modes = self.report.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
         modes::explained(modes.map(String::as_str)).iter().for_each(|words| line("modes", format_args!("{words}")));
         self.report.corral_modes().iter().for_each(|words| line("modes", format_args!("{words}")));
-        self.warnings.iter().for_each(|warning| line("WARNING", format_args!("{warning}")));
+        for warning in self.risks.iter().chain(&self.warnings) {
+            line("WARNING", format_args!("{warning}"));
+        }
     }
 
     fn results(&self) -> corral_table::Table {

@@ -35,8 +35,12 @@ impl DisksModel<'_> {
             format!("{:LABEL$}{}", if nth == 0 { "zoo.cfg" } else { "" }, printable(&line))
         });
         let top = [limited(self.conclusion_lines(), CONCLUSION_MAX), limited(advice.collect(), ADVICE_MAX)].concat();
-        let warnings = self.warning_lines();
-        let available = lines_max.saturating_sub(top.len() + warnings.len());
+
+        // Many risks make the summary longer, rather than displace its table.
+        let mut warnings: Vec<String> = self.risks.iter().flat_map(|risk| wrapped("WARNING", risk)).collect();
+        warnings.extend(self.warning_lines());
+        let available = lines_max.saturating_sub(top.len() + warnings.len().min(WARNINGS_MAX));
+
         let tables: Vec<&Table> = self.report.tables.iter().filter(|table| !table.rows.is_empty()).collect();
         let longest = tables.iter().map(|table| table.rows.len()).max().unwrap_or(0).clamp(ROWS_MIN, LINES_MAX);
         // Rows are dropped before whole tables are.
@@ -277,6 +281,15 @@ mod tests {
                 assert_eq!(text.contains(" more rows"), loads > 1 || warnings > 0, "{text}");
             }
         }
+    }
+
+    #[test]
+    fn other_warnings_never_displace_a_risk_of_data_loss() {
+        let mut report = measured(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]);
+        report.warnings = vec!["the machine was busy".to_owned(); 20];
+        report.environment.findings = vec![crate::host::finding::loss("degraded-raid", "md0 is degraded", "why", "")];
+
+        assert!(summary(&report).contains("WARNING    md0 is degraded: why\n"));
     }
 
     #[test]

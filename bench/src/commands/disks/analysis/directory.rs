@@ -6,11 +6,12 @@
 use crate::cli::output::as_text;
 use crate::commands::probe::figures::Floor;
 use crate::host::device::DeviceSettings;
-use crate::host::storage::{Space, Storage};
+use crate::host::storage::{Space, Storage, disk_names};
 use crate::statistics::tenths;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::{FileSystem, free_bytes};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
@@ -29,6 +30,9 @@ pub(crate) struct DirReport {
     pub file_system: Option<FileSystem>,
     /// The device below the file system.
     pub block_device: Option<BlockDevice>,
+    /// The drives at the bottom of its storage stack.
+    #[serde(default)]
+    pub drives: BTreeSet<String>,
     /// How ext4 writes data and journal ([`Storage::journal`]).
     pub journal: Option<String>,
     /// The free space before the run.
@@ -51,12 +55,13 @@ pub(crate) struct DirReport {
 impl DirReport {
     /// A directory on this `storage`. Its floor is not known yet.
     pub(crate) fn new(dir: &Path, storage: Storage) -> DirReport {
-        let Storage { file_system, block_device, journal, space, devices, durability, .. } = storage;
+        let Storage { file_system, block_device, journal, space, devices, durability, stack, .. } = storage;
         DirReport {
             dir: as_text(dir),
             why_volatile: durability.volatile.as_ref().map(ToString::to_string),
             file_system,
             block_device,
+            drives: stack.drives(),
             journal,
             space,
             devices,
@@ -65,6 +70,11 @@ impl DirReport {
             echo_p50_us: None,
             why_no_floor: None,
         }
+    }
+
+    /// Directories that have one of these names in common share a disk.
+    pub(crate) fn disk_names(&self) -> BTreeSet<&str> {
+        disk_names(&self.drives, self.file_system.as_ref())
     }
 
     /// The lower bound for the write of one client in µs: the floor plus an echo.

@@ -350,9 +350,9 @@ impl DisksReport {
 
     /// The same for the directories of one machine.
     fn shared_among(&self, dir_reports: &[DirReport]) -> Vec<String> {
-        let device = |dir: &PathBuf| {
+        let disks = |dir: &PathBuf| {
             let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
-            dir_report.file_system.as_ref().filter(|_| dir_report.why_volatile.is_none()).map(zfs::device_or_pool)
+            dir_report.why_volatile.is_none().then(|| dir_report.disk_names())
         };
         // A log and its snapshots, or the members of an ensemble, may share a disk.
         let single = || self.cells.iter().filter(|cell| cell.log_dirs.len() == 1);
@@ -362,7 +362,7 @@ impl DisksReport {
         ];
         let mut lines = BTreeSet::new();
         for dirs in &roles {
-            lines.extend(floors::shared_disks(dirs.iter().filter_map(|dir| Some((dir.as_path(), device(dir)?)))));
+            lines.extend(floors::shared_disks(dirs.iter().filter_map(|dir| Some((dir.as_path(), disks(dir)?)))));
         }
         lines.into_iter().collect()
     }

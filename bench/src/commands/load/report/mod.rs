@@ -505,6 +505,7 @@ impl LoadReport {
         if let Some((storage, why)) = self.environment.storage.as_ref().zip(volatile) {
             warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
         }
+        warnings.extend(self.environment.machine.data_risks());
         warnings.extend(verdict::shared_cores(self));
         warnings.extend(self.omission_warning());
         warnings.extend(self.backlog_warning());

@@ -190,7 +190,7 @@ impl SweepReport {
     fn server_warnings(&self) -> Vec<String> {
         let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.asked_per_s));
 
-        let mut warnings = Vec::new();
+        let mut warnings = self.environment.machine.data_risks();
         for point in &self.points {
             warnings.extend(point.failures.iter().map(|why| at_rate(point, why)));
         }

@@ -167,8 +167,9 @@ impl ProgramReport {
             None => format!("unknown: it needs {P99_COMMITS} commits"),
         };
         let (limit, rate) = (self.limit_us.map_or("none".to_owned(), ms), grouped(self.commits_per_s, 1));
+        let risks: String = self.environment.data_risks().iter().map(|risk| format!("WARNING    {risk}\n")).collect();
         format!(
-            "log        {program} {writes}\n           {writes_in}\n\
+            "{risks}log        {program} {writes}\n           {writes_in}\n\
              measured   {changes} commits of {commit}, one at a time: {rate} per second, p50 {p50}, max {max}\n\
              p99        {p99}\n\
              limit      {limit}: {limit_is}\n\

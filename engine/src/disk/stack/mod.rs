@@ -1,0 +1,150 @@
+//! The storage stack below a directory: its file system, and the tree of block devices down to the drives. The server
+//! and all benchmarks derive what they say about storage from this one model.
+//!
+//! **Invariants**: `sysfs` reads the stack once, and never fails. Everything else is a pure function of what was read.
+//! No property is taken from the top device alone, because md and the device mapper misreport those of their members.
+//!
+//! **Not here**: what a drive really does with a flush. Only a power-cut test shows that.
+
+mod risks;
+mod sysfs;
+
+pub use risks::{Risk, Volatile};
+
+use super::block::BlockDevice;
+use super::filesystem::FileSystem;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// Everything below a directory.
+#[derive(Clone, Debug, Default)]
+pub struct StorageStack {
+    file_system: Option<FileSystem>,
+    /// The devices directly below the file system. Only btrfs has more than one.
+    members: Vec<BlockDevice>,
+    /// How many devices of a btrfs are missing, if the kernel reports that.
+    missing_members: Option<usize>,
+    journal: Option<String>,
+    /// The state of every device in `members`, at any depth, by name.
+    states: BTreeMap<String, DeviceState>,
+    /// The stack below the upper directory of an overlay.
+    upper: Option<Box<StorageStack>>,
+    /// The stacks below the files of loop devices.
+    images: Vec<StorageStack>,
+}
+
+/// What sysfs reports about a device in addition to its [`BlockDevice`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DeviceState {
+    /// The cache mode that a SCSI or virtio drive reports. [`BlockDevice::write_cache`] is the kernel's view, which
+    /// root can override.
+    pub drive_cache: Option<String>,
+    /// The UUID of a device-mapper volume. It begins with the program that created it: `LVM-`, `CRYPT-`, `mpath-`.
+    pub volume_uuid: Option<String>,
+    /// The number of disks of an md array.
+    pub raid_disks: Option<u64>,
+    /// How many of them are missing or have failed.
+    pub missing_disks: u64,
+    /// The `stat` files whose sum is the I/O of the device. Linux 6.1 counts multipath NVMe only on the paths.
+    pub counter_files: Vec<PathBuf>,
+    /// The hidden devices through which a multipath NVMe namespace is reached.
+    pub paths: Vec<BlockDevice>,
+    /// The NVMe controller or subsystem, if all its namespaces are on one drive.
+    nvme_drive: Option<String>,
+    is_offline: bool,
+}
+
+impl StorageStack {
+    /// The file system, if the mount table names it.
+    pub fn file_system(&self) -> Option<&FileSystem> {
+        self.file_system.as_ref()
+    }
+
+    /// The devices directly below the file system, beginning with the one in the mount table.
+    pub fn members(&self) -> &[BlockDevice] {
+        &self.members
+    }
+
+    /// The journal mode of ext4: `ordered`, `writeback`, `journal`, or `none`.
+    pub fn journal(&self) -> Option<&str> {
+        self.journal.as_deref()
+    }
+
+    /// All devices, each before those below it.
+    pub fn devices(&self) -> Vec<&BlockDevice> {
+        self.members.iter().flat_map(BlockDevice::with_those_below).collect()
+    }
+
+    /// The devices at the bottom.
+    pub fn disks(&self) -> Vec<&BlockDevice> {
+        self.members.iter().flat_map(BlockDevice::disks).collect()
+    }
+
+    /// The state of one of [`StorageStack::devices`].
+    ///
+    /// # Panics
+    /// If the device belongs to another stack.
+    pub fn state(&self, device: &BlockDevice) -> &DeviceState {
+        &self.states[&device.name]
+    }
+
+    /// The names of the drives. Directories that have one in common compete for it, even if they are on different
+    /// partitions, logical volumes or NVMe namespaces.
+    pub fn drives(&self) -> BTreeSet<String> {
+        let drive = |disk: &BlockDevice| self.state(disk).nvme_drive.as_ref().unwrap_or(&disk.name).clone();
+        self.disks().into_iter().map(drive).collect()
+    }
+
+    /// Whether a completed write can still be in a volatile cache. `None` if that is unknown.
+    pub fn has_volatile_cache(&self) -> Option<bool> {
+        if self.members.iter().any(|member| self.needs_flushes(member)) {
+            return Some(true);
+        }
+
+        let is_known = !self.members.is_empty() && self.disks().iter().all(|disk| disk.write_cache.is_some());
+        is_known.then_some(false)
+    }
+
+    /// Whether a FUA write reaches all drives without a flush.
+    pub fn has_fua(&self) -> bool {
+        !self.members.is_empty() && self.members.iter().all(|member| member.passes_fua() == Some(true))
+    }
+
+    /// The type of the file system, if another program or host stores the files and only a sync reaches it.
+    ///
+    /// The kernel leaves `RWF_DSYNC` on a direct write to that program or host, and many of them ignore it.
+    pub(super) fn ignores_dsync(&self) -> Option<&str> {
+        let kind = self.file_system.as_ref()?.kind.as_str();
+        if kind.starts_with("fuse") || matches!(kind, "virtiofs" | "9p" | "cifs" | "smb3") {
+            return Some(kind);
+        }
+        self.upper.as_ref()?.ignores_dsync()
+    }
+
+    /// Whether `device`, or one below it, is known to have a volatile cache.
+    fn needs_flushes(&self, device: &BlockDevice) -> bool {
+        self.has_own_cache(device) || device.below.iter().any(|below| self.needs_flushes(below))
+    }
+
+    fn has_own_cache(&self, device: &BlockDevice) -> bool {
+        let state = self.state(device);
+
+        // md claims a cache whatever its members have.
+        if state.raid_disks.is_some() && !device.below.is_empty() {
+            return false;
+        }
+
+        // A volume inherits the claim from below. A pool, however, commits its metadata only on a flush.
+        if let Some(uuid) = &state.volume_uuid {
+            let is_inherited = device.below.iter().any(BlockDevice::is_write_back) && !uuid.ends_with("pool");
+            return device.is_write_back() && !is_inherited;
+        }
+
+        // These signs survive an override of `queue/write_cache`. The NVMe driver sets FUA only for a drive with a
+        // volatile cache, and a loop device writes to the page cache.
+        let drive_reports_cache = state.drive_cache.as_ref().is_some_and(|mode| mode.starts_with("write back"));
+        let is_nvme_with_cache = device.name.starts_with("nvme") && device.fua == Some(true);
+        device.is_write_back() || drive_reports_cache || is_nvme_with_cache || device.file.is_some()
+    }
+}

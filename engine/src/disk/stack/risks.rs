@@ -1,0 +1,281 @@
+//! The ways in which a [`StorageStack`] can lose acknowledged writes.
+//!
+//! **Invariants**: no I/O. An unknown fact is no risk. A risk is a warning and never a reason to refuse a start, because
+//! the operator may know of power-loss protection that the kernel does not report.
+
+use super::StorageStack;
+use crate::disk::block::BlockDevice;
+use crate::disk::block_size::BlockSize;
+use crate::disk::filesystem::FileSystem;
+use std::fmt;
+
+/// A property of the storage that endangers data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Risk {
+    /// A stable name for scripts, such as `degraded-raid`.
+    pub id: &'static str,
+    /// The fact.
+    pub what: String,
+    /// Its consequence.
+    pub why: &'static str,
+    /// The command or setting that removes it.
+    pub remedy: String,
+    /// Set if every power loss deletes synced data, without any other failure.
+    pub volatile: Option<Volatile>,
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}; {}", self.what, self.why, self.remedy)
+    }
+}
+
+/// Why a power loss deletes what was synced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Volatile {
+    /// This file system or device is in memory.
+    InMemory(String),
+    /// This mount option or device setting makes syncs ineffective.
+    Unflushed(String),
+}
+
+impl fmt::Display for Volatile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Volatile::InMemory(what) => write!(f, "{what} is in memory"),
+            Volatile::Unflushed(setting) => write!(f, "the setting {setting} makes syncs ineffective"),
+        }
+    }
+}
+
+const NEVER_FLUSHED: &str = "the kernel never flushes the cache, so a power loss deletes acknowledged writes";
+
+impl StorageStack {
+    /// The risks for any file on this stack.
+    pub fn risks(&self) -> Vec<Risk> {
+        let mut risks = Vec::new();
+        if let Some(system) = &self.file_system {
+            risks.extend(self.mount_risks(system));
+        }
+
+        // A volume inherits faults from its disks, so the disks come first.
+        for device in self.devices().into_iter().rev() {
+            if is_ram_disk(&device.name) {
+                risks.push(self.in_memory(&device.name));
+            }
+            risks.extend(self.ignored_cache(device));
+            risks.extend(self.degraded_array(device));
+        }
+
+        for below in self.upper.as_deref().into_iter().chain(&self.images) {
+            risks.extend(below.risks());
+        }
+
+        // Several branches of the tree can lead to one disk.
+        let mut distinct = Vec::new();
+        for risk in risks {
+            if !distinct.contains(&risk) {
+                distinct.push(risk);
+            }
+        }
+        distinct
+    }
+
+    /// The risk that a log write rewrites acknowledged data next to it, because the storage writes in units larger than
+    /// `block`. `page_bytes` is the page size if the log is written through the page cache.
+    pub fn torn_write_risk(&self, block: BlockSize, page_bytes: Option<u64>) -> Option<Risk> {
+        let block_bytes = block.bytes() as u64;
+        let largest = self.devices().into_iter().max_by_key(|device| device.physical_block_bytes);
+
+        let (unit, unit_bytes, remedy) = if let Some(device) = largest
+            && let Some(bytes) = device.physical_block_bytes
+            && bytes > block_bytes
+        {
+            let remedy = "use a disk with power-loss protection or with physical blocks of at most 4096 B";
+            (format!("{} has physical blocks", device.name), bytes, remedy)
+        } else {
+            let bytes = page_bytes.filter(|bytes| *bytes > block_bytes)?;
+            ("the page cache writes pages".to_owned(), bytes, "use direct I/O with log.io=auto and log.sync=dsync")
+        };
+
+        let default_suffices = unit_bytes <= BlockSize::MAX.bytes() as u64;
+        Some(Risk {
+            id: "large-blocks",
+            what: format!("{unit} of {unit_bytes} B, but the log has blocks of {block} B"),
+            why: "a power loss during a commit can tear the acknowledged writes next to it",
+            remedy: if default_suffices { "use log.blockBytes=auto" } else { remedy }.to_owned(),
+            volatile: None,
+        })
+    }
+
+    /// The parts of the stack that could hide a risk, each with the command that inspects it.
+    pub fn uninspected(&self) -> Vec<Risk> {
+        let mut parts = Vec::new();
+
+        if let Some(system) = &self.file_system
+            && system.kind == "zfs"
+        {
+            parts.push(Risk {
+                id: "uninspected-pool",
+                what: format!("{} is on ZFS, whose disks and write caches are not inspected", system.device),
+                why: "a degraded pool or sync=disabled may go unnoticed",
+                remedy: format!("check zpool status and zfs get sync {}", system.device),
+                volatile: None,
+            });
+        }
+
+        for device in self.devices() {
+            if !lvm_images(device).is_empty() && self.degraded_array(device).is_none() {
+                parts.push(Risk {
+                    id: "uninspected-raid",
+                    what: format!("{} is an LVM RAID, whose level and health are not inspected", volume_name(device)),
+                    why: "a failed member that is still attached goes unnoticed",
+                    remedy: "check lvs -o name,segtype,health_status".to_owned(),
+                    volatile: None,
+                });
+            }
+        }
+        parts
+    }
+
+    fn mount_risks(&self, system: &FileSystem) -> Vec<Risk> {
+        let FileSystem { dir, kind, device, options } = system;
+        let mut risks = Vec::new();
+
+        if system.is_in_memory() {
+            risks.push(self.in_memory(kind));
+        }
+
+        if let Some(option) = options.split(',').find(|option| self.disables_syncs(kind, option)) {
+            risks.push(Risk {
+                id: "no-barriers",
+                what: format!("{device} is mounted with {option}"),
+                why: NEVER_FLUSHED,
+                remedy: format!("remove {option} from the options of {device} in /etc/fstab, and mount it again"),
+                volatile: Some(Volatile::Unflushed(option.to_owned())),
+            });
+        }
+
+        if kind == "overlay" {
+            risks.push(Risk {
+                id: "container-layer",
+                what: format!("{dir} is in the writable layer of a container or live system"),
+                why: "the data is deleted together with the container",
+                remedy: "mount a volume there".to_owned(),
+                volatile: None,
+            });
+        }
+
+        if self.journal() == Some("none") {
+            risks.push(Risk {
+                id: "no-journal",
+                what: format!("the {kind} file system on {device} has no journal"),
+                why: "a crash can corrupt the file system and its files",
+                remedy: format!("unmount it and run tune2fs -O has_journal {device}"),
+                volatile: None,
+            });
+        }
+
+        if kind == "btrfs" {
+            // Some hosts always mount with `degraded`, so the option counts only if the kernel says no more.
+            let is_incomplete = self.missing_members.map_or(system.has_option("degraded"), |missing| missing > 0);
+            if is_incomplete || self.members.iter().any(|member| self.has_failed(member)) {
+                risks.push(degraded(format!("the btrfs on {device} is missing a disk"), "btrfs filesystem show"));
+            }
+        }
+        risks
+    }
+
+    fn disables_syncs(&self, kind: &str, option: &str) -> bool {
+        match option {
+            "volatile" | "fsync=volatile" => kind == "overlay",
+            "barrier=0" | "nobarrier" | "fsync_mode=nobarrier" => self.has_volatile_cache() != Some(false),
+            _ => false,
+        }
+    }
+
+    fn in_memory(&self, name: &str) -> Risk {
+        let dir = self.file_system.as_ref().map_or("the directory", |system| &system.dir);
+        Risk {
+            id: "in-memory",
+            what: format!("{dir} is on {name}, which is in memory"),
+            why: "the data does not survive a power loss or a reboot",
+            remedy: "choose a directory on a disk".to_owned(),
+            volatile: Some(Volatile::InMemory(name.to_owned())),
+        }
+    }
+
+    /// The kernel drops flushes and FUA at the first write-through queue on the way to a cache.
+    fn ignored_cache(&self, device: &BlockDevice) -> Option<Risk> {
+        if !self.needs_flushes(device) {
+            return None;
+        }
+
+        let state = self.state(device);
+        let name = &[device].into_iter().chain(&state.paths).find(|queue| queue.is_write_through())?.name;
+        let mut remedy = format!("echo write back > /sys/block/{name}/queue/write_cache");
+        if state.volume_uuid.is_some() {
+            remedy.push_str(", or reactivate the volume once its disks are write-back");
+        }
+
+        Some(Risk {
+            id: "ignored-cache",
+            what: format!(
+                "{name} has a volatile write cache, but the kernel is configured to treat it as write-through"
+            ),
+            why: NEVER_FLUSHED,
+            remedy,
+            volatile: Some(Volatile::Unflushed(format!("write_cache=\"write through\" of {name}"))),
+        })
+    }
+
+    fn degraded_array(&self, device: &BlockDevice) -> Option<Risk> {
+        let state = self.state(device);
+        if let Some(disks) = state.raid_disks
+            && state.missing_disks > 0
+        {
+            let what = format!("{} is missing {} of its {disks} disks", device.name, state.missing_disks);
+            return Some(degraded(what, &format!("mdadm --detail /dev/{}", device.name)));
+        }
+
+        let images = lvm_images(device);
+        if images.len() == 1 || images.iter().any(|image| self.has_failed(image)) {
+            let what = format!("the LVM RAID {} is missing a disk", volume_name(device));
+            return Some(degraded(what, "lvs -a -o +devices"));
+        }
+        None
+    }
+
+    /// Whether no working disk is left below `device`. LVM replaces a missing disk by a volume without any.
+    fn has_failed(&self, device: &BlockDevice) -> bool {
+        device.disks().into_iter().all(|disk| disk.name.starts_with("dm-") || self.state(disk).is_offline)
+    }
+}
+
+fn degraded(what: String, command: &str) -> Risk {
+    Risk {
+        id: "degraded-raid",
+        what,
+        why: "if one more disk fails, the data may be lost",
+        remedy: format!("find the missing disk with {command}, and replace it"),
+        volatile: None,
+    }
+}
+
+/// The members of an LVM RAID or mirror, which LVM names `VOLUME_rimage_N` or `VOLUME_mimage_N`.
+fn lvm_images(device: &BlockDevice) -> Vec<&BlockDevice> {
+    let is_image = |below: &&BlockDevice| {
+        let stem = volume_name(below).trim_end_matches(|c: char| c.is_ascii_digit());
+        stem.ends_with("_rimage_") || stem.ends_with("_mimage_")
+    };
+    device.below.iter().filter(is_image).collect()
+}
+
+fn volume_name(device: &BlockDevice) -> &str {
+    device.model.as_ref().unwrap_or(&device.name)
+}
+
+fn is_ram_disk(name: &str) -> bool {
+    matches!(name.trim_end_matches(|c: char| c.is_ascii_digit()), "ram" | "zram")
+}
