@@ -22,6 +22,19 @@ pub struct Corruption {
     pub why: String,
 }
 
+impl Corruption {
+    /// Separates corruption, which a caller may be able to work around, from all other errors.
+    ///
+    /// # Errors
+    /// Any error in `result` other than [`StorageError::Corrupt`].
+    pub fn catch<T>(result: Result<T, StorageError>) -> Result<Result<T, Corruption>, StorageError> {
+        match result {
+            Err(StorageError::Corrupt { file, offset, why }) => Ok(Err(Corruption { file, offset, why })),
+            result => result.map(Ok),
+        }
+    }
+}
+
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is corrupt at offset {}: {}", self.file.display(), self.offset, self.why)

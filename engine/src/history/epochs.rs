@@ -24,6 +24,7 @@
 
 use super::cluster_id::Origin;
 use super::from_backup;
+use super::refusal::{Reason, Refusal};
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
@@ -34,7 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Name of the file in the directory.
-const FILE: &str = "epochs";
+pub const FILE: &str = "epochs";
 
 /// The epoch with which a standalone server becomes a member. Its transactions have epoch 0. But a member with
 /// epoch 0 never had a complete history.
@@ -58,8 +59,11 @@ struct Record {
     change: u64,
 }
 
-/// The file and its copy.
-struct Both {
+/// The epochs file and its copy, as they were read.
+#[derive(Clone, Debug, Default)]
+pub struct StoredEpochs {
+    dir: PathBuf,
+    copy_dir: Option<PathBuf>,
     own: Option<Record>,
     copy: Option<Record>,
     /// The file is damaged. Then `own` has what the copy has.
@@ -110,8 +114,9 @@ impl Epochs {
         copy_dir: &Path,
         last: Zxid,
     ) -> Result<Epochs, StorageError> {
-        let copy_dir = (copy_dir != dir).then(|| copy_dir.to_owned());
-        let both = Both::read(dir, copy_dir.as_deref())?;
+        let both = StoredEpochs::read(dir, copy_dir)?;
+        both.check_log(last)?;
+
         let first = if last > Zxid::ZERO { last.epoch().max(FIRST_AS_MEMBER) } else { 0 };
         let mut record = both.newest().unwrap_or_else(|| Record {
             accepted: first,
@@ -121,28 +126,19 @@ impl Epochs {
         });
         // Only the copy is left, and no transactions: the data directory was emptied.
         record.is_lost |= both.own.is_none() && last == Zxid::ZERO && record.current > 0;
-        // The log may hold transactions of an accepted epoch that is not `current` yet: taking over the epoch
-        // is the last step.
-        if last.epoch() > record.accepted {
-            let why = format!(
-                "it records that this server accepted epoch {}, but the log holds transaction {last} from a later \
-                 epoch",
-                record.accepted
-            );
-            return Err(StorageError::Corrupt { file: dir.join(FILE), offset: 0, why });
-        }
+
         if both.own.is_some() {
             // The process that made the promise may have ended before it was durable. From now on others may rely on it.
             sync_dir(&*files, dir)?;
         }
-        let epochs = Epochs { files, dir: OpenedDir::new(dir)?, copy_dir, record };
+        let epochs = Epochs { files, dir: OpenedDir::new(dir)?, copy_dir: both.copy_dir.clone(), record };
         match both {
-            Both { damage: None, own, copy } if own.as_ref() == Some(&epochs.record) => {
+            StoredEpochs { damage: None, own, copy, .. } if own.as_ref() == Some(&epochs.record) => {
                 if copy != own {
                     epochs.store_copy();
                 }
             }
-            Both { damage, own, .. } => {
+            StoredEpochs { damage, own, .. } => {
                 if let Some(damage) = damage {
                     tracing::warn!("{damage}; restoring it from its copy in the log directory");
                 } else if own.is_some() {
@@ -174,20 +170,7 @@ impl Epochs {
     /// # Errors
     /// [`StorageError::Refused`] if another member has made them; otherwise as for [`Epochs::open_with_copy`].
     pub fn check_owner(dir: &Path, copy_dir: &Path, me: ServerId) -> Result<(), StorageError> {
-        let newest = Both::read(dir, (copy_dir != dir).then_some(copy_dir))?.newest();
-        let Some(owner) = newest.and_then(|record| record.member).filter(|owner| *owner != me) else {
-            return Ok(());
-        };
-        let file = dir.join(FILE);
-        let copy = (copy_dir != dir).then(|| format!(" and {}", copy_dir.join(FILE).display()));
-        let why = format!(
-            "this is the data of server {owner}, but myid says that this is server {me}. Members replicate the same \
-             tree, but each has its own election state. If this server never had data of its own, delete {}{} to let \
-             it start with this copy",
-            file.display(),
-            copy.unwrap_or_default()
-        );
-        Err(StorageError::Refused { path: dir.to_owned(), why })
+        Ok(StoredEpochs::read(dir, copy_dir)?.check_owner(me)?)
     }
 
     /// What the member has promised whose file is in `dir`. `None` if there is no file. Changes nothing.
@@ -195,14 +178,7 @@ impl Epochs {
     /// # Errors
     /// As for [`Epochs::open_with_copy`].
     pub fn peek(dir: &Path, copy_dir: &Path) -> Result<Option<Promised>, StorageError> {
-        let both = Both::read(dir, (copy_dir != dir).then_some(copy_dir))?;
-        let newest = both.newest().filter(|_| both.own.is_some());
-        Ok(newest.map(|Record { accepted, current, is_lost, is_incomplete, .. }| Promised {
-            accepted,
-            current,
-            is_lost,
-            is_incomplete,
-        }))
+        Ok(StoredEpochs::read(dir, copy_dir)?.promised())
     }
 
     /// Returns true if the member that made the promises in `dir` has lost its history. Changes nothing.
@@ -244,7 +220,7 @@ impl Epochs {
 
     /// The same for the member whose file is in `dir`. Changes nothing.
     pub(super) fn peek_origin(dir: &Path, copy_dir: &Path) -> Result<Origin, StorageError> {
-        match Both::read(dir, (copy_dir != dir).then_some(copy_dir))?.newest() {
+        match StoredEpochs::read(dir, copy_dir)?.newest() {
             Some(record) => Ok(record.origin),
             None => Ok(from_backup::origin(dir)),
         }
@@ -376,19 +352,64 @@ impl Epochs {
     }
 }
 
-impl Both {
+impl StoredEpochs {
     /// Reads the file in `dir`, and its copy. A damaged copy counts as none.
-    fn read(dir: &Path, copy_dir: Option<&Path>) -> Result<Both, StorageError> {
-        let copy = match copy_dir.map(read) {
-            None | Some(Err(StorageError::Corrupt { .. })) => None,
-            Some(copy) => copy?,
+    pub(super) fn read(dir: &Path, copy_dir: &Path) -> Result<StoredEpochs, StorageError> {
+        let copy_dir = (copy_dir != dir).then(|| copy_dir.to_owned());
+        let copy = match &copy_dir {
+            Some(copy_dir) => Corruption::catch(read(copy_dir))?.unwrap_or_default(),
+            None => None,
         };
-        match read(dir) {
-            Err(StorageError::Corrupt { file, offset, why }) if copy.is_some() => {
-                Ok(Both { own: copy.clone(), copy, damage: Some(Corruption { file, offset, why }) })
-            }
-            own => Ok(Both { own: own?, copy, damage: None }),
+
+        let (own, damage) = match Corruption::catch(read(dir))? {
+            Err(corruption) if copy.is_some() => (copy.clone(), Some(corruption)),
+            own => (own?, None),
+        };
+        Ok(StoredEpochs { dir: dir.to_owned(), copy_dir, own, copy, damage })
+    }
+
+    /// What the member has promised. `None` if `dataDir` has no epochs file.
+    pub fn promised(&self) -> Option<Promised> {
+        self.own.as_ref()?;
+        let Record { accepted, current, is_lost, is_incomplete, .. } = self.newest()?;
+        Some(Promised { accepted, current, is_lost, is_incomplete })
+    }
+
+    /// The member that made the promises, if the file names it.
+    pub fn owner(&self) -> Option<ServerId> {
+        self.newest()?.member
+    }
+
+    /// See [`Epochs::credentials`].
+    pub fn credentials(&self) -> Option<String> {
+        self.newest()?.credentials
+    }
+
+    /// See [`Epochs::standalone_from`].
+    pub fn standalone_from(&self) -> Option<Zxid> {
+        self.newest()?.standalone_from
+    }
+
+    /// Checks that no other member than `me` has made the promises.
+    pub(super) fn check_owner(&self, me: ServerId) -> Result<(), Refusal> {
+        let Some(owner) = self.owner().filter(|owner| *owner != me) else { return Ok(()) };
+        let epochs_files = [&self.dir].into_iter().chain(&self.copy_dir).map(|dir| dir.join(FILE)).collect();
+        Err(Reason::OtherMember { owner, me, epochs_files }.at(&self.dir))
+    }
+
+    /// Checks that the epoch of the transaction `last` was accepted. It need not be `current` yet, because taking over
+    /// an epoch is the last step.
+    pub(super) fn check_log(&self, last: Zxid) -> Result<(), Corruption> {
+        if let Some(Record { accepted, .. }) = self.newest()
+            && last.epoch() > accepted
+        {
+            let why = format!(
+                "it records that this server accepted epoch {accepted}, but the log holds transaction {last} from a \
+                 later epoch"
+            );
+            return Err(Corruption { file: self.dir.join(FILE), offset: 0, why });
         }
+        Ok(())
     }
 
     /// The one of the two files that counts.

@@ -1,6 +1,6 @@
 //! The directories in which a server keeps its log and snapshots, and the member that owns them.
 //!
-//! **Not here**: whether everything is in its place (`super::directory_check`).
+//! **Not here**: whether everything is in its place (`super::start_plan`).
 
 use super::epochs::Epochs;
 use super::identity::Identity;
@@ -57,33 +57,14 @@ impl DataLayout {
     /// See [`Epochs::open`], and [`Epochs::check_owner`].
     pub fn epochs(&self, files: &Arc<dyn Files>, last: Zxid) -> Result<Epochs, StorageError> {
         // Before a file of another member is changed.
-        self.check_owner()?;
-        let mut epochs = Epochs::open_with_copy(files.clone(), &self.data_dir, &self.log_home, last)?;
-        self.member.into_iter().for_each(|me| epochs.claim(me));
-        Ok(epochs)
-    }
-
-    /// Checks that no other member has made the promises in these directories.
-    pub(super) fn check_owner(&self) -> Result<(), StorageError> {
-        self.member.map_or(Ok(()), |me| Epochs::check_owner(&self.data_dir, &self.log_home, me))
-    }
-
-    /// Returns true if this is a member that has made promises.
-    pub(super) fn has_promised(&self) -> Result<bool, StorageError> {
-        Ok(self.member.is_some() && Epochs::are_in(&self.data_dir)?)
-    }
-
-    /// Returns true if this member has set its history aside. It may have stopped between renaming a directory and creating
-    /// the new one, or without room for the number of the history in the new one.
-    pub(super) fn is_quarantined(&self) -> Result<bool, StorageError> {
-        Epochs::say_lost(&self.data_dir, &self.log_home)
-    }
-
-    /// Records that the history is lost. A member that starts without a part of it no longer knows what it has acknowledged.
-    pub(super) fn renounce_vote(&self, files: &Arc<dyn Files>) -> Result<(), StorageError> {
-        match self.has_promised()? {
-            true => self.epochs(files, Zxid::ZERO)?.mark_history_lost(),
-            false => Ok(()),
+        if let Some(me) = self.member {
+            Epochs::check_owner(&self.data_dir, &self.log_home, me)?;
         }
+
+        let mut epochs = Epochs::open_with_copy(files.clone(), &self.data_dir, &self.log_home, last)?;
+        if let Some(me) = self.member {
+            epochs.claim(me);
+        }
+        Ok(epochs)
     }
 }

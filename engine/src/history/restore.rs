@@ -1,22 +1,13 @@
 //! Restores the tree at startup: loads the newest valid snapshot and replays the log after it.
 //!
-//! 1. Read the newest snapshot. If it is corrupt, try the one before it, and so on. Only a *corrupt* snapshot
-//!    is skipped. One that cannot be read, or that a newer version wrote, is an error.
-//! 2. Replay the log after the zxid in the snapshot's name. The log must reach back that far: a gap between
-//!    snapshot and log is an error.
-//! 3. The log must reach the transaction at which the snapshot's walk ended, because the image may hold parts
-//!    of transactions up to there. The log must also not end before the zxid in the snapshot's name, unless it
-//!    is empty: otherwise its end is missing.
-//! 4. A snapshot starts only when the log holds everything up to the zxid in its name. So a restore that ends
-//!    before the newest name, even that of a corrupt snapshot, has lost something.
-//!
 //! **Invariant**: nothing is written or deleted here.
 //!
-//! **Not here**: what may be deleted by these rules ([`super::retention`]).
+//! **Not here**: which snapshot is loaded, and how far the log must reach ([`super::base_snapshot`]); what may be
+//! deleted ([`super::retention`]).
 
+use super::base_snapshot::Snapshots;
 use crate::coverage::Probe;
 use crate::error::{Corruption, StorageError};
-use crate::snapshot;
 use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
 use crate::txnlog::{Recovered, recover_after};
@@ -24,6 +15,8 @@ use corral_proto::{TxnEntry, Zxid};
 use crossbeam::channel::bounded;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+
+pub use super::base_snapshot::is_before;
 
 /// A restored tree that may be served, and where it came from.
 #[derive(Debug)]
@@ -44,10 +37,15 @@ pub struct Restored {
 impl Restored {
     /// The damaged files that this restore could do without: snapshots, and segments from before the snapshot.
     pub fn damage(&self) -> Vec<Corruption> {
-        let mut damage: Vec<_> = self.unusable.iter().chain(&self.recovered.covered).cloned().collect();
-        damage.dedup_by(|later, earlier| later.file == earlier.file);
-        damage
+        distinct_files(&self.unusable, &self.recovered.covered)
     }
+}
+
+/// The first corruption of each file.
+pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) -> Vec<Corruption> {
+    let mut all = [snapshots, segments].concat();
+    all.dedup_by(|later, earlier| later.file == earlier.file);
+    all
 }
 
 /// Number of newest transactions that a restore keeps in memory for other members.
@@ -75,75 +73,46 @@ pub fn restore(
     snapshots: &Path,
     log: &Path,
     seed: u64,
+    progress: impl FnMut(Progress<'_>),
+) -> Result<Restored, StorageError> {
+    restore_from(&Snapshots::list(snapshots)?, Some(log), seed, progress)
+}
+
+/// Like [`restore`]. Without a `log`, the result is that of an empty one.
+pub(super) fn restore_from(
+    snapshots: &Snapshots,
+    log: Option<&Path>,
+    seed: u64,
     mut progress: impl FnMut(Progress<'_>),
 ) -> Result<Restored, StorageError> {
-    let mut unusable: Vec<Corruption> = Vec::new();
-    let mut found = None;
-    for (_, path) in snapshot::list(snapshots)? {
-        progress(Progress::Snapshot(&path, ReadProgress::default()));
-        match reader::load(&path, seed, |done| progress(Progress::Snapshot(&path, done))) {
-            Ok((tree, summary)) => {
-                found = Some((tree, path, summary.footer.nodes));
-                break;
-            }
-            Err(StorageError::Corrupt { file, offset, why }) => unusable.push(Corruption { file, offset, why }),
-            Err(error) => return Err(error),
-        }
-    }
-    let (mut tree, snapshot) = match found {
-        Some((tree, path, nodes)) => (tree, Some((path, nodes))),
-        None => (Tree::new(seed), None),
-    };
-    Probe::CorruptSnapshotSkipped.hit_if(!unusable.is_empty());
-    let from = tree.last_applied();
-    let replayed = replay(log, &mut tree, |replayed| progress(Progress::Replayed(replayed)));
-    let (recovered, newest) = replayed.map_err(|error| match unusable.first().filter(|_| snapshot.is_none()) {
-        Some(newest) => without_snapshots(newest, unusable.len(), error),
-        None => error,
+    let mut loaded = None;
+    let selection = snapshots.select(|_, path| {
+        progress(Progress::Snapshot(path, ReadProgress::default()));
+        let (tree, summary) = reader::load(path, seed, |done| progress(Progress::Snapshot(path, done)))?;
+        loaded = Some(tree);
+        Ok(Some(summary.footer))
     })?;
+    Probe::CorruptSnapshotSkipped.hit_if(!selection.corrupt.is_empty());
+
+    let mut tree = loaded.unwrap_or_else(|| Tree::new(seed));
+    let (recovered, newest) = match log {
+        Some(log) => replay(log, &mut tree, |replayed| progress(Progress::Replayed(replayed)))
+            .map_err(|error| selection.attribute(error))?,
+        None => (Recovered::empty(selection.start()), Vec::new()),
+    };
     Probe::TornTail.hit_if(recovered.torn.is_some());
     Probe::CoveredCorruptionSkipped.hit_if(!recovered.covered.is_empty());
+
+    // No error names a log without transactions.
+    let log_dir = log.unwrap_or(Path::new(""));
+    selection.check_log(log_dir, &recovered)?;
+
+    let snapshot = selection.base.map(|(path, footer)| (path, footer.nodes));
     if let Err(why) = tree.has_reached_fuzzy_end() {
-        let file = snapshot.map_or_else(|| log.to_owned(), |(path, _)| path);
+        let file = snapshot.map_or_else(|| log_dir.to_owned(), |(path, _)| path);
         return Err(StorageError::Corrupt { file, offset: 0, why });
     }
-    if recovered.log_last > Zxid::ZERO && is_before(recovered.log_last, from) {
-        let end = recovered.used.last().map_or_else(|| log.to_owned(), |(path, _)| path.clone());
-        let why = format!(
-            "the log ends with transaction {}, but a snapshot covers transactions up to {from}: the end of the log is \
-             missing, including all writes acknowledged after that snapshot",
-            recovered.log_last
-        );
-        return Err(StorageError::Corrupt { file: end, offset: recovered.end.offset.into(), why });
-    }
-    for damage in &unusable {
-        if snapshot::start(&damage.file).is_some_and(|start| is_before(recovered.last, start)) {
-            let last = recovered.last;
-            let why = format!("{}, and without this snapshot the data ends with transaction {last}", damage.why);
-            return Err(Corruption { why, ..damage.clone() }.into());
-        }
-    }
-    Ok(Restored { tree, recovered, snapshot, unusable, newest })
-}
-
-/// The log does not reach back to its beginning, because there were snapshots. If all of them are damaged, that is the cause,
-/// and not the log.
-fn without_snapshots(newest: &Corruption, count: usize, error: StorageError) -> StorageError {
-    let StorageError::Corrupt { file, why, .. } = error else { return error };
-    let all =
-        if count == 1 { "the only snapshot".to_owned() } else { format!("the newest of {count} corrupt snapshots") };
-    let why = format!("{}. This is {all}, and the log alone is not enough ({}: {why})", newest.why, file.display());
-    Corruption { why, ..newest.clone() }.into()
-}
-
-/// Returns true if a history that ends with `last` is too short for a server that took a snapshot at `start`. A
-/// snapshot of the beginning of an epoch (counter 0) stands for everything committed before. That may end
-/// anywhere in earlier epochs, so only an empty history is too short for it.
-pub fn is_before(last: Zxid, start: Zxid) -> bool {
-    match start.counter() {
-        0 => last == Zxid::ZERO && start > last,
-        _ => last < start,
-    }
+    Ok(Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest })
 }
 
 /// How far the reader thread may be ahead of the replay: bytes of a piece, and number of pieces.

@@ -3,7 +3,7 @@
 //!
 //! An older copy of the log, or the log of another server, looks like the right one. What tells them apart:
 //!
-//! - the identity of the history, which is read as at startup (`directory_check`);
+//! - the identity of the history, which is read as at startup (`start_plan`);
 //! - the log location that the server has recorded ([`super::log_location`]);
 //! - a transaction that the log had reached before ([`super::high_water_mark`]), and the names of the snapshots.
 //!
@@ -15,8 +15,9 @@ use super::cluster_id::Origin;
 use super::epochs::{Epochs, Promised};
 use super::high_water_mark::HighWaterMark;
 use super::identity::Identity;
-use super::layout::{LOG_DIR, SNAPSHOT_DIR};
-use super::{History, adoption, directory_check, log_location, restore};
+use super::inventory::Inventory;
+use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
+use super::{History, adoption, log_location, restore, start_plan};
 use crate::error::StorageError;
 use crate::snapshot;
 use crate::txnlog::segment;
@@ -208,9 +209,13 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
 }
 
 /// The histories that a data directory and a directory of segments belong to.
-fn identities(data: &Path, log: &Path) -> Result<directory_check::Found, StorageError> {
+fn identities(data: &Path, log: &Path) -> Result<(Option<Identity>, Option<Identity>), StorageError> {
     let log = std::path::absolute(log).map_err(StorageError::io("find", log))?;
-    directory_check::identities(data, log.parent().unwrap_or(&log), &log)
+    let parent = log.parent().unwrap_or(&log);
+    let log_home = if parent.canonicalize().ok() == data.canonicalize().ok() { data } else { parent }.to_owned();
+
+    let layout = DataLayout { data_dir: data.to_owned(), log_home, member: None, has_others: false, accept_loss: None };
+    Ok(start_plan::identities(&Inventory::read_with_log(&layout, &log)?)?)
 }
 
 fn refuse<T>(path: &Path, why: &str) -> Result<T, StorageError> {

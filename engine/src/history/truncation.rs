@@ -26,7 +26,7 @@ use crate::disk::replace_file::sync_dir;
 use crate::disk::{removal, round_up};
 use crate::error::StorageError;
 use crate::history::adoption;
-use crate::history::restore::is_before;
+use crate::history::base_snapshot::{Snapshots, is_before};
 use crate::mutation::{self, Mutation};
 use crate::snapshot::format::Compression;
 use crate::snapshot::reader::SnapshotItem;
@@ -167,31 +167,26 @@ fn reaches(end: Zxid, upto: Zxid, log_continues: bool) -> bool {
 /// Finds the newest snapshot that holds nothing after `upto`. Returns its zxid (zero if there is none) and all
 /// newer snapshots, newest first. Those hold more, or are damaged.
 fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), StorageError> {
-    let mut dropped = Vec::new();
-    for (start, path) in snapshot::list(snapshots)? {
+    let selection = Snapshots::list(snapshots)?.select(|start, path| {
         if snapshot::holds_more(start, upto) {
-            dropped.push(path);
-            continue;
+            return Ok(None);
         }
+
         // The range of a leader's snapshot may not be recorded yet, but its nodes show later writes.
         let mut newest = Zxid::ZERO;
-        let read = reader::read(&path, |item| {
+        let summary = reader::read(path, |item| {
             if let SnapshotItem::Node(path, NodeImage { stat, .. }) = item
                 && path != CONFIG
             {
                 newest = newest.max(stat.mzxid).max(stat.pzxid);
             }
             Ok(())
-        });
-        match read {
-            Ok(summary) if summary.footer.end.max(newest) <= upto.max(start) => return Ok((start, dropped)),
-            // Delete a damaged snapshot too. Another version of the program might be able to read it, and would
-            // bring dropped transactions back.
-            Ok(_) | Err(StorageError::Corrupt { .. }) => dropped.push(path),
-            Err(error) => return Err(error),
-        }
-    }
-    Ok((Zxid::ZERO, dropped))
+        })?;
+        Ok((summary.footer.end.max(newest) <= upto.max(start)).then_some(summary.footer))
+    })?;
+
+    // Corrupt snapshots are dropped too. Another version might be able to read one, and would bring transactions back.
+    Ok((selection.start(), selection.skipped))
 }
 
 /// Writes the kept records of the truncated batch into a new segment. The truncation takes effect when this

@@ -63,6 +63,32 @@ pub struct Recovered {
     pub covered: Vec<Corruption>,
 }
 
+impl Recovered {
+    /// A log without segments, after a snapshot of `from`.
+    pub(crate) fn empty(from: Zxid) -> Recovered {
+        Recovered {
+            end: Position::START,
+            end_crc: 0,
+            last: from,
+            log_last: Zxid::ZERO,
+            next_segment: 1,
+            records: 0,
+            used: Vec::new(),
+            extents: Vec::new(),
+            reach: SyncHorizon::default(),
+            unused: Vec::new(),
+            torn: None,
+            covered: Vec::new(),
+        }
+    }
+
+    /// Reports corruption at the point where the log in `dir` ends.
+    pub(crate) fn corruption_at_end(&self, dir: &Path, why: String) -> Corruption {
+        let file = self.used.last().map_or(dir, |(segment, _)| segment);
+        Corruption { file: file.to_owned(), offset: self.end.offset.into(), why }
+    }
+}
+
 /// The part of the chain that a segment holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {

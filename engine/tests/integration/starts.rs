@@ -11,7 +11,7 @@ use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::restore::restore;
-use corral_engine::history::{DataLayout, History, adoption};
+use corral_engine::history::{DataLayout, History, Inventory, StartPlan, adoption};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
@@ -38,8 +38,10 @@ fn layout(home: &Path) -> DataLayout {
 
 /// Starts a member. Returns its last transaction, and whether it has lost its history.
 fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), StorageError> {
-    let mut history = History::open(files, layout, Identity(7))?;
-    let last = history.restore(1, |_| ())?.recovered.last;
+    let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
+    let (history, restored) = plan.recover(1, |_| ())?.apply(files, Identity(7), 1)?;
+
+    let last = restored.recovered.last;
     Ok((last, history.epochs(last)?.is_lost()))
 }
 
@@ -250,4 +252,45 @@ fn a_copied_log_opens_on_a_full_disk() {
 
     MARK.write(&*real(), &layout.data_dir).unwrap();
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}
+
+fn standalone(home: &Path) -> DataLayout {
+    DataLayout { member: None, has_others: false, ..layout(home) }
+}
+
+/// Regression: the history got a new identity, so the mark no longer counted.
+#[test]
+fn the_mark_proves_a_loss_without_the_identity_file() {
+    let home = member();
+    let layout = standalone(home.path());
+    HighWaterMark { logged: Zxid(9), ..MARK }.write(&*real(), &layout.data_dir).unwrap();
+    fs::remove_file(layout.data_dir.join(identity::FILE)).unwrap();
+    let before = contents(home.path());
+
+    let refused = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(refused.ends_with("log.acceptLoss=0000000000000007"), "{refused}");
+    assert!(before == contents(home.path()), "something was changed");
+
+    let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout.clone() };
+    assert_eq!(start(real(), accepting).unwrap().0, Zxid(4));
+    assert_eq!(start(real(), layout).unwrap().0, Zxid(4));
+}
+
+#[test]
+fn a_member_that_has_lost_its_history_does_not_serve_an_empty_tree_standalone() {
+    let home = member();
+    lose_history(&layout(home.path()));
+
+    let refused = start(real(), standalone(home.path())).unwrap_err().to_string();
+    assert!(refused.contains("has lost its history"), "{refused}");
+}
+
+#[test]
+fn a_log_directory_that_is_yet_to_be_created_recovers_like_an_empty_one() {
+    let home = memory_dir();
+    let layout = layout(home.path());
+    let plan = StartPlan::new(Inventory::read(&layout).unwrap(), layout).unwrap();
+
+    let planned = plan.verify().unwrap().into_data().unwrap().recovered;
+    assert_eq!(planned, restore(home.path(), home.path(), 1, |_| ()).unwrap().recovered);
 }

@@ -20,7 +20,7 @@ use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::layout::LOG_DIR;
-use corral_engine::history::{DataLayout, History, check_usable, log_location, missing_volume};
+use corral_engine::history::{DataLayout, History, Inventory, StartPlan, check_usable, log_location};
 use rand::{Rng, SeedableRng};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ impl Store {
         for dir in volumes.each() {
             // A directory that cannot be created is usually below the mount point of a disk that is not mounted.
             let is_new = make(dir, config.datadir_autocreate)
-                .map_err(|error| if dir.is_dir() { error } else { missing_volume(&layout, dir).unwrap_or(error) })?;
+                .map_err(|error| if dir.is_dir() { error } else { missing_volume(&layout).unwrap_or(error) })?;
             if is_new {
                 made.push(dir.to_path_buf());
             }
@@ -95,6 +95,10 @@ impl Store {
             locks,
         })
     }
+}
+
+fn missing_volume(layout: &DataLayout) -> Option<StorageError> {
+    Some(StartPlan::new(Inventory::read(layout).ok()?, layout.clone()).err()?.into())
 }
 
 /// Where a server with this configuration has its history.

@@ -1,0 +1,232 @@
+//! Carries out a start plan. This is the only place in which a start changes the log, the snapshots or their identity.
+//!
+//! **Invariants**: nothing is decided here. After a crash or an I/O error at any point, the next start makes a plan that
+//! completes the rest.
+
+use super::high_water_mark::{self, HighWaterMark};
+use super::identity::{self, Identity};
+use super::inventory::Inventory;
+use super::layout::{self, DataLayout};
+use super::recovery::Recovery;
+use super::restore::{self, Progress, Restored};
+use super::snapshot_dir::SnapshotDir;
+use super::start_plan::{StartPlan, Step};
+use super::{History, adoption, from_backup, quarantine, scrub};
+use crate::coverage::Probe;
+use crate::disk::files::Files;
+use crate::disk::opened_dir::OpenedDir;
+use crate::disk::removal;
+use crate::disk::replace_file::{make_dir, sync_dir};
+use crate::error::StorageError;
+use corral_proto::Zxid;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+impl Recovery {
+    /// Applies the plan, and returns the opened history with its tree. `dataDir` and `dataLogDir` must exist, and must
+    /// have been locked since the inventory. `new` must be random; it is used if the history needs a new identity.
+    /// `seed` is as for [`StartPlan::recover`].
+    ///
+    /// # Errors
+    /// A directory cannot be written.
+    pub fn apply(self, files: Arc<dyn Files>, new: Identity, seed: u64) -> Result<(History, Restored), StorageError> {
+        let mut history = History::apply_first_phase(files, &self.plan, new)?;
+        let restored = history.apply_second_phase(self, seed)?;
+        Ok((history, restored))
+    }
+}
+
+impl History {
+    /// Plans and applies the first phase of a start, for a caller that needs no tree or calls [`History::restore`]
+    /// later. [`Recovery::apply`] has the same requirements, and changes nothing before both phases have passed.
+    ///
+    /// # Errors
+    /// [`StorageError::Refused`]: a part is missing, or belongs to another server. Nothing was changed then.
+    pub fn open(files: Arc<dyn Files>, layout: DataLayout, new: Identity) -> Result<History, StorageError> {
+        let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
+        History::apply_first_phase(files, &plan, new)
+    }
+
+    /// Plans and applies the second phase of a start, after [`History::open`].
+    ///
+    /// # Errors
+    /// As for [`StartPlan::recover`].
+    pub fn restore(&mut self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
+        let plan = StartPlan {
+            inventory: Inventory::read(&self.layout)?,
+            layout: self.layout.clone(),
+            identity: Some(self.identity),
+            steps: Vec::new(),
+        };
+        self.apply_second_phase(plan.recover(seed, progress)?, seed)
+    }
+
+    fn apply_first_phase(files: Arc<dyn Files>, plan: &StartPlan, new: Identity) -> Result<History, StorageError> {
+        let layout = plan.layout.clone();
+        let identity = plan.identity.unwrap_or(new);
+        for step in &plan.steps {
+            apply_step(&files, &layout, identity, step)?;
+        }
+
+        let mut unfinished = Vec::new();
+        for dir in [layout.log_dir(), layout.snapshot_dir()] {
+            make_usable(&*files, &dir)?;
+            unfinished.append(&mut remove_unfinished(&*files, &dir)?);
+        }
+
+        Ok(History {
+            identity,
+            next_identity: new,
+            log: OpenedDir::new(&layout.log_dir())?,
+            snapshots: SnapshotDir::new(&layout.data_dir, &layout.snapshot_dir())?,
+            unfinished,
+            from_backup: from_backup::read(&layout.data_dir),
+            files,
+            layout,
+        })
+    }
+
+    fn apply_second_phase(&mut self, recovery: Recovery, seed: u64) -> Result<Restored, StorageError> {
+        let Recovery { plan, steps, data } = recovery;
+        let snapshot_dir = self.layout.snapshot_dir();
+        let log_dir = self.layout.log_dir();
+
+        // A killed process may have renamed a snapshot, its own or an adopted one, without syncing the directory. The
+        // log is about to continue from that snapshot, so a power loss must not undo the rename.
+        if plan.inventory.adopted.is_none() {
+            adoption::finish(&*self.files, &snapshot_dir, &log_dir)?;
+        }
+        sync_dir(&*self.files, &snapshot_dir)?;
+
+        for step in &steps {
+            if *step == Step::NewIdentity {
+                self.identity = self.next_identity;
+            }
+            apply_step(&self.files, &self.layout, self.identity, step)?;
+        }
+
+        match data {
+            Some(restored) if plan.inventory.adopted.is_none() => return Ok(restored),
+            Some(outdated) => drop(outdated),
+            None => self.open_again()?,
+        }
+
+        // An adoption or a quarantine has replaced the files that recovery has read.
+        restore::restore(&snapshot_dir, &log_dir, seed, |_| ())
+    }
+}
+
+fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: &Step) -> Result<(), StorageError> {
+    match step {
+        Step::AcceptLoss(..) | Step::Resynchronize(..) => tracing::error!("{step}"),
+        Step::RenounceVote => layout.epochs(files, Zxid::ZERO)?.mark_history_lost()?,
+        Step::NewIdentity => write_new_identity(&**files, layout, own)?,
+        Step::RestoreIdentity { dir, is_corrupt } => match own.write(&**files, dir) {
+            Ok(()) if *is_corrupt => tracing::warn!("{step}"),
+            // This is expected after an operator has moved `corral-log` to another disk.
+            Ok(()) => tracing::info!("{step}"),
+            // A full disk must not prevent the start.
+            Err(_) => {}
+        },
+        Step::DisownOldLog(old) => {
+            if files.remove(&old.join(identity::FILE)).is_ok() {
+                tracing::warn!("the log is in {}; {step}", layout.log_dir().display());
+            }
+        }
+        Step::ClaimLog(dir) => {
+            tracing::warn!("{step}");
+
+            // The next high-water mark turns a mismatch into a refusal. So on a full disk, the file is deleted, and it
+            // is recreated when there is space.
+            if own.write(&**files, dir).is_err() {
+                remove_durably(&**files, dir, identity::FILE)?;
+            }
+        }
+        Step::FinishAdoption(_) => {
+            tracing::info!("{step}");
+            adoption::finish(&**files, &layout.snapshot_dir(), &layout.log_dir())?;
+            Probe::SnapshotInstallResumed.hit();
+        }
+        Step::KeepCorruptFile(corruption) => scrub::keep(&**files, corruption),
+        Step::Quarantine(corruption) => {
+            Probe::CorruptHistorySetAside.hit();
+            let log = quarantine::damaged(files, layout, corruption.clone().into())?;
+            tracing::error!("{step}. The log is quarantined as {}; read it with `corral-tool log`", log.display());
+        }
+        Step::ForgetMark => HighWaterMark::forget(&**files, &layout.data_dir)?,
+    }
+    Ok(())
+}
+
+fn write_new_identity(files: &dyn Files, layout: &DataLayout, new: Identity) -> Result<(), StorageError> {
+    // Once the history has an identity, a missing log directory counts as lost data.
+    make_usable(files, &layout.log_dir())?;
+
+    // The mark would bring the old identity back if a crash interrupted the change.
+    remove_durably(files, &layout.data_dir, high_water_mark::FILE)?;
+
+    // A member list without an identity belongs to the data beside it, so it stays valid throughout.
+    remove_durably(files, &layout.data_dir.join(layout::MEMBERSHIP_DIR), identity::FILE)?;
+
+    new.write_all(files, &layout.data_dir, &[&layout.log_dir(), &layout.log_home])
+}
+
+fn remove_durably(files: &dyn Files, dir: &Path, name: &str) -> Result<(), StorageError> {
+    let path = dir.join(name);
+    if path.exists() {
+        files.remove(&path).map_err(StorageError::io("delete", &path))?;
+        sync_dir(files, dir)?;
+    }
+    Ok(())
+}
+
+/// Creates a directory if there is none, and checks it with [`check_usable`].
+fn make_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
+    if !dir.is_dir() {
+        make_dir(files, dir)?;
+    }
+    check_usable(files, dir)
+}
+
+/// Checks that files can be created in a directory. A full disk is not an error, because the server can run with one.
+///
+/// # Errors
+/// [`StorageError::Refused`].
+pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
+    let probe = dir.join(".corral-write-probe");
+    match files.create(&probe, false).and_then(|_| files.remove(&probe)) {
+        Err(error) if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            let hint = match error.kind() {
+                io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths",
+                _ => "",
+            };
+            let why = format!("cannot write to the directory: {error}{hint}");
+            Err(StorageError::Refused { path: dir.to_owned(), why })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing depends on
+/// them. Files above [`removal::PIECE`] (8 MiB, one step of incremental deletion) are slow to delete. They are renamed instead,
+/// because this server may need their names, and returned.
+fn remove_unfinished(files: &dyn Files, dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
+    let io = StorageError::io("clean up", dir);
+    let mut large = Vec::new();
+    for entry in fs::read_dir(dir).map_err(io)? {
+        let path = entry.map_err(io)?.path();
+        if path.extension().is_none_or(|extension| extension != "new") {
+            continue;
+        }
+        if fs::metadata(&path).map_err(io)?.len() > removal::PIECE {
+            let aside = path.with_extension("old.new");
+            files.rename(&path, &aside).map_err(io)?;
+            large.push(aside);
+        } else {
+            files.remove(&path).map_err(io)?;
+        }
+    }
+    Ok(large)
+}

@@ -1,0 +1,163 @@
+//! Chooses the *base snapshot*, from which the log is replayed, and checks that the log completes it. Recovery,
+//! truncation and all tools choose with [`Snapshots::select`].
+//!
+//! **Invariants**: nothing is written. Only a *corrupt* snapshot is skipped; one that cannot be read, or that a newer
+//! version wrote, is an error.
+
+use crate::error::{Corruption, StorageError};
+use crate::snapshot::format::Footer;
+use crate::snapshot::{self, reader};
+use crate::txnlog::Recovered;
+use corral_proto::Zxid;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The snapshots that were in a directory when it was listed. They are verified lazily, and clones share the results.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshots {
+    files: Vec<(Zxid, PathBuf)>,
+    footers: Arc<Mutex<BTreeMap<PathBuf, Result<Footer, Corruption>>>>,
+}
+
+/// The chosen snapshot, and the newer ones that were passed over.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Selection {
+    /// The base snapshot. Without one, the log is replayed onto an empty tree.
+    pub base: Option<(PathBuf, Footer)>,
+    /// All newer snapshots, newest first.
+    pub skipped: Vec<PathBuf>,
+    /// Those of them that are corrupt.
+    pub corrupt: Vec<Corruption>,
+}
+
+impl Snapshots {
+    /// Lists the snapshots in `dir`, without opening them.
+    ///
+    /// # Errors
+    /// [`StorageError::Io`].
+    pub fn list(dir: &Path) -> Result<Snapshots, StorageError> {
+        Ok(Snapshots { files: snapshot::list(dir)?, ..Snapshots::default() })
+    }
+
+    /// The zxid in the name of each snapshot, and its path, newest first.
+    pub fn files(&self) -> &[(Zxid, PathBuf)] {
+        &self.files
+    }
+
+    /// The zxid in the name of the newest snapshot, even if that is corrupt.
+    pub fn newest(&self) -> Option<Zxid> {
+        self.files.first().map(|(start, _)| *start)
+    }
+
+    /// Verifies a whole snapshot without building its tree, and returns its footer. Each file is read only once.
+    ///
+    /// # Errors
+    /// As for [`reader::read`].
+    pub fn verify(&self, path: &Path) -> Result<Footer, StorageError> {
+        if let Some(known) = self.footers.lock().get(path) {
+            return Ok(known.clone()?);
+        }
+
+        let footer = Corruption::catch(reader::read(path, |_| Ok(())))?.map(|summary| summary.footer);
+        self.footers.lock().insert(path.to_owned(), footer.clone());
+        Ok(footer?)
+    }
+
+    /// Chooses the newest intact snapshot for which `read` returns a footer.
+    ///
+    /// # Errors
+    /// Any error of `read` other than [`StorageError::Corrupt`].
+    pub fn select(
+        &self,
+        mut read: impl FnMut(Zxid, &Path) -> Result<Option<Footer>, StorageError>,
+    ) -> Result<Selection, StorageError> {
+        let mut selection = Selection::default();
+
+        for (start, path) in &self.files {
+            match Corruption::catch(read(*start, path))? {
+                Ok(Some(footer)) => {
+                    selection.base = Some((path.clone(), footer));
+                    break;
+                }
+                Ok(None) => {}
+                Err(corruption) => selection.corrupt.push(corruption),
+            }
+            selection.skipped.push(path.clone());
+        }
+        Ok(selection)
+    }
+}
+
+impl Selection {
+    /// The transaction after which the log is replayed.
+    pub fn start(&self) -> Zxid {
+        self.base.as_ref().map_or(Zxid::ZERO, |(_, footer)| footer.start)
+    }
+
+    /// Checks that the log in `log_dir`, recovered after [`Selection::start`], reaches every transaction of which the
+    /// snapshots are evidence.
+    ///
+    /// # Errors
+    /// The file that proves a loss.
+    pub fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
+        let start = self.start();
+        let last = log.last;
+
+        // A fuzzy snapshot may hold parts of any transaction up to the end of its walk.
+        if let Some((path, footer)) = &self.base
+            && last < footer.end
+        {
+            let end = footer.end;
+            let why = format!("the snapshot holds parts of transactions up to {end}, but the log ends at {last}");
+            return Err(Corruption { file: path.clone(), offset: 0, why });
+        }
+
+        // The log is empty after a leader's snapshot. Any other log must reach its snapshot.
+        if log.log_last > Zxid::ZERO && is_before(log.log_last, start) {
+            let why = format!(
+                "the log ends with transaction {}, but a snapshot covers transactions up to {start}: the end of the log \
+                 is missing, including all writes acknowledged after that snapshot",
+                log.log_last
+            );
+            return Err(log.corruption_at_end(log_dir, why));
+        }
+
+        // A snapshot starts only when the log is durable up to the zxid in its name.
+        for corrupt in &self.corrupt {
+            if snapshot::start(&corrupt.file).is_some_and(|named| is_before(last, named)) {
+                let why = format!("{}, and without this snapshot the data ends with transaction {last}", corrupt.why);
+                return Err(Corruption { why, ..corrupt.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    /// Attributes a failed replay to the snapshots if all of them are corrupt, because a purged log cannot replace them.
+    pub(super) fn attribute(&self, error: StorageError) -> StorageError {
+        let (None, Some(newest), StorageError::Corrupt { file, why, .. }) = (&self.base, self.corrupt.first(), &error)
+        else {
+            return error;
+        };
+
+        let which = match self.corrupt.len() {
+            1 => "the only snapshot".to_owned(),
+            count => format!("the newest of {count} corrupt snapshots"),
+        };
+        let why =
+            format!("{}. This is {which}, and the log alone is not enough ({}: {why})", newest.why, file.display());
+        Corruption { why, ..newest.clone() }.into()
+    }
+}
+
+/// Returns true if a history that ends with `last` is too short for a server that took a snapshot at `start`. A
+/// snapshot of the beginning of an epoch (counter 0) stands for everything committed before. That may end
+/// anywhere in earlier epochs, so only an empty history is too short for it.
+pub fn is_before(last: Zxid, start: Zxid) -> bool {
+    match start.counter() {
+        0 => last == Zxid::ZERO && start > last,
+        _ => last < start,
+    }
+}

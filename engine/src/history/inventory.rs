@@ -1,0 +1,169 @@
+//! Reads what a server's directories hold, as the input of every decision about a start.
+//!
+//! **Invariants**: nothing is written, and neither snapshots nor segments are opened. A missing or corrupt part is a
+//! fact in the inventory. A part that cannot be read is an error, and never counts as missing.
+//!
+//! **Not here**: what follows from it (`start_plan`).
+
+use super::adoption;
+use super::base_snapshot::Snapshots;
+use super::epochs::StoredEpochs;
+use super::high_water_mark::HighWaterMark;
+use super::identity::{self, Identity};
+use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
+use crate::error::{Corruption, StorageError};
+use crate::txnlog::segment;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The contents of an identity file, which may be missing or corrupt.
+pub(super) type IdentityFile = Result<Option<Identity>, Corruption>;
+
+/// The contents of a server's directories at one moment.
+#[derive(Clone, Debug)]
+pub struct Inventory {
+    /// `dataDir`.
+    pub data_dir: Directory,
+    /// `dataLogDir`, which may be the same directory.
+    pub log_home: Directory,
+    /// The directory of the log's segments.
+    pub log_dir: Directory,
+    /// The snapshots. `None` if their directory is missing.
+    pub snapshots: Option<Snapshots>,
+    /// A leader's snapshot whose installation was interrupted. It replaces the other snapshots and the log.
+    pub adopted: Option<Snapshots>,
+    /// The high-water mark, if it is intact.
+    pub mark: Option<HighWaterMark>,
+    /// The epochs, unless both the file and its copy are unusable.
+    pub epochs: Result<StoredEpochs, Corruption>,
+    /// The writer of the mark has verified the identity of the segments' directory.
+    pub(super) is_log_identity_verified: bool,
+    /// A log in `dataDir` that is not the configured one.
+    pub(super) old_log: Option<Directory>,
+}
+
+/// A directory that can hold an identity file.
+#[derive(Clone, Debug)]
+pub struct Directory {
+    /// Its path.
+    pub path: PathBuf,
+    /// Whether it exists.
+    pub exists: bool,
+    /// The names of its entries.
+    pub names: BTreeSet<String>,
+    pub(super) identity: IdentityFile,
+}
+
+/// Returns true if an entry with this name shows that a Corral server has stored data in `dataDir` or `dataLogDir`.
+pub fn is_data(name: &str) -> bool {
+    [identity::FILE, LOG_DIR, SNAPSHOT_DIR].contains(&name)
+}
+
+impl Inventory {
+    /// Reads the directories of `layout`, which need not exist.
+    ///
+    /// # Errors
+    /// [`StorageError::Io`].
+    pub fn read(layout: &DataLayout) -> Result<Inventory, StorageError> {
+        Inventory::read_with_log(layout, &layout.log_dir())
+    }
+
+    /// Like [`Inventory::read`], for a tool that was given the segments in `log_dir`.
+    ///
+    /// # Errors
+    /// [`StorageError::Io`].
+    pub fn read_with_log(layout: &DataLayout, log_dir: &Path) -> Result<Inventory, StorageError> {
+        let data_dir = Directory::read(&layout.data_dir)?;
+        let log_home = Directory::read(&layout.log_home)?;
+
+        let mark = HighWaterMark::read(&layout.data_dir)?;
+        let is_log_identity_verified =
+            mark.is_some_and(|mark| HighWaterMark::is_log_identity_verified(&layout.data_dir, mark.history));
+
+        let epochs = match Corruption::catch(StoredEpochs::read(&layout.data_dir, &layout.log_home)) {
+            // A standalone server can do without them.
+            Err(_) if layout.member.is_none() => Ok(StoredEpochs::default()),
+            epochs => epochs?,
+        };
+
+        let snapshot_dir = layout.snapshot_dir();
+        let staged = unless_missing(Snapshots::list(&adoption::staging_dir(&snapshot_dir)))?;
+
+        Ok(Inventory {
+            data_dir,
+            log_home,
+            snapshots: unless_missing(Snapshots::list(&snapshot_dir))?,
+            adopted: staged.filter(|staged| staged.newest().is_some()),
+            log_dir: Directory::read(log_dir)?,
+            mark,
+            epochs,
+            is_log_identity_verified,
+            old_log: old_log(&layout.data_dir, log_dir),
+        })
+    }
+
+    /// Returns true if a Corral server has stored anything here.
+    pub fn has_data(&self) -> bool {
+        self.data_dir.has_data() || self.log_home.has_data()
+    }
+
+    /// Returns true if `dataLogDir` is `dataDir`.
+    pub fn has_one_home(&self) -> bool {
+        self.data_dir.path == self.log_home.path
+    }
+}
+
+impl Directory {
+    fn read(path: &Path) -> Result<Directory, StorageError> {
+        let io = StorageError::io("list", path);
+        let mut directory =
+            Directory { path: path.to_owned(), exists: false, names: BTreeSet::new(), identity: Ok(None) };
+
+        if let Some(entries) = unless_missing(fs::read_dir(path).map_err(io))? {
+            directory.exists = true;
+            directory.identity = Corruption::catch(Identity::read(path))?;
+            for entry in entries {
+                directory.names.insert(entry.map_err(io)?.file_name().to_string_lossy().into_owned());
+            }
+        }
+        Ok(directory)
+    }
+
+    /// Its identity, if the file is there and intact.
+    pub fn identity(&self) -> Option<Identity> {
+        *self.identity.as_ref().ok()?
+    }
+
+    /// Returns true if a Corral server has stored anything in it.
+    pub fn has_data(&self) -> bool {
+        self.names.iter().any(|name| is_data(name))
+    }
+
+    /// Returns true if it holds segments of a log.
+    pub fn has_segments(&self) -> bool {
+        self.names.iter().any(|name| segment::parse_name(Path::new(name)).is_some())
+    }
+}
+
+/// The log in `data_dir`, if that is certainly another directory than `log_dir`.
+fn old_log(data_dir: &Path, log_dir: &Path) -> Option<Directory> {
+    let inode = |dir: &Path| fs::metadata(dir).map(|metadata| (metadata.dev(), metadata.ino()));
+    let path = data_dir.join(LOG_DIR);
+    let old = inode(&path).ok()?;
+
+    let is_other = match inode(log_dir) {
+        Ok(current) => current != old,
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    if is_other { Directory::read(&path).ok() } else { None }
+}
+
+fn unless_missing<T>(result: Result<T, StorageError>) -> Result<Option<T>, StorageError> {
+    match result {
+        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads the snapshots and the log for the second phase of a [`StartPlan`].
+//!
+//! **Invariant**: nothing is written, so a refusal leaves the data as it was, and a tool can predict a start.
+//!
+//! **Not here**: the rules (`start_plan`, `base_snapshot`).
+
+use super::base_snapshot::{Selection, Snapshots};
+use super::refusal::Refusal;
+use super::restore::{self, Progress, Restored};
+use super::start_plan::{Contents, StartPlan, Step};
+use crate::coverage::Probe;
+use crate::error::{Corruption, StorageError};
+use crate::txnlog::{Recovered, recover_after};
+use std::path::Path;
+
+/// A plan that has passed both phases, with the data that the server starts from.
+#[derive(Debug)]
+pub struct Recovery<T = Restored> {
+    pub(super) plan: StartPlan,
+    /// The steps of the second phase.
+    pub(super) steps: Vec<Step>,
+    pub(super) data: Option<T>,
+}
+
+/// Snapshots and a log that were verified without building their tree.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The base snapshot.
+    pub selection: Selection,
+    /// The log after it.
+    pub recovered: Recovered,
+}
+
+impl StartPlan {
+    /// Rebuilds the tree and runs the second phase. `seed` is the hash seed of the tree, which prevents clients from
+    /// choosing colliding names.
+    ///
+    /// # Errors
+    /// Acknowledged writes cannot be recovered, or a file cannot be read.
+    pub fn recover(self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Recovery, Refusal> {
+        let restored = Corruption::catch(restore::restore_from(&self.snapshots(), self.log(), seed, progress))?;
+
+        self.conclude(restored, |restored| {
+            let partial_tree = restored.snapshot.as_ref().and_then(|(file, _)| {
+                let why = restored.tree.is_whole().err()?;
+                Some(Corruption { file: file.clone(), offset: 0, why })
+            });
+            Contents { log: &restored.recovered, unneeded: restored.damage(), partial_tree }
+        })
+    }
+
+    /// Like [`StartPlan::recover`], in constant memory. It cannot detect a snapshot whose checksums are right, but
+    /// whose nodes contradict each other or the log.
+    ///
+    /// # Errors
+    /// As for [`StartPlan::recover`].
+    pub fn verify(self) -> Result<Recovery<Verified>, Refusal> {
+        let verified = Corruption::catch(self.verify_files())?;
+
+        self.conclude(verified, |Verified { selection, recovered }| {
+            let unneeded = restore::distinct_files(&selection.corrupt, &recovered.covered);
+            Contents { log: recovered, unneeded, partial_tree: None }
+        })
+    }
+
+    /// The snapshots from which the base is chosen.
+    pub fn snapshots(&self) -> Snapshots {
+        self.inventory.adopted.as_ref().or(self.inventory.snapshots.as_ref()).cloned().unwrap_or_default()
+    }
+
+    /// The directory of the log that is replayed. `None` if the server begins with an empty log.
+    pub fn log(&self) -> Option<&Path> {
+        let log_dir = &self.inventory.log_dir;
+        (log_dir.exists && self.inventory.adopted.is_none()).then_some(&log_dir.path)
+    }
+
+    fn verify_files(&self) -> Result<Verified, StorageError> {
+        let snapshots = self.snapshots();
+        let selection = snapshots.select(|_, path| snapshots.verify(path).map(Some))?;
+
+        let recovered = match self.log() {
+            Some(log) => recover_after(log, selection.start(), |_| ()).map_err(|error| selection.attribute(error))?,
+            None => Recovered::empty(selection.start()),
+        };
+        selection.check_log(&self.inventory.log_dir.path, &recovered)?;
+        Ok(Verified { selection, recovered })
+    }
+
+    fn conclude<T>(
+        self,
+        data: Result<T, Corruption>,
+        describe: fn(&T) -> Contents<'_>,
+    ) -> Result<Recovery<T>, Refusal> {
+        let contents = data.as_ref().map(describe).map_err(Corruption::clone);
+        Probe::LogEndMissing.hit_if(contents.as_ref().is_ok_and(|found| self.missing_end(found.log.last).is_some()));
+
+        let steps = self.check_contents(contents)?;
+        let data = if matches!(steps[..], [Step::Quarantine(_)]) { None } else { data.ok() };
+        Ok(Recovery { plan: self, steps, data })
+    }
+}
+
+impl<T> Recovery<T> {
+    /// The result of the first phase.
+    pub fn plan(&self) -> &StartPlan {
+        &self.plan
+    }
+
+    /// All changes that the start makes, in order.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.plan.steps.iter().chain(&self.steps)
+    }
+
+    /// The data that the server starts from. `None` if a member quarantines it and starts empty.
+    pub fn data(&self) -> Option<&T> {
+        self.data.as_ref()
+    }
+
+    /// The same, for a program that does not apply the plan.
+    pub fn into_data(self) -> Option<T> {
+        self.data
+    }
+}

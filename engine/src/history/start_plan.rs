@@ -1,0 +1,382 @@
+//! Decides whether a server may start on its data, and what it must change first. All of the engine's rules for that
+//! are here, in two phases:
+//!
+//! 1. [`StartPlan::new`] checks the [`Inventory`]: all parts are there, and they belong together. An unmounted disk is
+//!    refused even for a member, which would otherwise replace data that is only temporarily inaccessible.
+//! 2. `StartPlan::check_contents` checks what was recovered from snapshots and log against the other files.
+//!
+//! **Invariant**: there is no I/O here.
+//!
+//! **Not here**: reading snapshots and log for the second phase (`recovery`); carrying out the steps (`apply`).
+
+use super::epochs::Promised;
+use super::identity::{self, Identity};
+use super::inventory::{Directory, Inventory};
+use super::layout::DataLayout;
+use super::refusal::{Loss, Reason, Refusal};
+use crate::error::Corruption;
+use crate::txnlog::Recovered;
+use corral_proto::Zxid;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// What a start does with directories that have passed the first phase.
+#[derive(Clone, Debug)]
+pub struct StartPlan {
+    pub(super) inventory: Inventory,
+    pub(super) layout: DataLayout,
+    /// `None` if the history gets a new identity.
+    pub(super) identity: Option<Identity>,
+    pub(super) steps: Vec<Step>,
+}
+
+/// A change that a start makes to the directories. It displays as one line for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// Reports that `log.acceptLoss` accepts a loss in this directory.
+    AcceptLoss(PathBuf, Loss),
+    /// Reports a loss in this directory that a leader can make good.
+    Resynchronize(PathBuf, Loss),
+    /// Records that this member no longer knows what it has acknowledged.
+    RenounceVote,
+    /// Gives the history a new identity. `log.acceptLoss` names the old one, so it cannot accept a second loss.
+    NewIdentity,
+    /// Rewrites the identity file of a directory.
+    RestoreIdentity {
+        /// The directory.
+        dir: PathBuf,
+        /// Whether the file is corrupt rather than missing.
+        is_corrupt: bool,
+    },
+    /// Deletes the identity of a stale copy of the log, which could otherwise be mistaken for the log.
+    DisownOldLog(PathBuf),
+    /// Gives this history's identity to a log that was copied from another server.
+    ClaimLog(PathBuf),
+    /// Completes the installation of the leader's snapshot of this zxid.
+    FinishAdoption(Zxid),
+    /// Preserves a corrupt file that recovery does not need.
+    KeepCorruptFile(Corruption),
+    /// Quarantines the log and the snapshots, so that a leader replaces them.
+    Quarantine(Corruption),
+    /// Deletes the high-water mark of a history whose loss is already recorded.
+    ForgetMark,
+}
+
+/// What was recovered from snapshots and log, as the input of the second phase.
+#[derive(Debug)]
+pub(super) struct Contents<'a> {
+    pub(super) log: &'a Recovered,
+    /// The corrupt files that recovery could do without.
+    pub(super) unneeded: Vec<Corruption>,
+    /// Why the tree is not a state that ever existed.
+    pub(super) partial_tree: Option<Corruption>,
+}
+
+impl StartPlan {
+    /// The first phase, for a server with the role and the `log.acceptLoss` of `layout`.
+    ///
+    /// # Errors
+    /// A part of the history is missing, or belongs to another server.
+    pub fn new(inventory: Inventory, layout: DataLayout) -> Result<StartPlan, Refusal> {
+        let mut plan = StartPlan { inventory, layout, identity: None, steps: Vec::new() };
+
+        let (data_identity, log_identity) = identities(&plan.inventory)?;
+        if !plan.is_wiped_member() {
+            plan.identity = data_identity;
+        }
+        plan.check_log_was_moved()?;
+        plan.check_volumes(log_identity)?;
+
+        if let Some(me) = plan.layout.member {
+            plan.inventory.epochs.clone()?.check_owner(me)?;
+        }
+
+        match plan.identity {
+            Some(identity) => plan.add_repairs(identity),
+            None => plan.steps.push(Step::NewIdentity),
+        }
+        Ok(plan)
+    }
+
+    /// The inventory from which the plan was made.
+    pub fn inventory(&self) -> &Inventory {
+        &self.inventory
+    }
+
+    /// The directories and the role of the server.
+    pub fn layout(&self) -> &DataLayout {
+        &self.layout
+    }
+
+    /// The identity of the history. `None` if it gets a new one.
+    pub fn identity(&self) -> Option<Identity> {
+        self.identity
+    }
+
+    /// The last transaction that the log is known to have reached.
+    pub fn high_water_mark(&self) -> Option<Zxid> {
+        let mark = self.inventory.mark?;
+        let is_own = mark.history == self.identity? || Some(mark.history) == self.inventory.log_dir.identity();
+        is_own.then_some(mark.logged)
+    }
+
+    /// Returns true if this member will not vote until a leader has synchronized it.
+    pub fn has_lost_history(&self) -> bool {
+        let is_recorded = self.layout.member.is_some() && self.promised().is_some_and(|promised| promised.is_lost);
+        is_recorded || self.steps.contains(&Step::RenounceVote)
+    }
+
+    fn promised(&self) -> Option<Promised> {
+        self.inventory.epochs.as_ref().ok()?.promised()
+    }
+
+    fn newest_snapshot(&self) -> Option<Zxid> {
+        self.inventory.snapshots.as_ref()?.newest()
+    }
+
+    /// A member of which only the mark is left starts like one with an empty directory, and gets a leader's history.
+    fn is_wiped_member(&self) -> bool {
+        self.layout.has_others && !self.inventory.has_data() && self.promised().is_none()
+    }
+
+    /// The log must follow when `dataLogDir` is set for the first time.
+    fn check_log_was_moved(&self) -> Result<(), Refusal> {
+        if self.own_old_log().is_some_and(Directory::has_segments) && self.inventory.log_dir.names.is_empty() {
+            let DataLayout { data_dir, log_home, .. } = &self.layout;
+            return Err(Reason::LogNotMoved { data_dir: data_dir.clone(), log_home: log_home.clone() }.at(log_home));
+        }
+        Ok(())
+    }
+
+    fn own_old_log(&self) -> Option<&Directory> {
+        let identity = self.identity?;
+        self.inventory.old_log.as_ref().filter(|old| old.identity() == Some(identity))
+    }
+
+    /// Checks that neither `dataDir` nor `dataLogDir` is missing or belongs to another history.
+    fn check_volumes(&mut self, log_identity: Option<Identity>) -> Result<(), Refusal> {
+        let DataLayout { data_dir, log_home, member, .. } = self.layout.clone();
+        let log_dir = &self.inventory.log_dir;
+
+        let Some(own) = self.identity else {
+            if log_identity.is_some() && log_dir.has_segments() && self.inventory.snapshots.is_none() {
+                // A member has lost its promises too, so it must not go on with the log alone.
+                let accepted_by = if member.is_none() { log_identity } else { None };
+                return self.start_without(&data_dir, Loss::Snapshots { log_home }, accepted_by);
+            }
+            return Ok(());
+        };
+
+        if log_identity.is_some_and(|other| other != own) {
+            return Err(Reason::ForeignVolume { data_dir }.at(log_home));
+        }
+
+        // It has no vote, and may have stopped in the middle of a quarantine.
+        if self.has_lost_history() {
+            return Ok(());
+        }
+
+        // Only a history that has never logged anything has no segments, and it has its original directory.
+        let is_unused = self.newest_snapshot().is_none() && log_dir.identity != Ok(None);
+        let lacks_segments = !log_dir.has_segments() && !is_unused;
+        let lacks_volume = log_identity.is_none() || !log_dir.exists;
+        let loss = Loss::Log { data_dir, after: self.newest_snapshot(), reached: self.high_water_mark() };
+
+        if lacks_volume || (lacks_segments && member.is_none()) {
+            return self.start_without(&log_home, loss, Some(own));
+        }
+        if lacks_segments {
+            self.steps.push(Step::Resynchronize(log_dir.path.clone(), loss));
+            self.renounce_vote();
+        }
+        Ok(())
+    }
+
+    /// Plans to go on without a volume, if the operator has accepted that.
+    fn start_without(&mut self, dir: &Path, loss: Loss, accepted_by: Option<Identity>) -> Result<(), Refusal> {
+        self.steps.push(self.accept(dir, loss, accepted_by)?);
+        self.renounce_vote();
+        self.identity = None;
+        Ok(())
+    }
+
+    fn accept(&self, dir: &Path, loss: Loss, accepted_by: Option<Identity>) -> Result<Step, Refusal> {
+        if accepted_by.is_none() || accepted_by != self.layout.accept_loss {
+            return Err(Reason::Loss { loss, accepted_by }.at(dir));
+        }
+        Ok(Step::AcceptLoss(dir.to_owned(), loss))
+    }
+
+    fn renounce_vote(&mut self) {
+        if self.layout.member.is_some() && self.promised().is_some() {
+            self.steps.push(Step::RenounceVote);
+        }
+    }
+
+    fn add_repairs(&mut self, identity: Identity) {
+        let Inventory { data_dir, log_home, log_dir, old_log, .. } = &self.inventory;
+
+        for dir in [data_dir, log_home, log_dir] {
+            let step = Step::RestoreIdentity { dir: dir.path.clone(), is_corrupt: dir.identity.is_err() };
+            if dir.identity().is_none() && !self.steps.contains(&step) {
+                self.steps.push(step);
+            }
+        }
+
+        if let Some(old) = old_log
+            && old.identity() == Some(identity)
+            && log_dir.exists
+        {
+            self.steps.push(Step::DisownOldLog(old.path.clone()));
+        }
+    }
+
+    /// The second phase. Returns the steps that follow those of the first.
+    ///
+    /// # Errors
+    /// Acknowledged writes are missing, and no other members can supply them.
+    pub(super) fn check_contents(&self, contents: Result<Contents<'_>, Corruption>) -> Result<Vec<Step>, Refusal> {
+        let Contents { log, unneeded, partial_tree } = match contents {
+            Ok(contents) => contents,
+            Err(corruption) => return self.quarantine(corruption),
+        };
+
+        self.check_standalone(log.last)?;
+
+        // A leader can still complete the tree of a member that was in the middle of a synchronization.
+        if let Some(corruption) = partial_tree
+            && !self.promised().is_some_and(|promised| promised.is_incomplete)
+        {
+            return self.quarantine(corruption);
+        }
+
+        let adopted = self.inventory.adopted.as_ref().and_then(|staged| staged.newest());
+        let mut steps = Vec::from_iter(adopted.map(Step::FinishAdoption));
+        steps.extend(unneeded.into_iter().map(Step::KeepCorruptFile));
+
+        let log_dir = &self.inventory.log_dir;
+        if let Some(loss) = self.missing_end(log.last) {
+            if self.has_lost_history() {
+                steps.push(Step::ForgetMark);
+            } else if self.layout.has_others {
+                return self.quarantine(log.corruption_at_end(&log_dir.path, loss.to_string()));
+            } else {
+                steps.push(self.accept(&log_dir.path, loss, self.identity)?);
+                steps.push(Step::NewIdentity);
+            }
+        }
+
+        if self.layout.member.is_some() {
+            self.inventory.epochs.clone()?.check_log(log.last)?;
+        }
+
+        let is_copied = self.identity.zip(log_dir.identity()).is_some_and(|(own, found)| own != found);
+        if is_copied && !steps.contains(&Step::NewIdentity) {
+            steps.push(Step::ClaimLog(log_dir.path.clone()));
+        }
+        Ok(steps)
+    }
+
+    /// What a history that ends with `last` lacks, according to the high-water mark.
+    pub fn missing_end(&self, last: Zxid) -> Option<Loss> {
+        let reached = self.high_water_mark()?;
+        self.inventory.mark?.is_missing_from(last).then_some(Loss::LogEnd { last, reached })
+    }
+
+    /// A standalone server has no leader that could complete the data of a former member.
+    fn check_standalone(&self, last: Zxid) -> Result<(), Refusal> {
+        let (None, Some(promised)) = (self.layout.member, self.promised()) else { return Ok(()) };
+
+        let has_snapshot = self.newest_snapshot().is_some() || self.inventory.adopted.is_some();
+        if promised.is_incomplete && has_snapshot {
+            return Err(Reason::IncompleteSnapshot.at(&self.layout.data_dir));
+        }
+
+        // A standalone server never clears this flag, so one that has written since must still start.
+        if promised.is_lost && last == Zxid::ZERO {
+            return Err(Reason::LostHistory.at(&self.layout.data_dir));
+        }
+        Ok(())
+    }
+
+    /// A member may give up its history if the others form a quorum without it, and its promises are known.
+    fn quarantine(&self, corruption: Corruption) -> Result<Vec<Step>, Refusal> {
+        if self.layout.has_others && self.promised().is_some() {
+            return Ok(vec![Step::Quarantine(corruption)]);
+        }
+        Err(corruption.into())
+    }
+}
+
+/// The histories that `dataDir` and the log belong to. Each identity file has a copy that counts if it is missing or
+/// corrupt: the high-water mark for `dataDir`, and the file among the segments for `dataLogDir`.
+///
+/// # Errors
+/// A file is corrupt and has no copy, or the segments were replaced by those of another history.
+pub(super) fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
+    let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
+    let marked = mark.map(|mark| mark.history);
+    let mut data = data_dir.identity().or(marked);
+
+    let mut log = if inventory.has_one_home() { data } else { log_home.identity() };
+    if log_dir.has_segments() || log_home.identity.is_err() {
+        log = log.or(log_dir.identity());
+    }
+    if data_dir.identity.is_err() {
+        data = data.or(log);
+    }
+
+    for (dir, identity) in [(data_dir, data), (log_home, log)] {
+        if let (Err(Corruption { file, why, .. }), None) = (&dir.identity, identity) {
+            let data_dir = data_dir.path.clone();
+            return Err(Reason::CorruptIdentity { why: why.clone(), data_dir, log_dir: log_dir.path.clone() }.at(file));
+        }
+    }
+
+    // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once verified.
+    let is_verified = inventory.is_log_identity_verified && marked == data;
+    if is_verified && log == data && log_dir.identity().is_some_and(|found| Some(found) != data) {
+        return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
+    }
+    Ok((data, log))
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const NO_VOTE: &str = "does not vote until it has synchronized with a leader";
+
+        match self {
+            Step::AcceptLoss(dir, loss) => {
+                let stop = loss.full_stop();
+                write!(f, "{}: {loss}{stop} Starting anyway, because log.acceptLoss accepts the loss", dir.display())
+            }
+            Step::Resynchronize(dir, loss) => {
+                write!(f, "{}: {loss}{} This server {NO_VOTE}", dir.display(), loss.full_stop())
+            }
+            Step::RenounceVote => write!(f, "the member records that its history is lost, and {NO_VOTE}"),
+            Step::NewIdentity => write!(f, "the data gets a new identity"),
+            Step::RestoreIdentity { dir, is_corrupt } => {
+                let state = if *is_corrupt { "corrupt" } else { "missing" };
+                write!(f, "{} was {state}; restoring it from its copy", dir.join(identity::FILE).display())
+            }
+            Step::DisownOldLog(old) => write!(f, "{} is an old copy that this server does not use", old.display()),
+            Step::ClaimLog(dir) => write!(
+                f,
+                "{}: this log was copied from another server, and now belongs to this one; if its snapshots were not \
+                 copied with it, stop the server and put its own log back",
+                dir.display()
+            ),
+            Step::FinishAdoption(zxid) => {
+                write!(f, "finishing the interrupted installation of the leader's snapshot of {zxid}")
+            }
+            Step::KeepCorruptFile(corruption) => write!(f, "{corruption}; the server does not need that part"),
+            Step::Quarantine(corruption) => write!(
+                f,
+                "{corruption}. The member quarantines its log and snapshots, and {NO_VOTE}, which requires a quorum of \
+                 the other members"
+            ),
+            Step::ForgetMark => write!(f, "the high-water mark of the lost history is deleted"),
+        }
+    }
+}
