@@ -5,6 +5,7 @@
 //! this documentation, and may change in any release.
 //!
 //! Each module imports only from those listed above it:
+//! - `settings`, `membership_store`: the syntax of configuration files, and the members that are stored with the data;
 //! - [`options`], [`config`]: the configuration;
 //! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in [`corral_zab`];
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
@@ -28,6 +29,11 @@ pub mod coverage;
 #[doc(hidden)]
 pub mod mutation;
 mod sync;
+
+mod settings;
+
+#[doc(hidden)]
+pub mod membership_store;
 
 pub mod config;
 pub mod options;

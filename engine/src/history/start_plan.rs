@@ -314,7 +314,7 @@ impl StartPlan {
 ///
 /// # Errors
 /// A file is corrupt and has no copy, or the segments were replaced by those of another history.
-pub(super) fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
+pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
     let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
     let marked = mark.map(|mark| mark.history);
     let mut data = data_dir.identity().or(marked);

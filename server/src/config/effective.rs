@@ -5,6 +5,8 @@
 use super::ConfigError;
 use super::file::{Origin, Setting, one_line};
 use super::keys::{self, Key, KeySupport, Kind};
+pub(super) use crate::settings::bad;
+use crate::settings::{COMMENTS, QUOTES, has_comment};
 use std::path::Path;
 use std::time::Duration;
 
@@ -127,37 +129,9 @@ impl EffectiveSettings {
     }
 }
 
-/// What people overlook who write a comment behind a value.
-const COMMENTS: &str = "a comment needs a line of its own";
-
-/// The marks that people and word processors put around a value.
-const QUOTES: [char; 9] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{ab}'];
-
-/// What people overlook whose value is wrong for this reason.
-fn hint(value: &str) -> Option<&'static str> {
-    match value.starts_with(QUOTES) {
-        true => Some("quotes are part of the value: remove them"),
-        false => has_comment(value).then_some(COMMENTS),
-    }
-}
-
 /// Returns true if the setting turns something off.
 fn is_off(kind: Kind, value: &str) -> bool {
     matches!(kind, Kind::Bool) && keys::parse_bool(value) == Some(false)
-}
-
-fn has_comment(value: &str) -> bool {
-    value.contains([' ', '\t']) && value.split([' ', '\t']).any(|word| word.starts_with('#'))
-}
-
-/// An error about the value of `setting`.
-pub(super) fn bad(setting: &Setting, wrong: String, allowed: &str) -> ConfigError {
-    let wrong = match hint(&setting.value) {
-        Some(hint) => format!("{wrong} ({hint})"),
-        None => wrong,
-    };
-    let (origin, key) = (setting.origin.clone(), setting.key.clone());
-    ConfigError::BadValue { origin, key, wrong, allowed: allowed.into() }
 }
 
 /// The error that `file` does not set `key`.

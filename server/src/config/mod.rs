@@ -9,8 +9,8 @@
 //! the command line override the file. Java's system properties are a third source (`java_flags`, `java_settings`).
 //!
 //! **Invariants**: a [`Config`] is complete and consistent, and no other code reads the keys; a
-//! [`ConfigError`] is displayed on one line with the place, the key, the problem and the allowed values; the
-//! only I/O is reading the file, those with the members, the scripts with Java's flags, and `myid`.
+//! [`ConfigError`] is displayed on one line with the place, the key, the problem and the allowed values; nothing is
+//! written, and only [`crate::membership_store`] reads the data directory.
 //!
 //! **Not here**: creating directories, resolving host names, the choice behind `auto`, the syntax of the
 //! command line. Every configuration error ends the process with exit code 2, as in ZooKeeper.
@@ -18,22 +18,18 @@
 mod access;
 pub mod client;
 mod data_paths;
-mod dropped_voters;
 mod effective;
-mod file;
-mod foreign_members;
 mod host;
 mod java_flags;
 mod java_settings;
 pub mod keys;
 mod limits;
 mod loading;
-mod member_source;
-mod members;
-mod membership_files;
+mod membership;
 pub mod old_package;
 #[cfg(test)]
 mod ordinary_files_tests;
+mod parsing;
 mod peer_sasl;
 mod peer_tls;
 pub(crate) mod processors;
@@ -42,21 +38,17 @@ mod sasl;
 mod security;
 mod server_lines;
 mod shell;
-mod stored_members;
-pub mod text;
 mod tls;
 mod unknown_keys;
 
+pub use crate::membership_store::{MemberAddress, Members, MembershipStore as MembershipFiles};
+pub use crate::settings::ConfigError;
+pub use crate::settings::file::{Origin, Setting, parse};
+pub use crate::settings::text;
 pub use data_paths::unsafe_data_paths;
-pub(crate) use dropped_voters::check_voters;
-pub use file::{Origin, Setting, parse};
-pub use foreign_members::retire_foreign_members;
 pub use host::HostConfig;
 pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
-pub(crate) use member_source::{configured_members, is_same_list};
-pub use members::{MemberAddress, Members};
-pub use membership_files::MembershipFiles;
-pub(crate) use membership_files::{check_not_replaced, has_stored_members};
+pub use membership::retire_foreign_members;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
 pub use sasl::{JaasFile, SaslConfig};
@@ -64,6 +56,7 @@ pub use tls::TlsConfig;
 pub(crate) use unknown_keys::{IMAGE_VARIABLE, looks_like_security};
 
 use crate::options::{AccessOptions, LocalSessions, ReaperOptions, SequencerOptions, ThrottleOptions};
+use crate::settings::file;
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;
@@ -73,7 +66,6 @@ use corral_zab::leadership::SyncLimits;
 use corral_zab::reconfig::ReconfigRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -381,92 +373,5 @@ impl FourLetterWords {
             FourLetterWords::All => true,
             FourLetterWords::Listed(words) => word == "srvr" || words.contains(word),
         }
-    }
-}
-
-/// Why the server cannot start with its configuration.
-#[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
-    /// A file could not be read.
-    #[error("{}: cannot be read: {source}", file::one_line(&path.to_string_lossy()))]
-    Read {
-        /// The path of the file.
-        path: PathBuf,
-        /// The error of the system.
-        source: io::Error,
-    },
-    /// A line or argument that is not a setting.
-    #[error("{origin}: {why}")]
-    Syntax {
-        /// Where it is.
-        origin: Origin,
-        /// The problem.
-        why: String,
-    },
-    /// A key that neither Apache nor Corral has.
-    #[error("{origin}: {}: unknown key; {}", file::one_line(key), match nearest {
-        Some(nearest) => format!("did you mean {nearest}?"),
-        None => "no known key is similar".to_owned(),
-    })]
-    UnknownKey {
-        /// Where it is set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// The most similar known key, if one is similar enough.
-        nearest: Option<&'static str>,
-    },
-    /// A value that the key does not allow, or that contradicts other settings.
-    #[error("{origin}: {}: {wrong}; allowed: {allowed}", file::one_line(key))]
-    BadValue {
-        /// Where it is set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// The problem.
-        wrong: String,
-        /// The allowed values.
-        allowed: String,
-    },
-    /// A setting that asks for a feature which does not exist here and which cannot be ignored safely. The
-    /// message does not repeat the value, because it may be a password.
-    #[error("{origin}: {}: {reason}; allowed: {}", file::one_line(key), allowed.unwrap_or("none, remove this key"))]
-    Refused {
-        /// Where it is set.
-        origin: Origin,
-        /// The key.
-        key: String,
-        /// The reason.
-        reason: &'static str,
-        /// The only accepted value. `None` means that the key must not be set.
-        allowed: Option<&'static str>,
-    },
-    /// A key that a configuration file must set.
-    #[error("{}: {key}: is not set; allowed: {allowed}", file::one_line(&path.to_string_lossy()))]
-    Missing {
-        /// The file.
-        path: PathBuf,
-        /// The key.
-        key: &'static str,
-        /// The allowed values.
-        allowed: String,
-    },
-}
-
-impl ConfigError {
-    /// The key whose setting is wrong.
-    fn key(&self) -> Option<&str> {
-        match self {
-            ConfigError::UnknownKey { key, .. }
-            | ConfigError::BadValue { key, .. }
-            | ConfigError::Refused { key, .. } => Some(key),
-            _ => None,
-        }
-    }
-
-    /// Returns true if the wrong setting is that of `key`, or of an unknown key that looks like it.
-    fn means(&self, key: &str) -> bool {
-        self.key() == Some(key)
-            || matches!(self, ConfigError::UnknownKey { nearest: Some(nearest), .. } if *nearest == key)
     }
 }

@@ -5,7 +5,7 @@
 //! line). If they contradict each other, the command line overrides the file. A contradiction within one
 //! source is an error, because the intention is unknown.
 //!
-//! **Invariants**: no I/O except through `read`; every setting without effect is named in a warning or is an
+//! **Invariants**: validation does no I/O; every setting without effect is named in a warning or is an
 //! error, unless the table of keys says that nothing is lost; a number is read only after its kind has
 //! accepted it, so the `expect`s in [`EffectiveSettings`] hold.
 //!
@@ -18,18 +18,20 @@ use super::file::Setting;
 use super::host::host;
 use super::keys::{self, KeySupport};
 use super::limits::throttle;
+use super::parsing::parse_config;
 use super::peer_sasl::peer_sasl;
 use super::peer_tls::{https, peer_tls};
 use super::sasl::{jaas, sasl};
 use super::security::without_effect;
 use super::server_lines;
-use super::stored_members::with_stored_members;
 use super::tls::tls;
 use super::{
     Choice, Config, ConfigError, Defaults, FourLetterWords, HttpConfig, LogConfig, Members, ScrubConfig,
     SnapshotConfig, VolumeShare,
 };
+use crate::membership_store::{MembershipStore, MergedMembers, merge};
 use crate::options::{LocalSessions, ReaperOptions, SequencerOptions};
+use crate::settings::parsed::ParsedConfig;
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;
@@ -39,7 +41,7 @@ use corral_zab::reconfig::ReconfigRules;
 use corral_zab::server_spec::is_loopback;
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,29 +56,42 @@ const SNAP_COUNT_MIN: u64 = 2;
 /// The minimum time without a quorum before read-only service begins, as in Apache.
 const READ_ONLY_AFTER_MS: u32 = 2000;
 
-/// Checks `settings` and fills in defaults. If a key is set several times, the last one counts. `file` is the
-/// configuration file, if there is one. `read` reads `myid` and the file of members. Also returns warnings, one line each.
+/// Parses `settings`, merges them with the stored members, and validates the result. If a key is set several times, the
+/// last one counts. `file` is the configuration file, if there is one, and `read` reads the other files. Also returns
+/// warnings, one line each.
 pub(super) fn resolve(
     settings: Vec<Setting>,
     file: Option<&Path>,
     defaults: &Defaults,
     read: impl Fn(&Path) -> io::Result<String>,
 ) -> Result<(Config, Vec<String>), ConfigError> {
-    let data_dir =
-        settings.iter().rfind(|setting| setting.key == "dataDir").map(|setting| PathBuf::from(&setting.value));
-    let has_data_dir = data_dir.is_some();
-    let data_dir = data_dir.unwrap_or_else(|| PathBuf::from("./corral-data"));
-    let mut warnings = Vec::new();
-    let (settings, stored) = with_stored_members(settings, file, &data_dir, &read, &mut warnings)?;
-    let given = EffectiveSettings::new(settings.clone());
+    let parsed = parse_config(settings, file, &read)?;
+    let stored = MembershipStore::read(&parsed, &read)?;
+    let merged = merge(&parsed, &stored).map_err(|conflict| conflict.at(&stored.dir))?;
+    validate(parsed, &merged, stored.my_id, defaults)
+}
+
+/// Checks the merged settings and fills in the defaults. `my_id` is the result of reading `myid`.
+fn validate(
+    parsed: ParsedConfig,
+    merged: &MergedMembers,
+    my_id: Result<Option<String>, ConfigError>,
+    defaults: &Defaults,
+) -> Result<(Config, Vec<String>), ConfigError> {
+    let ParsedConfig { settings, file, data_dir, log_dir, .. } = parsed;
+    let file = file.as_deref();
+
+    let mut warnings = Vec::from_iter(merged.warning.clone());
+    let given = EffectiveSettings::new(merged.settings.clone());
     let listed = server_lines::listed(&given)?;
     warnings.extend(given.check(listed.len() > 1)?);
-    warnings.extend(given.overruled(&settings));
+    warnings.extend(given.overruled(&merged.settings));
 
-    if let Some(file) = file.filter(|_| !has_data_dir) {
+    if let Some(file) = file
+        && given.get("dataDir").is_none()
+    {
         return Err(missing(file, "dataDir"));
     }
-    let log_dir = given.get("dataLogDir").map_or_else(|| data_dir.clone(), |setting| PathBuf::from(&setting.value));
     for setting in ["dataDir", "dataLogDir"].into_iter().filter_map(|key| given.get(key)) {
         if !["/", "./", "../"].iter().any(|start| setting.value.starts_with(start)) {
             let (key, value) = (&setting.key, &setting.value);
@@ -85,8 +100,8 @@ pub(super) fn resolve(
     }
 
     let jaas = jaas(&given);
-    let own = server_lines::own_line(&listed, &stored, &data_dir, &read)?;
-    let members = server_lines::members(&given, (&listed, own.as_ref()), &stored, &data_dir, &mut warnings)?;
+    let own = server_lines::own_line(&listed, merged, &data_dir, my_id)?;
+    let members = server_lines::members(&given, (&listed, own.as_ref()), merged, &data_dir, &mut warnings)?;
     let (me, mine) = (own.as_ref().map(|own| own.id), own.as_ref().or(listed.first().filter(|_| listed.len() == 1)));
     let tls = tls(&given, mine, &mut warnings)?;
     let hosts = Arc::new(Hosts::new(members.iter().flat_map(Members::hosts)));
@@ -236,7 +251,7 @@ pub(super) fn resolve(
         host: host(&given, defaults)?,
         words: words(given.text("4lw.commands.whitelist"), read_only, &mut warnings),
         http: http(&given),
-        settings: stored.given.clone(),
+        settings,
     };
     warnings.extend(without_effect(&given, &config));
     Ok((config, warnings))

@@ -5,22 +5,20 @@
 //! deployments write such a line also for a single server, and the official container image sets the client port only there.
 //!
 //! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, or else in
-//! the data directory ([`super::stored_members`]).
+//! the data directory ([`crate::membership_store`]).
 //!
 //! **Not here**: resolving host names, the definition of a quorum ([`corral_zab::ensemble`]).
 
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
-use super::membership_files::read_optional;
-use super::stored_members::StoredMembers;
 use super::{ConfigError, Members};
+use crate::membership_store::MergedMembers;
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::configuration::server_id;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use corral_zab::{Configuration, Membership};
 use std::collections::BTreeMap;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,20 +65,24 @@ fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
 /// The line of the server whose id is in `myid`. `None` if the file does not exist, which is valid for a standalone server.
 pub(super) fn own_line<'a>(
     listed: &[ServerLine<'a>],
-    stored: &'a StoredMembers,
+    merged: &'a MergedMembers,
     data_dir: &Path,
-    read: impl Fn(&Path) -> io::Result<String>,
+    my_id: Result<Option<String>, ConfigError>,
 ) -> Result<Option<ServerLine<'a>>, ConfigError> {
+    if listed.is_empty() {
+        return Ok(None);
+    }
+    let Some(text) = my_id? else { return Ok(None) };
+
     let path = data_dir.join("myid");
-    let Some(text) = (if listed.is_empty() { None } else { read_optional(&path, read)? }) else { return Ok(None) };
     let value = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
     let Ok(id) = server_id(value) else {
         return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
     };
-    let remembered = stored.own_line.as_ref().map(member).transpose()?;
+    let remembered = merged.own_line.as_ref().map(member).transpose()?;
     let own = remembered.into_iter().chain(listed.iter().cloned()).find(|line| line.id == id);
     let own = own.ok_or_else(|| wrong_id(path, format!("server {id} is not in the list of servers"), listed))?;
-    Ok(Some(ServerLine { is_reconfigured: stored.is_from_data_dir, ..own }))
+    Ok(Some(ServerLine { is_reconfigured: merged.is_from_data_dir, ..own }))
 }
 
 fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigError {
@@ -97,7 +99,7 @@ fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigEr
 pub(super) fn members(
     given: &EffectiveSettings,
     (listed, own): (&[ServerLine<'_>], Option<&ServerLine<'_>>),
-    stored: &StoredMembers,
+    merged: &MergedMembers,
     data_dir: &Path,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Members>, ConfigError> {
@@ -111,7 +113,7 @@ pub(super) fn members(
     let Some(last) = listed.last() else { return Ok(None) };
     // A member that has shrunk to one voter stays a member, whatever its own setting says. Otherwise it would split off.
     let is_reconfigurable = given.flag("reconfigEnabled");
-    let is_established = is_reconfigurable && stored.version > Zxid::ZERO && voters > 0;
+    let is_established = is_reconfigurable && merged.version > Zxid::ZERO && voters > 0;
     if voters < 2 && given.flag("standaloneEnabled") && !is_established {
         if let Some(observer) = listed.iter().find(|member| member.spec.is_observer) {
             let wrong = "an observer needs an ensemble".to_owned();
@@ -170,12 +172,12 @@ pub(super) fn members(
     })?;
     let has_pending = is_reconfigurable && !mutation::is_on(Mutation::PendingChangesAreForgottenAtStartup);
     let membership = Membership::new(
-        Arc::new(committed.with_version(stored.version)),
-        stored.pending.clone().filter(|_| has_pending),
+        Arc::new(committed.with_version(merged.version)),
+        merged.pending.clone().filter(|_| has_pending),
     );
-    let membership = if stored.is_edited { membership.edited() } else { membership }.replacing(stored.replaces);
+    let membership = if merged.is_edited { membership.edited() } else { membership }.replacing(merged.replaces);
     Ok(Some(Members {
-        rewritable_file: stored.rewritable_file.clone(),
+        rewritable_file: merged.rewritable_file.clone(),
         ..Members::new(me, membership, own.spec.clone())
     }))
 }
@@ -315,6 +317,7 @@ mod tests {
     use corral_engine::disk::LogSync;
     use corral_zab::election::ElectionTimeouts;
     use corral_zab::leadership::SyncLimits;
+    use std::io;
     use std::time::Duration;
 
     /// Resolves a file with `dataDir`, followed by `text`, or no file at all, and the arguments of `-o`.

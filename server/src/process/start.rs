@@ -18,8 +18,9 @@ use crate::admin::report::ServerInfo;
 use crate::auth::certificates;
 use crate::auth::logins;
 use crate::cli::logging;
+use crate::config::Config;
 use crate::config::processors::listed;
-use crate::config::{Config, check_not_replaced, check_voters, has_stored_members};
+use crate::membership_store::MembershipStore;
 use crate::requests::audit::log_server;
 use crate::storage::restore_progress;
 use crate::storage::risks;
@@ -27,6 +28,8 @@ use crate::storage::store::Store;
 use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
 use corral_engine::StorageError;
+use corral_engine::disk::files::RealFiles;
+use corral_engine::history::Inventory;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::from_backup;
 use corral_engine::history::restore::{Progress, Restored};
@@ -109,7 +112,10 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     let handshake = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
     let handshake = handshake.transpose().map_err(StartError::Sasl)?;
     let mut store = Store::open(&config)?;
-    config.members.iter().try_for_each(|members| check_not_replaced(members, &config.data_dir, is_local))?;
+    let inventory = Inventory::read(store.history.layout())?;
+    let mut membership = MembershipStore::plan(&inventory, &config).map_err(StorageError::from)?;
+    membership.check_not_replaced(is_local).map_err(StorageError::from)?;
+    membership.apply(&RealFiles)?;
     if logins.as_ref().is_some_and(|it| it.may_block) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
         logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
     }
@@ -155,9 +161,10 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
         let dir = &config.data_dir;
         let was_member = Epochs::are_in(dir)? && from_backup::read(dir).is_none();
         let epochs = store.history.epochs(recovered.last)?;
-        if was_member && epochs.current() > 0 && !has_stored_members(dir) {
-            check_voters(members.membership.committed(), epochs.credentials(), tree.config().0)
-                .or_else(|why| dropped_voters.apply(dir, &why))?;
+        if was_member && epochs.current() > 0 {
+            membership
+                .check_voters(epochs.credentials(), tree.config().0)
+                .or_else(|why| dropped_voters.apply(dir, &why.to_string()))?;
         }
         let ports = Ports::open(members, config.quorum_listen_on_all, config.port_retries);
         ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: while a member serves, the node has the newest configuration that its tree has caught up with.
 //!
-//! **Not here**: what may change and how it is committed ([`corral_zab`]), the files ([`crate::config::MembershipFiles`]).
+//! **Not here**: what may change and how it is committed ([`corral_zab`]), the files ([`crate::membership_store`]).
 
 use super::clients::Ordered;
 use super::{Now, Replica};

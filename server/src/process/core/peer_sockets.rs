@@ -5,8 +5,8 @@
 //!
 //! **Not here**: when to listen and to dial ([`corral_zab`]).
 
-use crate::config::{Members, MembershipFiles, configured_members, is_same_list};
 use crate::machine::PeerPort;
+use crate::membership_store::{Members, MembershipStore, is_same_list};
 use crate::process::clients::rebinding::ClientPorts;
 use crate::process::moving_port::is_local;
 use crate::process::peers::election::ElectionHandle;
@@ -14,6 +14,7 @@ use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::{self, Ports};
 use crate::process::peers::socket::PeerSocket;
 use crate::process::state::{LINKS, ServerState};
+use crate::settings::parsed::configured_members;
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_net::listener::Listener;
@@ -32,7 +33,7 @@ pub(super) struct PeerSockets {
     members: Members,
     /// Another server has taken over the id of this one.
     is_displaced: bool,
-    files: MembershipFiles,
+    files: MembershipStore,
     /// The members in the configuration at startup, or since this server has written a newer version there.
     configured: Option<Configuration>,
     client_ports: ClientPorts,
@@ -51,7 +52,7 @@ impl PeerSockets {
         handshake: PeerHandshake,
     ) -> Result<PeerSockets, String> {
         let mut files =
-            MembershipFiles::new(files::real(), &members, &shared.config.data_dir).with_config(&shared.config);
+            MembershipStore::new(files::real(), &members, &shared.config.data_dir).with_config(&shared.config);
         if shared.config.reconfig.is_some() {
             files.resume(&members).map_err(|error| error.to_string())?;
         }

@@ -44,8 +44,8 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
-use corral_server::config::{Members, MembershipFiles};
 use corral_server::machine::{CoreExchange, Machine, Member as Voter, MemberOptions, ScrubOptions};
+use corral_server::membership_store::{Members, MembershipStore};
 use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
@@ -333,7 +333,7 @@ impl SimulatedMember {
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
         let cores = self.random.random_range(1..=3);
         let cores = if is_contended { 1 << cores } else { cores };
-        let mut membership_files = MembershipFiles::new(log_options.files.clone(), &members, &self.data_dir);
+        let mut membership_files = MembershipStore::new(log_options.files.clone(), &members, &self.data_dir);
         if rules.is_some() {
             members = members.changed_to(&with_logged_change(members.membership.clone(), &tree, current));
             membership_files.resume(&members).expect("the faults of a start have ended");

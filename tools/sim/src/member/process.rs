@@ -13,8 +13,8 @@ use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_proto::Zxid;
-use corral_server::config::{Members, MembershipFiles};
 use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamChunk};
+use corral_server::membership_store::{Members, MembershipStore};
 use corral_server::replica::{Now, Replica};
 use corral_server::transfer::SnapshotEncoder;
 use corral_zab::log_range::LogRange;
@@ -62,7 +62,7 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) job_events: VecDeque<JobEvent>,
     /// The members as `core-0` has stored them last, and their files.
     pub(in super::super) members: Members,
-    pub(in super::super) membership_files: MembershipFiles,
+    pub(in super::super) membership_files: MembershipStore,
     /// The number of the port on which it accepts learners.
     pub(in super::super) learner_port: Option<u16>,
     /// The thread for votes. A server that runs alone has none.

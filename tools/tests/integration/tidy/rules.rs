@@ -72,6 +72,8 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
             "mutation",
             "coverage",
             "sync",
+            "settings",
+            "membership_store",
             "options",
             "config",
             "budget",

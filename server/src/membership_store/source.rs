@@ -6,10 +6,8 @@
 //! **Invariant**: an edit cannot make a second leader. Other voters take effect only when all of them have been restarted with the
 //! edit, and only if the voters that are dropped are no quorum by themselves.
 //!
-//! **Not here**: reading the lists (`stored_members`).
+//! **Not here**: reading the lists (`stored`).
 
-use super::file::Setting;
-use super::membership_files::is_member_key;
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
@@ -28,12 +26,6 @@ pub(super) enum Source {
     /// This server would lead alone although its configuration lists other voters. It uses the stored list, unless the
     /// configuration was edited: the added servers could then elect a second leader.
     Conflict,
-}
-
-/// The members in `settings`, if they are valid.
-pub(crate) fn configured_members(settings: &[Setting]) -> Option<Configuration> {
-    let members = settings.iter().filter(|setting| is_member_key(&setting.key));
-    Configuration::parse(&members.map(|it| format!("{}={}\n", it.key, it.value)).collect::<String>()).ok()
 }
 
 /// Returns true if the lists differ only as the files of one ensemble usually do: in a wildcard, or in a client port that is left out.
@@ -56,7 +48,8 @@ pub(crate) fn is_same_list(one: &Configuration, other: &Configuration) -> bool {
 
 /// Returns true if both lists have the same quorums.
 pub(super) fn has_same_voters(one: &Configuration, other: &Configuration) -> bool {
-    let (one, other) = (one.ensemble(), other.ensemble());
+    let one = one.ensemble();
+    let other = other.ensemble();
     one.voters().chain(other.voters()).all(|id| one.voter(id) == other.voter(id))
 }
 
@@ -69,24 +62,37 @@ pub(super) fn is_reconfigured(stored: &Membership) -> bool {
 pub(super) fn choose(me: ServerId, configured: &Configuration, stored: &Membership, is_reconfigurable: bool) -> Source {
     // The server has written that file itself, and could not bring it up to date.
     let is_behind = configured.version() > Zxid::ZERO && configured.version() < stored.version();
-    let (old, new) = (stored.ensemble(), configured.ensemble());
-    let has_several = new.voters().len() > 1;
-    // The pending list counts, too, because it may be active on other members.
-    let may_replace = |it: &Configuration| {
-        has_same_voters(configured, it) || has_several && !it.ensemble().is_quorum(|id| !new.is_voter(id))
-    };
-    if is_behind || is_same_list(configured, stored.committed()) || mutation::is_on(Mutation::StoredListsOutrankEdits) {
-        Source::Stored
-    } else if is_reconfigured(stored) {
-        let is_alone = if is_reconfigurable { stored.voters().eq([me]) } else { old.voters().eq([me]) };
-        if is_alone && has_several { Source::Conflict } else { Source::Stored }
-    } else if old.voters().eq([me]) && has_several {
-        if is_reconfigurable { Source::Growing } else { Source::Edited }
-    } else if stored.configurations().all(may_replace) {
-        Source::Edited
-    } else {
-        Source::Stored
+    let is_unchanged = is_same_list(configured, stored.committed());
+    if is_behind || is_unchanged || mutation::is_on(Mutation::StoredListsOutrankEdits) {
+        return Source::Stored;
     }
+
+    let lists_several_voters = configured.ensemble().voters().len() > 1;
+    let is_sole_voter = stored.ensemble().voters().eq([me]);
+
+    if is_reconfigured(stored) {
+        // The voters of a pending change count only while reconfiguration is enabled.
+        let leads_alone = if is_reconfigurable { stored.voters().eq([me]) } else { is_sole_voter };
+        return if leads_alone && lists_several_voters { Source::Conflict } else { Source::Stored };
+    }
+
+    if is_sole_voter && lists_several_voters {
+        return if is_reconfigurable { Source::Growing } else { Source::Edited };
+    }
+
+    // The pending list counts, too, because it may be active on other members.
+    if stored.configurations().all(|list| may_replace(configured, list)) { Source::Edited } else { Source::Stored }
+}
+
+/// Returns true if servers with the `edited` list and servers with the `old` one cannot each elect a leader.
+fn may_replace(edited: &Configuration, old: &Configuration) -> bool {
+    if has_same_voters(edited, old) {
+        return true;
+    }
+
+    let remaining = edited.ensemble();
+    let drops_a_quorum = old.ensemble().is_quorum(|id| !remaining.is_voter(id));
+    remaining.voters().len() > 1 && !drops_a_quorum
 }
 
 #[cfg(test)]

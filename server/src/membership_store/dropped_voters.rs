@@ -3,27 +3,51 @@
 //! Such an edit is how an operator recovers from the loss of a quorum. But it is also what a container gets if a variable is missing,
 //! or if it is installed on retained volumes with fewer replicas.
 //!
-//! **Not here**: a list that is stored in the data directory, which outranks such an edit (`member_source`).
+//! **Not here**: a list that is stored in the data directory, which outranks such an edit (`source`).
 
 use corral_proto::ServerId;
 use corral_zab::roster::Credentials;
 use corral_zab::{Configuration, Ensemble};
 
+/// The configuration lacks voters that may have the only copies of acknowledged writes. The message has no remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MissingVoters {
+    /// The remaining voters can elect a leader without any server of a former quorum.
+    #[error(
+        "{evidence} was written with the voters {}, but the configuration has {}, so acknowledged writes may be lost",
+        join(former),
+        join(configured)
+    )]
+    Dropped {
+        /// The part of the data that names the former voters.
+        evidence: &'static str,
+        /// The voters under which it was written.
+        former: Vec<ServerId>,
+        /// The voters in the configuration.
+        configured: Vec<ServerId>,
+    },
+    /// The configuration has the list that a container gets without `ZOO_SERVERS`.
+    #[error(
+        "this is the data of an ensemble's member, but the configuration has only localhost, so acknowledged writes \
+         may be lost"
+    )]
+    OnlyLocalhost,
+}
+
 /// Compares the `configured` voters with those under which a member's data was written. `credentials` is the line in the epochs
 /// file, and `config_node` the restored content of `/zookeeper/config`.
-///
-/// # Errors
-/// A description of the difference, without a remedy.
-pub(crate) fn check_voters(
+pub(super) fn check_voters(
     configured: &Configuration,
     credentials: Option<&str>,
     config_node: &[u8],
-) -> Result<(), String> {
+) -> Result<(), MissingVoters> {
     let voters = configured.ensemble();
     // With a record of the former voters, a leader waits for a quorum of them, or for all of its own.
     if let Some(recorded) = Credentials::new(0, credentials).roster().former_voters(voters) {
         return recorded.iter().try_for_each(|former| compare("the data", former, voters, voters.voters().len()));
     }
+
     // ZooKeeper and earlier releases keep no record, so any majority of the servers with data can elect it.
     let published = Configuration::parse(&String::from_utf8_lossy(config_node)).ok();
     if let Some(published) = &published {
@@ -34,12 +58,9 @@ pub(crate) fn check_voters(
         let promoted = voters.voters().filter(|id| former.is_member(*id) && !former.is_voter(*id)).count();
         compare("the last snapshot", former, voters, (voters.voters().len() / 2 + 1).saturating_sub(promoted))?;
     }
+
     if is_default_list(configured) && !published.as_ref().is_some_and(is_default_list) {
-        return Err(
-            "this is the data of an ensemble's member, but the configuration has only localhost, so acknowledged \
-                    writes may be lost"
-                .into(),
-        );
+        return Err(MissingVoters::OnlyLocalhost);
     }
     Ok(())
 }
@@ -50,16 +71,17 @@ fn is_default_list(list: &Configuration) -> bool {
 }
 
 /// Fails if voters were dropped, and `electors` of the remaining ones need not intersect a `former` quorum.
-fn compare(source: &str, former: &Ensemble, voters: &Ensemble, electors: usize) -> Result<(), String> {
+fn compare(evidence: &'static str, former: &Ensemble, voters: &Ensemble, electors: usize) -> Result<(), MissingVoters> {
     let electing: Vec<ServerId> = voters.voters().filter(|id| former.is_voter(*id)).take(electors).collect();
     if former.voters().all(|id| voters.is_voter(id)) || !former.is_quorum(|id| !electing.contains(&id)) {
         return Ok(());
     }
-    let [former, voters] = [former, voters].map(|it| Vec::from_iter(it.voters().map(|id| id.to_string())).join(", "));
-    Err(format!(
-        "{source} was written with the voters {former}, but the configuration has {voters}, so acknowledged writes may \
-         be lost"
-    ))
+
+    Err(MissingVoters::Dropped { evidence, former: former.voters().collect(), configured: voters.voters().collect() })
+}
+
+fn join(ids: &[ServerId]) -> String {
+    ids.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

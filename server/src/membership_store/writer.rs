@@ -1,12 +1,7 @@
-//! The files in which a member keeps its membership across restarts.
+//! Writes the membership directory while the server runs.
 //!
-//! `<dataDir>/membership` has the committed and the pending configuration, because they belong to the history: the configuration file
-//! may be read-only, or be generated anew at each start. It also has the server's own line while that differs from the committed one,
-//! and its earlier lines, by which it recognizes a configuration file that was not rewritten. The identity of the history ties
-//! the directory to the data beside it (`foreign_members`).
-//!
-//! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change hands. `C` is the
-//! configuration file:
+//! Apache's files are written as well if that is possible, so that operators' scripts work and a directory can change
+//! hands. `C` is the configuration file:
 //!
 //! | file | contents |
 //! |---|---|
@@ -15,20 +10,27 @@
 //! | `C.dynamic.<version>` | the members of a committed configuration |
 //! | `C.dynamic.next` | the members and the version of the pending one |
 //!
-//! **Invariants**: each file is replaced atomically, and is durable when [`MembershipFiles::store`] returns. A crash in between leaves
+//! **Invariants**: each file is replaced atomically, and is durable when [`MembershipStore::store`] returns. A crash in between leaves
 //! the old or the new committed configuration, and the pending one is removed last.
 //!
-//! **Not here**: how the stored members become settings at startup (`stored_members`).
+//! **Not here**: how the stored members become settings at startup (`merge`).
 
-use super::file::{self, Setting};
-use super::{Config, ConfigError, Members, configured_members, text};
+use super::layout::{
+    COMMITTED, CONFIGURED, DIR, EARLIER_LINES, OWN_LINE, PENDING, REPLACED, pending_beside, with_suffix,
+};
+use super::members::Members;
+use super::refusal::MembershipRefusal;
+use super::stored::StoredMembers;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
+use crate::settings::ConfigError;
+use crate::settings::file::{self, Setting};
+use crate::settings::parsed::{ParsedConfig, configured_members, is_member_key};
+use crate::settings::text;
 use corral_engine::StorageError;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::identity::Identity;
-use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_proto::Zxid;
 use corral_zab::Configuration;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
@@ -38,88 +40,12 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The directory in `dataDir`, and the names of its files.
-pub(super) const DIR: &str = MEMBERSHIP_DIR;
-pub(super) const COMMITTED: &str = "zoo.cfg.dynamic";
-pub(super) const PENDING: &str = "zoo.cfg.dynamic.next";
-pub(super) const OWN_LINE: &str = "own";
-pub(super) const EARLIER_LINES: &str = "first";
-/// The configured members with which a sole voter last started, under the version of the committed configuration.
-pub(super) const CONFIGURED: &str = "configured";
-const REPLACED: &str = "replaced";
 /// [`EARLIER_LINES`] keeps so many of the server's later lines in front of its first one.
 const LATER_LINES_MAX: usize = 32;
 
-/// Returns true for the keys that may be in a file of members.
-pub(super) fn is_member_key(key: &str) -> bool {
-    ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
-}
-
-/// The file of the pending configuration beside the configuration file.
-pub(super) fn pending_beside(config_file: &Path) -> PathBuf {
-    with_suffix(config_file, ".dynamic.next")
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
-}
-
-/// Reads a file that need not exist.
-pub(super) fn read_optional(
-    path: &Path,
-    read: impl Fn(&Path) -> io::Result<String>,
-) -> Result<Option<String>, ConfigError> {
-    match read(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        Err(source) => Err(ConfigError::Read { path: path.into(), source }),
-    }
-}
-
-/// Reads a configuration with its version from a file that need not exist.
-pub(super) fn read_configuration(
-    path: &Path,
-    read: impl Fn(&Path) -> io::Result<String>,
-) -> Result<Option<Configuration>, ConfigError> {
-    let invalid =
-        |error| ConfigError::Read { path: path.into(), source: io::Error::new(ErrorKind::InvalidData, error) };
-    read_optional(path, read)?.map(|text| Configuration::parse(&text).map_err(invalid)).transpose()
-}
-
-/// Returns true if a member list is stored with the data.
-pub(crate) fn has_stored_members(data_dir: &Path) -> bool {
-    data_dir.join(DIR).join(COMMITTED).exists()
-}
-
-/// Refuses to start a server whose id has moved to another host, unless its data has moved there, too.
-pub(crate) fn check_not_replaced(
-    members: &Members,
-    data_dir: &Path,
-    is_local: impl Fn(&str) -> bool,
-) -> Result<(), StorageError> {
-    let marker = data_dir.join(DIR).join(REPLACED);
-    match members.membership.server(members.me) {
-        _ if !marker.exists() => Ok(()),
-        Some(line) if !line.addresses.iter().any(|it| is_local(&it.quorum.host)) => Err(replaced(members, marker)),
-        _ => fs::remove_file(&marker).map_err(StorageError::io("delete", &marker)),
-    }
-}
-
-fn replaced(members: &Members, marker: PathBuf) -> StorageError {
-    let (me, version) = (members.me, members.membership.version().0);
-    let host = &members.membership.server(me).unwrap_or(&members.own).addresses[0].quorum.host;
-    let why = format!(
-        "this server was replaced: configuration {version:x} has server {me} at {host}, which is not on this host. Keep it \
-         stopped, or join it again with empty directories; if that address does lead here, delete this file"
-    );
-    StorageError::Refused { path: marker, why }
-}
-
-/// Writes a member's membership.
+/// The durable membership of one member.
 #[derive(Debug)]
-pub struct MembershipFiles {
+pub struct MembershipStore {
     files: Arc<dyn Files>,
     dir: PathBuf,
     /// The version of the committed configuration in `dir`, as far as this process has written it.
@@ -134,14 +60,14 @@ pub struct MembershipFiles {
     configured: Option<Configuration>,
 }
 
-impl MembershipFiles {
+impl MembershipStore {
     /// The files of a server that has started with these `members`.
-    pub fn new(files: Arc<dyn Files>, members: &Members, data_dir: &Path) -> MembershipFiles {
+    pub fn new(files: Arc<dyn Files>, members: &Members, data_dir: &Path) -> MembershipStore {
         let absolute = |(path, version): &(PathBuf, Zxid)| Some((std::path::absolute(path).ok()?, *version));
         let config_file = members.rewritable_file.as_ref().and_then(absolute);
         let first_line =
             (members.membership.version() == Zxid::ZERO).then(|| format!("server.{}={}", members.me, members.own));
-        MembershipFiles {
+        MembershipStore {
             files,
             dir: data_dir.join(DIR),
             stored: Zxid::ZERO,
@@ -152,9 +78,17 @@ impl MembershipFiles {
         }
     }
 
-    /// Also stores the members in `config` while this server is the only voter, so that startup can detect an edit.
-    pub fn with_config(self, config: &Config) -> MembershipFiles {
-        MembershipFiles { configured: configured_members(&config.settings), ..self }
+    /// Reads what is stored for a server with this configuration. `read` reads one file.
+    pub(crate) fn read(
+        parsed: &ParsedConfig,
+        read: impl Fn(&Path) -> io::Result<String>,
+    ) -> Result<StoredMembers, ConfigError> {
+        StoredMembers::read(parsed, read)
+    }
+
+    /// Also stores the members in `settings` while this server is the only voter, so that startup can detect an edit.
+    pub(crate) fn with_settings(self, settings: &[Setting]) -> MembershipStore {
+        MembershipStore { configured: configured_members(settings), ..self }
     }
 
     /// The version of the members in the configuration file. `None` if it cannot be rewritten.
@@ -197,7 +131,9 @@ impl MembershipFiles {
     /// # Errors
     /// The data directory cannot be written.
     pub fn store(&mut self, members: &Members) -> Result<(), StorageError> {
-        let (committed, pending) = (members.membership.committed(), members.membership.pending());
+        let committed = members.membership.committed();
+        let pending = members.membership.pending();
+
         if self.stored == Zxid::ZERO {
             make_dir(&*self.files, &self.dir)?;
             if let Some(Ok(Some(history))) = self.dir.parent().map(Identity::read)
@@ -206,32 +142,16 @@ impl MembershipFiles {
                 history.write(&*self.files, &self.dir)?;
             }
         }
+
         if committed.version() > self.stored {
-            if let Some(line) = &self.first_line {
-                self.replace(&self.dir.join(EARLIER_LINES), line.as_bytes(), None)?;
-                self.first_line = None;
-            }
-            if members.own.addresses != self.own.addresses {
-                self.store_earlier_line(&format!("server.{}={}", members.me, self.own))?;
-                self.own = members.own.clone();
-            }
-            if committed.servers().get(&members.me) != Some(&members.own) {
-                let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);
-                self.replace(&self.dir.join(OWN_LINE), own.as_bytes(), None)?;
-            }
-            if let Some(configured) = &self.configured
-                && committed.ensemble().voters().eq([members.me])
-            {
-                let text = configured.clone().with_version(committed.version()).to_string();
-                self.replace(&self.dir.join(CONFIGURED), text.as_bytes(), None)?;
-            }
-            self.replace(&self.dir.join(COMMITTED), committed.to_string().as_bytes(), None)?;
-            self.stored = committed.version();
+            self.store_committed(members)?;
         }
+
         // An edit that discards a pending list must find that list again after a restart, because it must not go back behind it.
         if pending.is_some() || members.membership.version_floor() == committed.version() {
             self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
         }
+
         if let Some((path, version)) = self.config_file.take() {
             match self.store_beside(&path, version, members) {
                 Ok(()) => self.config_file = Some((path, committed.version().max(version))),
@@ -246,14 +166,45 @@ impl MembershipFiles {
         Ok(())
     }
 
-    /// Stores a membership in which this server's id belongs to another host, with a marker for [`check_not_replaced`]. Returns the
-    /// error with which the server stops.
+    /// Writes a new committed configuration, after the files that a start needs to interpret it.
+    fn store_committed(&mut self, members: &Members) -> Result<(), StorageError> {
+        let committed = members.membership.committed();
+
+        if let Some(line) = &self.first_line {
+            self.replace(&self.dir.join(EARLIER_LINES), line.as_bytes(), None)?;
+            self.first_line = None;
+        }
+
+        if members.own.addresses != self.own.addresses {
+            self.store_earlier_line(&format!("server.{}={}", members.me, self.own))?;
+            self.own = members.own.clone();
+        }
+
+        if committed.servers().get(&members.me) != Some(&members.own) {
+            let own = format!("server.{}={}\nversion={:x}", members.me, members.own, committed.version().0);
+            self.replace(&self.dir.join(OWN_LINE), own.as_bytes(), None)?;
+        }
+
+        if let Some(configured) = &self.configured
+            && committed.ensemble().voters().eq([members.me])
+        {
+            let text = configured.clone().with_version(committed.version()).to_string();
+            self.replace(&self.dir.join(CONFIGURED), text.as_bytes(), None)?;
+        }
+
+        self.replace(&self.dir.join(COMMITTED), committed.to_string().as_bytes(), None)?;
+        self.stored = committed.version();
+        Ok(())
+    }
+
+    /// Stores a membership in which this server's id belongs to another host, with a marker that prevents a restart.
+    /// Returns the error with which the server stops.
     pub(crate) fn store_as_replaced(&mut self, members: &Members) -> StorageError {
         let marker = self.dir.join(REPLACED);
         if let Err(error) = self.replace(&marker, b"", None).and_then(|()| self.store(members)) {
             tracing::warn!("{error}");
         }
-        replaced(members, marker)
+        MembershipRefusal::replaced(members, marker).into()
     }
 
     /// Writes Apache's files. `named` is the version that the configuration file has.
@@ -268,25 +219,29 @@ impl MembershipFiles {
     }
 
     fn store_pending(&self, path: &Path, pending: Option<&Configuration>) -> Result<(), StorageError> {
-        if let Some(pending) = pending.filter(|_| !mutation::is_on(Mutation::PendingChangesAreNotStored)) {
+        if let Some(pending) = pending
+            && !mutation::is_on(Mutation::PendingChangesAreNotStored)
+        {
             let text = format!("{}\nversion={:x}", sorted_lines(pending), pending.version().0);
             return self.replace(path, text.as_bytes(), None);
         }
+
         let Ok(text) = text::read(path) else { return Ok(()) };
         self.files.remove(path).map_err(StorageError::io("delete", path))?;
         // A change that is committed may come back after a crash, because startup ignores it.
-        match Configuration::version_in(&text).is_some_and(|version| version <= self.stored) {
-            true => Ok(()),
-            false => sync_dir(&*self.files, path.parent().unwrap_or(path)),
+        if Configuration::version_in(&text).is_some_and(|version| version <= self.stored) {
+            return Ok(());
         }
+        sync_dir(&*self.files, path.parent().unwrap_or(path))
     }
 
     /// Rewrites the configuration file, so that it names `dynamic_file`. A symbolic link stays one.
     fn point_to(&self, config_file: &Path, dynamic_file: &Path, own: &ServerSpec) -> Result<(), StorageError> {
         let unreadable = StorageError::io("read", config_file);
         let real_file = config_file.canonicalize().map_err(unreadable)?;
-        let (before, metadata) =
-            (fs::read(&real_file).map_err(unreadable)?, fs::metadata(&real_file).map_err(unreadable)?);
+        let before = fs::read(&real_file).map_err(unreadable)?;
+        let metadata = fs::metadata(&real_file).map_err(unreadable)?;
+
         let refused = |why: String| StorageError::Refused { path: config_file.to_owned(), why };
         if metadata.permissions().readonly() {
             return Err(refused("the file is read-only".to_owned()));
@@ -339,6 +294,7 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
         "secureClientPortAddress" => is_other_host(&own.secure_client, value),
         key => is_member_key(key),
     };
+
     for Setting { key, value, .. } in
         settings.iter().filter(is_outdated).filter(|setting| setting.key.ends_with("Address"))
     {
@@ -346,12 +302,16 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
             "{key}={value} is removed from the configuration file, because this server's line now names another address"
         );
     }
+
     let outdated: Vec<usize> = settings.iter().filter(is_outdated).filter_map(Setting::line).collect();
     let decoded = text::decode(before);
     let is_plain =
         !before.contains(&0) && decoded.matches('\n').count() == before.iter().filter(|byte| **byte == b'\n').count();
     let source = if is_plain { before } else { decoded.as_bytes() };
-    let (mut after, mut drops_next, mut joins) = (Vec::new(), false, false);
+
+    let mut after = Vec::new();
+    let mut drops_next = false;
+    let mut joins = false;
     for (number, line) in (1..).zip(source.split_inclusive(|byte| *byte == b'\n')) {
         let drops = drops_next || outdated.contains(&number);
         let content = line.strip_suffix(b"\n").map_or(line, |line| line.strip_suffix(b"\r").unwrap_or(line));
@@ -362,6 +322,7 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
             joins = continues;
         }
     }
+
     let line_end = if after.ends_with(b"\r\n") { "\r\n" } else { "\n" };
     let is_open = !after.is_empty() && !after.ends_with(b"\n");
     after.extend(line_end.repeat(usize::from(is_open) + usize::from(joins)).bytes());

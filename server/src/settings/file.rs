@@ -35,7 +35,7 @@ pub enum Origin {
 
 impl Origin {
     /// Returns true if a setting from here overrides a contradicting one from `other`.
-    pub(super) fn outranks(&self, other: &Origin) -> bool {
+    pub(crate) fn outranks(&self, other: &Origin) -> bool {
         matches!(
             (self, other),
             (Origin::CommandLine, Origin::File { .. } | Origin::Java(_)) | (Origin::File { .. }, Origin::Java(_))
@@ -71,7 +71,7 @@ impl Setting {
     }
 
     /// Its first line in its file.
-    pub(super) fn line(&self) -> Option<usize> {
+    pub(crate) fn line(&self) -> Option<usize> {
         if let Origin::File { line, .. } = self.origin { Some(line) } else { None }
     }
 
@@ -83,7 +83,7 @@ impl Setting {
 }
 
 /// Escapes control characters, so that an error message stays on one line.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.chars().fold(String::new(), |mut out, c| {
         if c.is_control() {
             out.extend(c.escape_default());
@@ -126,7 +126,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
 }
 
 /// Parses an argument of `-o`. There are no escapes, because the shell has its own.
-pub(super) fn parse_override(argument: &str) -> Result<Setting, ConfigError> {
+pub(crate) fn parse_override(argument: &str) -> Result<Setting, ConfigError> {
     let origin = Origin::CommandLine;
     match argument.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
         Some((key, value)) if !key.is_empty() => Ok(Setting { key: key.into(), value: value.into(), origin }),
