@@ -5,8 +5,41 @@
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 use std::io;
 
+/// The kind of port on which a connection has failed. It selects the settings that a remedy names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PortKind {
+    /// A port for clients.
+    Client,
+    /// The quorum port or the election port.
+    Quorum,
+    /// The admin server, which shares most settings with the quorum port.
+    Admin,
+}
+
+impl PortKind {
+    /// The message of a stream's error, with the remedy for this kind of port if TLS has failed.
+    pub fn explain(self, error: &io::Error) -> String {
+        match error.get_ref().and_then(|cause| cause.downcast_ref::<TlsFailure>()) {
+            Some(TlsFailure(cause)) => explain(cause, self),
+            None => error.to_string(),
+        }
+    }
+}
+
+/// The cause inside a stream's error.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", explain(.0, PortKind::Client))]
+struct TlsFailure(Error);
+
 /// Explains an error of the TLS library. "It" is the other side.
-pub(super) fn explain(error: &Error) -> String {
+fn explain(error: &Error, port: PortKind) -> String {
+    let (key_family, optional_certificate) = match port {
+        PortKind::Client => ("ssl", "set ssl.clientAuth=want"),
+        PortKind::Quorum => ("ssl.quorum", "set ssl.quorum.clientAuth=want"),
+        PortKind::Admin => ("ssl.quorum", "set admin.needClientAuth=false"),
+    };
+
     let text = match error {
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType
@@ -15,14 +48,18 @@ pub(super) fn explain(error: &Error) -> String {
             | InvalidMessage::InvalidEmptyPayload,
         ) => "it does not speak TLS",
         Error::NoCertificatesPresented => {
-            "it presented no certificate; give it a key store, or set ssl.clientAuth=want"
+            return format!("it presented no certificate; give it a key store, or {optional_certificate}");
         }
         Error::InvalidCertificate(CertificateError::Other(rejection)) => return rejection.to_string(),
         Error::PeerIncompatible(
             PeerIncompatible::NoCipherSuitesInCommon
             | PeerIncompatible::NoKxGroupsInCommon
             | PeerIncompatible::NoSignatureSchemesInCommon,
-        ) => "there is no common cipher suite for the key; leave ssl.ciphersuites unset on both sides",
+        ) => {
+            return format!(
+                "there is no common cipher suite for the key; leave {key_family}.ciphersuites unset on both sides"
+            );
+        }
         Error::PeerIncompatible(
             PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
@@ -31,7 +68,9 @@ pub(super) fn explain(error: &Error) -> String {
             | PeerIncompatible::Tls12NotOfferedOrEnabled,
         )
         | Error::AlertReceived(AlertDescription::ProtocolVersion) => {
-            "there is no common TLS version; allow TLSv1.2 and TLSv1.3 on both sides (ssl.enabledProtocols)"
+            return format!(
+                "there is no common TLS version; allow TLSv1.2 and TLSv1.3 on both sides ({key_family}.enabledProtocols)"
+            );
         }
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "it requires a client certificate; configure a key store"
@@ -52,6 +91,7 @@ pub(super) fn explain(error: &Error) -> String {
 }
 
 /// Rewrites the keys that an explanation advises for the ports of members, whose keys begin with `ssl.quorum.`.
+#[deprecated(note = "use `PortKind::explain`")]
 pub fn with_quorum_keys(explanation: &str) -> String {
     let keys = ["clientAuth", "ciphersuites", "enabledProtocols"];
     keys.iter()
@@ -60,5 +100,19 @@ pub fn with_quorum_keys(explanation: &str) -> String {
 
 /// An error of the TLS library as one of a stream.
 pub(super) fn as_io_error(error: &Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, explain(error))
+    io::Error::new(io::ErrorKind::InvalidData, TlsFailure(error.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_names_the_setting_of_the_port() {
+        let error = as_io_error(&Error::NoCertificatesPresented);
+
+        assert!(error.to_string().ends_with("or set ssl.clientAuth=want"));
+        assert!(PortKind::Quorum.explain(&error).ends_with("or set ssl.quorum.clientAuth=want"));
+        assert!(PortKind::Admin.explain(&error).ends_with("or set admin.needClientAuth=false"));
+    }
 }

@@ -9,7 +9,7 @@
 
 use super::certificate::Certificate;
 use super::client::client_config;
-use super::explain::with_quorum_keys;
+use super::explain::PortKind;
 use super::hosts::{Hosts, is_for};
 use super::loaded::{Loaded, Stores};
 use super::offer::Offer;
@@ -83,9 +83,9 @@ impl Stores for PeerOptions {
         let config = self.configs(&own, &trust, true)?;
         let tested = match &self.member {
             Some(member) => self.test_as_member(member, &own, trust.clone(), now),
-            None => self_test::as_any_client(offer, &own, now),
+            None => self_test::as_any_client(offer, &own, PortKind::Admin, now),
         };
-        tested.map_err(|why| key_store.error(with_quorum_keys(&why)))?;
+        tested.map_err(|why| key_store.error(why))?;
         Ok(Loaded::new(config, key_store, &own, Some(&trust), warnings, now))
     }
 
@@ -127,7 +127,9 @@ impl PeerOptions {
         let configs = self.configs(own, &trust, member.own.is_some()).map_err(|error| error.0)?;
         let connected =
             self_test::connect(&configs.accepts, &configs.dials, member.own.as_deref().unwrap_or("localhost"), now);
-        connected.map(drop).map_err(|why| format!("other members would reject this one: {why}"))
+        connected
+            .map(drop)
+            .map_err(|error| format!("other members would reject this one: {}", PortKind::Quorum.explain(&error)))
     }
 }
 

@@ -74,5 +74,5 @@ pub(super) fn meet(
     client: &Arc<ClientConfig>,
     name: &str,
 ) -> Result<(Stream<End>, Stream<End>), String> {
-    connect(server, client, name, NOW)
+    connect(server, client, name, NOW).map_err(|error| error.to_string())
 }

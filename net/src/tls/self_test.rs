@@ -4,6 +4,7 @@
 //! **Not here**: what each kind of server tests (`server`, `peer`), whether new files may replace those in use (`loaded`).
 
 use super::client::client_config;
+use super::explain::PortKind;
 use super::offer::Offer;
 use super::own_key::OwnKey;
 use super::server_config::ServerConfig;
@@ -27,7 +28,7 @@ const ROUNDS_MAX: usize = 8;
 ///
 /// # Errors
 /// The reason, and what to do.
-pub(super) fn as_any_client(offer: &Offer, own: &OwnKey, now: i64) -> Result<(), String> {
+pub(super) fn as_any_client(offer: &Offer, own: &OwnKey, port: PortKind, now: i64) -> Result<(), String> {
     let leaf = &own.chain[0];
     // Java does not look at the usage of a certificate that is in its trust store, as a self-signed one must be.
     if !leaf.is_self_issued() {
@@ -37,7 +38,9 @@ pub(super) fn as_any_client(offer: &Offer, own: &OwnKey, now: i64) -> Result<(),
     let server = ServerConfig::new(offer, own, None).map_err(|error| error.0)?;
     let client = client_config(offer, None, Servers { trust: Trust::only(leaf), name_check: None });
     let connected = connect(&server, &*client.map_err(|error| error.0)?, "localhost", now);
-    connected.map(drop).map_err(|why| format!("no client could complete a handshake with this key: {why}"))
+    connected
+        .map(drop)
+        .map_err(|error| format!("no client could complete a handshake with this key: {}", port.explain(&error)))
 }
 
 /// A time in seconds since 1970, as the library has it.
@@ -61,28 +64,28 @@ pub(super) fn connect(
     client: &ClientConfig,
     host: &str,
     now: i64,
-) -> Result<(Stream<End>, Stream<End>), String> {
+) -> io::Result<(Stream<End>, Stream<End>)> {
     let (near, far) = End::pair();
     let (server, mut client) = (server.with_clock(Arc::new(FixedTime(now))), client.clone());
     client.time_provider = Arc::new(FixedTime(now));
     let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| format!("{host:?} is not a valid host name for a certificate"))?;
-    let mut server = Stream::server(near, server).map_err(|error| error.to_string())?;
-    let mut client = Stream::client(far, Arc::new(client), name, false).map_err(|error| error.to_string())?;
+        .map_err(|_| io::Error::other(format!("{host:?} is not a valid host name for a certificate")))?;
+    let mut server = Stream::server(near, server)?;
+    let mut client = Stream::client(far, Arc::new(client), name, false)?;
     for _ in 0..ROUNDS_MAX {
         let mut is_done = true;
         for side in [&mut client, &mut server] {
             match side.handshake() {
                 Ok(()) => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => is_done = false,
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error),
             }
         }
         if is_done {
             return Ok((server, client));
         }
     }
-    Err("the handshake did not complete".into())
+    Err(io::Error::other("the handshake did not complete"))
 }
 
 /// Bytes on the way from one end to the other.

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: how certificates are validated (`trust`), when files are read again (the caller).
 
+use super::explain::PortKind;
 use super::loaded::{Loaded, Stores};
 use super::offer::Offer;
 use super::own_key::OwnKey;
@@ -55,7 +56,7 @@ impl Stores for ServerOptions {
         let mut warnings = Vec::new();
         let trust_store = self.trust_store.as_ref().filter(|_| self.client_auth != ClientAuth::None);
         let trust = trust_store.map(|store| Trust::read(store, self.revoked.as_ref(), &mut warnings)).transpose()?;
-        self_test::as_any_client(offer, &own, now).map_err(|why| key_store.error(why))?;
+        self_test::as_any_client(offer, &own, PortKind::Client, now).map_err(|why| key_store.error(why))?;
         self.assemble(&own, trust, warnings, now)
     }
 

@@ -1,7 +1,6 @@
 //! Every configuration key that a message of any program names exists. The messages are the string literals of the sources.
 
 use crate::tidy::rules::rust_files;
-use corral_net::tls::with_quorum_keys;
 use corral_server::config::keys::{self, KEYS};
 use std::fs;
 use std::path::Path;
@@ -45,7 +44,9 @@ fn every_key_that_a_message_names_exists() {
         let mut messages = messages(&fs::read_to_string(&path).unwrap());
         if name.starts_with("net/src/tls/") {
             // The same texts are logged for the ports of members.
-            messages.extend(messages.clone().iter().map(|message| with_quorum_keys(message)));
+            let for_each_port =
+                |message: &String| ["ssl", "ssl.quorum"].map(|prefix| message.replace("{key_family}", prefix));
+            messages = messages.iter().flat_map(for_each_port).collect();
         }
         for key in messages.iter().flat_map(|message| named_keys(message)) {
             count += 1;

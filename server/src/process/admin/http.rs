@@ -24,7 +24,7 @@ use crate::process::state::{ServerState, WAKE_UP};
 use crate::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::listener;
-use corral_net::tls::{Certificate, Stream, begins_tls, with_quorum_keys};
+use corral_net::tls::{Certificate, PortKind, Stream, begins_tls};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use std::fs::File;
@@ -413,8 +413,7 @@ impl Conn {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // The client may read why its certificate is refused.
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
-                    let why = error.to_string().replace("ssl.clientAuth=want", "admin.needClientAuth=false");
-                    tracing::warn!("HTTPS with {} has failed: {}", self.remote, with_quorum_keys(&why));
+                    tracing::warn!("HTTPS with {} has failed: {}", self.remote, PortKind::Admin.explain(&error));
                     self.shut();
                 }
                 Err(error) => return error.kind() == ErrorKind::WouldBlock && !is_late,

@@ -169,7 +169,7 @@ impl PeerHandshake {
             }
             Err(error) => {
                 match error.kind() {
-                    ErrorKind::InvalidData => self.warnings.warn(remote, &error.to_string()),
+                    ErrorKind::InvalidData => self.warnings.warn(remote, &error),
                     _ => tracing::debug!("the handshake with {remote} was aborted: {error}"),
                 }
                 stream.close_gracefully();

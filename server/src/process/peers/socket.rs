@@ -67,7 +67,7 @@ impl PeerSocket {
         if let (Err(error), Some((warnings, remote))) = (&result, &self.warnings)
             && error.kind() == ErrorKind::InvalidData
         {
-            warnings.warn(*remote, &error.to_string());
+            warnings.warn(*remote, error);
         }
         result
     }

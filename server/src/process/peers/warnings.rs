@@ -3,9 +3,10 @@
 //!
 //! **Invariant**: memory use is bounded, whoever connects.
 
-use corral_net::tls::with_quorum_keys;
+use corral_net::tls::PortKind;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -20,8 +21,8 @@ pub(crate) struct PeerWarnings(Mutex<BTreeMap<IpAddr, (String, Instant)>>);
 
 impl PeerWarnings {
     /// Warns that the connection to or from a member has failed.
-    pub(crate) fn warn(&self, remote: SocketAddr, why: &str) {
-        let why = with_quorum_keys(why);
+    pub(crate) fn warn(&self, remote: SocketAddr, error: &io::Error) {
+        let why = PortKind::Quorum.explain(error);
         if self.is_new(remote.ip(), &why, Instant::now()) {
             tracing::warn!("the connection with member {remote} has failed: {why}");
         } else {
