@@ -119,7 +119,8 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
     };
     let mut bytes = vec![0; FIRST_BATCH as usize];
     fill(&mut bytes, 0)?;
-    let SegmentHeader { number, salt, block, .. } = SegmentHeader::parse(&bytes).map_err(|why| corrupt(0, &why))?;
+    let SegmentHeader { number, salt, block, .. } =
+        SegmentHeader::decode(&bytes).map_err(|error| corrupt(0, &error.to_string()))?;
     if number != part.number {
         return Err(corrupt(0, "the segment header does not match the file name"));
     }

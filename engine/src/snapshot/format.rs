@@ -10,7 +10,7 @@
 use crate::tree::image::NodeImage;
 use bytes::BufMut;
 use corral_proto::jute::{Decoder, put_buffer, put_string};
-use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
+use corral_proto::{AclList, JuteError, SessionId, StatPersisted, TreeDigest, Zxid};
 use std::ops::RangeInclusive;
 
 /// Compression of the payloads (`snapshot.compression`).
@@ -38,6 +38,27 @@ impl Compression {
             Compression::Lz4 => "lz4",
         }
     }
+}
+
+/// Why bytes are not a valid snapshot header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HeaderError {
+    /// There are too few bytes.
+    #[error("the file ends inside its header")]
+    Truncated,
+    /// The magic number is wrong.
+    #[error("this is not a Corral snapshot")]
+    Magic,
+    /// The checksum does not match.
+    #[error("the checksum of the header is wrong")]
+    Checksum,
+    /// The format version is unknown.
+    #[error("format version {0} is not supported")]
+    Version(u32),
+    /// The compression is unknown.
+    #[error("compression {0} is not supported")]
+    Compression(u8),
 }
 
 /// The header of a snapshot file.
@@ -81,11 +102,16 @@ impl Header {
         (int(32) == crc32c::crc32c(&bytes[..32]) && is_other).then(|| int(8))
     }
 
-    /// Parses a header. Also returns its checksum, with which the chain begins.
+    /// Like [`Header::decode`], with the error as text.
     pub fn parse(bytes: &[u8]) -> Result<(Header, u32), String> {
-        let bytes = bytes.get(..Header::LEN).ok_or("the file ends inside its header")?;
+        Header::decode(bytes).map_err(|error| error.to_string())
+    }
+
+    /// Decodes a header. Also returns its checksum, with which the chain begins.
+    pub fn decode(bytes: &[u8]) -> Result<(Header, u32), HeaderError> {
+        let bytes = bytes.get(..Header::LEN).ok_or(HeaderError::Truncated)?;
         if &bytes[..8] != MAGIC {
-            return Err("this is not a Corral snapshot".to_owned());
+            return Err(HeaderError::Magic);
         }
         let crc = crc32c::crc32c(&bytes[..32]);
         let mut d = Decoder::new(&bytes[8..]);
@@ -95,13 +121,13 @@ impl Header {
         let (start, wall_ms) = (long(int(), int()), long(int(), int()));
         let _compression = int();
         if int() as u32 != crc {
-            return Err("the checksum of the header is wrong".to_owned());
+            return Err(HeaderError::Checksum);
         }
         if !FORMAT_VERSIONS.contains(&version) {
-            return Err(format!("format version {version} is not supported"));
+            return Err(HeaderError::Version(version));
         }
         let compression = Compression::ALL.into_iter().find(|known| *known as u8 == bytes[28]);
-        let compression = compression.ok_or_else(|| format!("compression {} is not supported", bytes[28]))?;
+        let compression = compression.ok_or(HeaderError::Compression(bytes[28]))?;
         Ok((Header { start: Zxid(start), wall_ms, compression }, crc))
     }
 }
@@ -231,19 +257,35 @@ pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) 
     }
 }
 
-/// Reads one record.
+/// Why bytes are not a valid record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecordError {
+    /// A field cannot be decoded.
+    #[error("a record cannot be read: {0}")]
+    Malformed(#[from] JuteError),
+    /// An access control list is null.
+    #[error("a list is null")]
+    NullAcl,
+}
+
+/// Like [`decode_record`], with the error as text.
 pub fn get_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, String> {
-    let broken = |error: corral_proto::JuteError| format!("a record cannot be read: {error}");
-    if !d.bool().map_err(broken)? {
-        let bytes = d.buffer().map_err(broken)?.ok_or("a list is null")?;
-        return AclList::from_encoded(bytes).map(NodeRecord::Acl).map_err(broken);
+    decode_record(d).map_err(|error| error.to_string())
+}
+
+/// Decodes one record.
+pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordError> {
+    if !d.bool()? {
+        let bytes = d.buffer()?.ok_or(RecordError::NullAcl)?;
+        return AclList::from_encoded(bytes).map(NodeRecord::Acl).map_err(RecordError::Malformed);
     }
-    let path = d.string("a path").map_err(broken)?;
-    let data = d.buffer().map_err(broken)?;
-    let acl = d.int().map_err(broken)? as u32;
-    let mut long = || d.long().map_err(broken);
+    let path = d.string("a path")?;
+    let data = d.buffer()?;
+    let acl = d.int()? as u32;
+    let mut long = || d.long();
     let [czxid, mzxid, pzxid, ctime, mtime, owner] = [long()?, long()?, long()?, long()?, long()?, long()?];
-    let mut int = || d.int().map_err(broken);
+    let mut int = || d.int();
     let [version, created, aversion] = [int()?, int()?, int()?];
     let stat = StatPersisted {
         czxid: Zxid(czxid),

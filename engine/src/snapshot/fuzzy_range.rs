@@ -52,5 +52,8 @@ pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Foot
 fn read_header(path: &Path) -> Result<Header, StorageError> {
     let mut bytes = [0; Header::LEN];
     File::open(path).and_then(|mut file| file.read_exact(&mut bytes)).map_err(StorageError::io("read", path))?;
-    Ok(Header::parse(&bytes).map_err(|why| StorageError::Corrupt { file: path.to_owned(), offset: 0, why })?.0)
+    match Header::decode(&bytes) {
+        Ok((header, _)) => Ok(header),
+        Err(error) => Err(StorageError::Corrupt { file: path.to_owned(), offset: 0, why: error.to_string() }),
+    }
 }

@@ -3,13 +3,13 @@
 //! **Invariants**: a length is compared with the rest of the file before memory is allocated for it; the footer
 //! is the last block and nothing follows it; every error names the file and an offset.
 
-use super::format::{BlockHeader, Compression, Footer, Header, Kind, NodeRecord, get_record};
+use super::format::{BlockHeader, Compression, Footer, Header, Kind, NodeRecord, RecordError, decode_record};
 use super::fuzzy_range;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::{Builder, NodeImage};
 use corral_proto::jute::Decoder;
-use corral_proto::{AclList, SessionId};
+use corral_proto::{AclList, JuteError, SessionId};
 use crossbeam::channel::{Sender, bounded};
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -82,7 +82,8 @@ pub fn read(
         let mut state = Contents { header, acls: Vec::new(), blocks: 0, nodes: 0, raw_bytes: 0 };
         loop {
             let block = checked.recv().expect("the last message is an error or the footer")?;
-            if let Some(footer) = state.take(&block, &mut each).map_err(|why| corrupt(block.begins, why))? {
+            let footer = state.take(&block, &mut each).map_err(|error| corrupt(block.begins, error.to_string()))?;
+            if let Some(footer) = footer {
                 let footer = fuzzy_range::widen(path, &header, footer)?;
                 return Ok(Summary { header, footer, blocks: state.blocks, file_bytes: size });
             }
@@ -104,8 +105,24 @@ pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageErr
     Ok(())
 }
 
-fn text(why: impl ToString) -> String {
-    why.to_string()
+/// Why the contents of a block with a valid checksum cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum BlockError {
+    #[error(transparent)]
+    Session(#[from] JuteError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("a node refers to a missing access control list")]
+    MissingAcl,
+    #[error("{0}")]
+    InvalidFooter(&'static str),
+    #[error("the footer does not match the blocks before it")]
+    FooterMismatch,
+    #[error("a block holds more bytes than its records")]
+    TrailingBytes,
+    /// The caller of [`read`] has rejected an item.
+    #[error("{0}")]
+    Rejected(String),
 }
 
 /// A checked block, with its payload uncompressed.
@@ -132,43 +149,39 @@ impl Contents {
         &mut self,
         block: &Block,
         each: &mut impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
-    ) -> Result<Option<Footer>, String> {
+    ) -> Result<Option<Footer>, BlockError> {
         self.blocks += 1;
         let d = &mut Decoder::new(&block.payload);
         match block.kind {
             Kind::Sessions => {
                 for _ in 0..block.count {
-                    let (id, timeout_ms) = (d.long().map_err(text)?, d.int().map_err(text)?);
-                    each(SnapshotItem::Session(SessionId(id), timeout_ms))?;
+                    let id = d.long()?;
+                    let timeout_ms = d.int()?;
+                    each(SnapshotItem::Session(SessionId(id), timeout_ms)).map_err(BlockError::Rejected)?;
                 }
             }
             Kind::Nodes => {
                 for _ in 0..block.count {
-                    match get_record(d).map_err(text)? {
+                    match decode_record(d)? {
                         NodeRecord::Acl(acl) => self.acls.push(acl.encoded().to_vec()),
                         NodeRecord::Node { path, image, acl } => {
-                            let list =
-                                self.acls.get(acl as usize).ok_or("a node refers to a missing access control list")?;
+                            let list = self.acls.get(acl as usize).ok_or(BlockError::MissingAcl)?;
                             let acl = AclList::from_encoded(list).expect("checked when it was read");
                             self.nodes += 1;
-                            each(SnapshotItem::Node(path, NodeImage { acl, ..image }))?;
+                            each(SnapshotItem::Node(path, NodeImage { acl, ..image })).map_err(BlockError::Rejected)?;
                         }
                     }
                 }
             }
             Kind::Footer => {
-                let footer = Footer::parse(&block.payload)?;
+                let footer = Footer::parse(&block.payload).map_err(BlockError::InvalidFooter)?;
                 let belongs =
                     (footer.start, footer.nodes, footer.raw_bytes) == (self.header.start, self.nodes, self.raw_bytes);
-                return if belongs {
-                    Ok(Some(footer))
-                } else {
-                    Err("the footer does not match the blocks before it".into())
-                };
+                return if belongs { Ok(Some(footer)) } else { Err(BlockError::FooterMismatch) };
             }
         }
         self.raw_bytes += block.payload.len() as u64;
-        if d.is_empty() { Ok(None) } else { Err("a block holds more bytes than its records".into()) }
+        if d.is_empty() { Ok(None) } else { Err(BlockError::TrailingBytes) }
     }
 }
 
@@ -218,7 +231,7 @@ impl<R: Read> Source<R> {
         if let Some(version) = Header::other_version(&header) {
             return Err(StorageError::Newer { file: self.path.clone(), version });
         }
-        Header::parse(&header).map_err(|why| self.corrupt(0, why))
+        Header::decode(&header).map_err(|why| self.corrupt(0, why))
     }
 
     /// Sends all blocks up to the footer or the first damaged one. Stops early if the receiver is gone.

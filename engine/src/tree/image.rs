@@ -23,6 +23,34 @@ use corral_proto::{AclList, StatPersisted, TreeDigest};
 
 pub use super::node::NodeImage;
 
+/// Why a replay has not completed a fuzzy image.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PartialTree {
+    /// The log ends inside the image's fuzzy range.
+    #[error("the snapshot holds parts of transactions up to {needed}, but the log ends at {last}")]
+    ShortLog {
+        /// The end of the fuzzy range.
+        needed: Zxid,
+        /// The last transaction that was applied.
+        last: Zxid,
+    },
+    /// Placeholders are left.
+    #[error("{count} nodes have children but were never created, such as {path:?}")]
+    MissingParents {
+        /// Their number.
+        count: usize,
+        /// One of them.
+        path: String,
+    },
+    /// A node has no known ACL.
+    #[error("the snapshot lacks the ACL of the node {path:?}, and no later transaction sets it")]
+    MissingAcl {
+        /// The node.
+        path: String,
+    },
+}
+
 /// [`Tree::walk`] looks at this many slots for each node that it may pass. To skip one takes about as much less time.
 const SLOTS_PER_NODE: usize = 16;
 
@@ -70,37 +98,40 @@ impl Tree {
     /// Checks that the replay has completed a fuzzy image. Only then may the tree be served.
     ///
     /// # Errors
-    /// A description of the missing part.
-    pub fn is_whole(&self) -> Result<(), String> {
+    /// The missing part.
+    pub fn check_whole(&self) -> Result<(), PartialTree> {
         self.has_reached_fuzzy_end()?;
         match self.acls.find(AclList::UNKNOWN).and_then(|acl| self.first_path(|id| self.nodes.rare(id).acl == acl)) {
-            Some(path) => {
-                Err(format!("the snapshot lacks the ACL of the node {path:?}, and no later transaction sets it"))
-            }
+            Some(path) => Err(PartialTree::MissingAcl { path }),
             None => Ok(()),
         }
+    }
+
+    /// Like [`Tree::check_whole`].
+    ///
+    /// # Errors
+    /// The message of the [`PartialTree`].
+    pub fn is_whole(&self) -> Result<(), String> {
+        self.check_whole().map_err(|error| error.to_string())
     }
 
     fn first_path(&self, matches: impl Fn(NodeId) -> bool) -> Option<String> {
         self.nodes.ids_within(0, u32::MAX).find(|id| matches(*id)).map(|id| self.path(id))
     }
 
-    /// Returns true if [`Tree::is_whole`] would fail. It takes constant time.
+    /// Returns true if [`Tree::check_whole`] would fail. It takes constant time.
     pub fn is_partial(&self) -> bool {
         self.last_applied < self.fuzzy_until || self.placeholders > 0 || self.acls.find(AclList::UNKNOWN).is_some()
     }
 
-    /// The part of [`Tree::is_whole`] that also holds while a learner still waits for the transactions after its leader's snapshot.
-    pub(crate) fn has_reached_fuzzy_end(&self) -> Result<(), String> {
+    /// The part of [`Tree::check_whole`] that also holds while a learner still waits for the transactions after its leader's snapshot.
+    pub(crate) fn has_reached_fuzzy_end(&self) -> Result<(), PartialTree> {
         if self.last_applied < self.fuzzy_until {
-            return Err(format!(
-                "the snapshot holds parts of transactions up to {}, but the log ends at {}",
-                self.fuzzy_until, self.last_applied
-            ));
+            return Err(PartialTree::ShortLog { needed: self.fuzzy_until, last: self.last_applied });
         }
         if self.placeholders > 0 {
             let path = self.first_path(|id| self.nodes.rare(id).placeholder).unwrap_or_default();
-            return Err(format!("{} nodes have children but were never created, such as {path:?}", self.placeholders));
+            return Err(PartialTree::MissingParents { count: self.placeholders, path });
         }
         Ok(())
     }
@@ -254,7 +285,7 @@ impl Builder {
     }
 
     /// Ends the image. It holds the transactions up to `start` completely, and parts of those up to `end`.
-    /// `digest` is the tree's digest at `end`, if known. Serve the tree only when [`Tree::is_whole`] succeeds.
+    /// `digest` is the tree's digest at `end`, if known. Serve the tree only when [`Tree::check_whole`] succeeds.
     pub fn finish(mut self, start: Zxid, end: Zxid, digest: Option<TreeDigest>) -> Tree {
         assert!(start <= end, "a walk does not end before it begins");
         self.tree.last_applied = start;
@@ -529,6 +560,7 @@ mod tests {
     fn a_tree_whose_log_is_too_short_is_not_whole() {
         let mut tree = Builder::new(1).finish(Zxid(3), Zxid(5), None);
         assert!(tree.is_whole().unwrap_err().contains("0x5"));
+        assert!(matches!(tree.check_whole(), Err(PartialTree::ShortLog { .. })));
         let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(5), time_ms: 0 };
         tree.apply(&TxnEntry { header, txn: Txn::Error(-101), digest: None }, None);
         assert_eq!(tree.is_whole(), Ok(()));

@@ -55,6 +55,29 @@ impl fmt::Display for Position {
 /// the segment's block size. So the first batch is found even if the header cannot be read.
 pub const FIRST_BATCH: u32 = BlockSize::MAX.bytes() as u32;
 
+/// Why a block is not a valid segment header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SegmentHeaderError {
+    /// There are too few bytes.
+    #[error("the file ends inside the segment header")]
+    Truncated,
+    /// The magic number is wrong.
+    #[error("this is not a segment of a Corral log")]
+    Magic,
+    /// The checksum does not match.
+    #[error("the checksum of the segment header is wrong")]
+    Checksum,
+    /// The header is intact, but has unknown values.
+    #[error("format version {version} with blocks of {block_bytes} bytes is not supported")]
+    Unsupported {
+        /// The format version.
+        version: u32,
+        /// The block size.
+        block_bytes: u32,
+    },
+}
+
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
@@ -95,25 +118,32 @@ impl SegmentHeader {
         Some(u32_at(header, 8)).filter(|version| is_sound && *version != FORMAT_VERSION)
     }
 
-    /// Parses a header block. The error says what is wrong.
-    pub fn parse(block: &[u8]) -> Result<SegmentHeader, String> {
-        let header = block.get(..SEGMENT_HEADER_LEN).ok_or("the file ends inside the segment header")?;
+    /// Decodes a header block.
+    pub fn decode(block: &[u8]) -> Result<SegmentHeader, SegmentHeaderError> {
+        let header = block.get(..SEGMENT_HEADER_LEN).ok_or(SegmentHeaderError::Truncated)?;
         if &header[..8] != SEGMENT_MAGIC {
-            return Err("this is not a segment of a Corral log".to_owned());
+            return Err(SegmentHeaderError::Magic);
         }
         if crc32c::crc32c(&header[..36]) != u32_at(header, 36) {
-            return Err("the checksum of the segment header is wrong".to_owned());
+            return Err(SegmentHeaderError::Checksum);
         }
-        let (version, bytes) = (u32_at(header, 8), u32_at(header, 32));
-        match BlockSize::new(bytes).filter(|_| version == FORMAT_VERSION) {
-            Some(block) => Ok(SegmentHeader {
+
+        let version = u32_at(header, 8);
+        let block_bytes = u32_at(header, 32);
+        match BlockSize::new(block_bytes) {
+            Some(block) if version == FORMAT_VERSION => Ok(SegmentHeader {
                 number: u32_at(header, 12),
                 salt: u64_at(header, 16),
                 size: u64_at(header, 24),
                 block,
             }),
-            None => Err(format!("format version {version} with blocks of {bytes} bytes is not supported")),
+            _ => Err(SegmentHeaderError::Unsupported { version, block_bytes }),
         }
+    }
+
+    /// Like [`SegmentHeader::decode`], with the error as text.
+    pub fn parse(block: &[u8]) -> Result<SegmentHeader, String> {
+        SegmentHeader::decode(block).map_err(|error| error.to_string())
     }
 
     /// The salt of a header that is not valid, as it stands there. A batch that is valid with this salt proves

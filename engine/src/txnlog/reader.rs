@@ -233,7 +233,7 @@ impl OpenSegment {
         if let Some(version) = SegmentHeader::other_version(&block) {
             return Err(StorageError::Newer { file: path, version });
         }
-        let (header, wrong) = match SegmentHeader::parse(&block) {
+        let (header, wrong) = match SegmentHeader::decode(&block) {
             Ok(header) if header.number != number => {
                 let in_header = header.number;
                 (header, Some(format!("the file name says segment {number}, but the header says segment {in_header}")))
@@ -247,13 +247,14 @@ impl OpenSegment {
             Ok(header) => (header, None),
             Err(why) => {
                 let salt = SegmentHeader::salt_as_it_is(&block);
-                (SegmentHeader { number, salt, size: len, block: SegmentHeader::block_as_it_is(&block) }, Some(why))
+                let block = SegmentHeader::block_as_it_is(&block);
+                (SegmentHeader { number, salt, size: len, block }, Some(why.to_string()))
             }
         };
         let len = len.min(end.unwrap_or(SEGMENT_BYTES_MAX)).min(SEGMENT_BYTES_MAX);
         let (is_compacted, file) = (file.is_compacted(), Mutex::new(Some(file)));
         let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
-        if is_compacted && SegmentHeader::parse(&block).is_err() {
+        if is_compacted && SegmentHeader::decode(&block).is_err() {
             segment.infer_header()?;
         }
         Ok((segment, wrong))

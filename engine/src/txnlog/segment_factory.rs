@@ -85,7 +85,7 @@ pub(crate) fn close_as_empty(
     let is_sound = |path: &PathBuf| {
         let mut bytes = [0; FIRST_BATCH as usize];
         let read = File::open(path).and_then(|mut file| file.read_exact(&mut bytes));
-        let header = read.ok().and_then(|()| SegmentHeader::parse(&bytes).ok());
+        let header = read.ok().and_then(|()| SegmentHeader::decode(&bytes).ok());
         header.is_some_and(|header| parse_name(path).is_some_and(|(number, _)| number == header.number))
     };
     let Some(at) = segments.iter().rposition(is_sound) else { return Ok((None, segments)) };

@@ -12,7 +12,7 @@ use super::links::{LINKS_MAX, LinkEvent};
 use super::member::Member;
 use super::peers::{Arrival, Peers};
 use super::replacement::retry_while_full;
-use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnEvent};
+use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -45,7 +45,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         &mut self,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let Some(peers) = &mut self.peers else { return Ok(()) };
         peers.links.poll_streams();
         while let Some(event) = environment.next_peer_event() {
@@ -129,7 +129,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         link: LinkId,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let peers = self.peers.as_mut().expect("only a member of an ensemble has links");
         peers.flush(&mut self.replica, now, link);
         let is_unbegun = peers.links.is_unbegun(link);
@@ -232,7 +232,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Carries out the replica's actions and flushes the links. The disk gets its batch first and writes
     /// while this core sends.
-    pub(super) fn send(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    pub(super) fn send(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         self.execute_actions(now, environment)?;
         let dirty = self.peers.as_mut().map(|peers| peers.links.take_dirty()).unwrap_or_default();
         if !dirty.is_empty() {
@@ -251,11 +251,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         &mut self,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         if self.replica.has_unstored_membership() { self.execute_actions(now, environment) } else { Ok(()) }
     }
 
-    fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         loop {
             if let Some(credentials) = self.replica.take_credentials() {
                 retry_while_full(environment, |_| Ok(credentials.store(&mut self.peers().epochs)))?;
@@ -271,7 +271,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    fn execute(&mut self, now: Now, action: Action, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn execute(
+        &mut self,
+        now: Now,
+        action: Action,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
         match action {
             Action::Send(link, message) => {
                 let is_sync = matches!(message.kind, PacketKind::Diff | PacketKind::Trunc);
@@ -291,7 +296,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
             Action::Listen(port) => {
                 self.peers().links.close_accepted();
-                environment.listen(port)?;
+                environment.listen(port).map_err(TurnError::Listen)?;
             }
             Action::StoreMembership(membership) => {
                 retry_while_full(environment, |environment| Ok(environment.store_membership(&membership)))?
@@ -353,7 +358,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
         let now = environment.now().uptime;
         self.replica.serve(&mut self.exchange.tree.write(), now);
@@ -385,11 +390,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         &mut self,
         link: LinkId,
         make: impl FnOnce(Sender<StreamChunk>, Weak<()>) -> Result<(), String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let (chunks, stream) = bounded(QUEUED_CHUNKS_MAX);
         let wanted = Arc::new(());
         let is_wanted = Arc::downgrade(&wanted);
         self.peers().links.stream(link, stream, wanted);
-        make(chunks, is_wanted)
+        make(chunks, is_wanted).map_err(TurnError::Transfer)
     }
 }

@@ -6,7 +6,7 @@
 //! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write ([`crate::replica`]).
 
 use super::member::OPEN;
-use super::{CoreEnvironment, Member, TurnEvent};
+use super::{CoreEnvironment, Member, TurnError, TurnEvent};
 use crate::budget::BudgetState;
 use crate::replica::Now;
 use crate::stages::LoggedBatch;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Submits the next batch to the disk if the log allows it, and tells the replica whether the disk keeps
     /// up. A leader's learners do not wait for its disk: they are sent what has no place there yet, too.
-    pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         self.store_membership(now, environment)?;
         if self.has_blocking_log_write() {
             self.propose_waiting(environment);
@@ -30,13 +30,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
         let leads = self.leads();
         let (replica, timeline, log) = (&mut self.replica, &mut self.timeline, self.log.as_mut().expect(OPEN));
-        let submitted = log.submit(now.uptime, |batch| {
+        log.submit(now.uptime, |batch| {
             let (last, txns) = (batch.header.last, batch.header.count);
             timeline.submitted(LoggedBatch { last, txns, bytes: batch.bytes.len() }, now.uptime);
             environment.observe(TurnEvent::Submitted(batch.bytes.len()));
             replica.cut(batch.uncut().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
-        });
-        submitted.map_err(|error| error.to_string())?;
+        })?;
         self.propose_waiting(environment);
         let (replica, log) = (&mut self.replica, self.log.as_mut().expect(OPEN));
         let is_behind = leads
@@ -66,7 +65,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Takes completed log writes. An error is final.
-    pub(super) fn complete(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    pub(super) fn complete(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         let (stats, slow) = (&mut self.stats, self.options.slow_sync);
         let log = self.log.as_mut().expect(OPEN);
         let durable = log.complete(|took| {
@@ -79,7 +78,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 );
             }
         });
-        if let Some(durable) = durable.map_err(|error| error.to_string())? {
+        if let Some(durable) = durable? {
             environment.observe(TurnEvent::Durable(durable.upto()));
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);

@@ -103,9 +103,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// come from this process.
     ///
     /// # Errors
-    /// One line for the operator: the directory cannot be read.
-    pub(super) fn begin_maintenance(&mut self) -> Result<(), String> {
-        let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(|error| error.to_string())?;
+    /// The directory cannot be read.
+    pub(super) fn begin_maintenance(&mut self) -> Result<(), StorageError> {
+        let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         let newest = snapshots.first().cloned();
         (self.retention, self.disk_space) = Default::default();
         let start = newest.as_ref().map(|(start, _)| *start);

@@ -155,7 +155,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             no_expiry_before: Duration::ZERO,
             stats: Stats::default(),
         };
-        member.begin_maintenance()?;
+        member.begin_maintenance().map_err(|error| error.to_string())?;
         Ok(member)
     }
 

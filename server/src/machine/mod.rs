@@ -5,7 +5,7 @@
 //! from other cores, submits log batches to the disk (`durability`), applies committed transactions, and carries out those actions.
 //! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
-//! The caller passes in what arrived, runs a turn ([`Machine::turn`]), and sleeps until the next event or
+//! The caller passes in what arrived, runs a turn ([`Machine::run_turn`]), and sleeps until the next event or
 //! [`Machine::deadline`]. It does not sleep while [`Machine::has_work`] returns true. Threads drive the
 //! machine with sockets and a device ([`crate::process`]). The simulator drives it with a simulated network
 //! and disk. Neither has turn logic of its own: everything outside the machine is behind [`CoreEnvironment`],
@@ -26,6 +26,7 @@ mod clients;
 mod deferred;
 mod disk_space;
 mod durability;
+mod error;
 mod exchange;
 mod jobs;
 mod links;
@@ -47,6 +48,7 @@ mod votes;
 
 pub use clients::Clients;
 pub use corral_zab::{PeerPort, half_tick};
+pub use error::TurnError;
 pub use exchange::{CoreExchange, Host};
 pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
 pub use member::{Member, MemberOptions};
@@ -233,8 +235,8 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     /// Does all work of this core except reading from client sockets.
     ///
     /// # Errors
-    /// Returns a one-line message for a fatal error. Nothing is acknowledged after an error.
-    pub fn turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    /// Every error is fatal, and nothing is acknowledged after it.
+    pub fn run_turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         let is_activity_due = now.uptime >= self.next_activity_report;
         if is_activity_due {
             self.next_activity_report = now.uptime + self.activity_interval;
@@ -301,6 +303,14 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         }
         self.continue_shutdown(now, environment);
         Ok(())
+    }
+
+    /// Like [`Machine::run_turn`].
+    ///
+    /// # Errors
+    /// The message of the [`TurnError`].
+    pub fn turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        self.run_turn(now, environment).map_err(|error| error.to_string())
     }
 
     /// The current size and the limit of each buffer for clients and peers.

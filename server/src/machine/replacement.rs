@@ -10,7 +10,7 @@
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
 
 use super::peers::Arrival;
-use super::{CoreEnvironment, Member, MemberOptions, TurnEvent};
+use super::{CoreEnvironment, Member, MemberOptions, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -23,6 +23,7 @@ use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
+use corral_engine::tree::image::PartialTree;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
@@ -39,10 +40,10 @@ const DISK_FULL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duratio
 fn aside<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut() -> Result<R, StorageError> + Send,
-) -> Result<R, String> {
+) -> Result<R, TurnError> {
     retry_while_full(environment, |environment| {
         let mut done = None;
-        environment.run_blocking(&mut || done = Some(work()))?;
+        environment.run_blocking(&mut || done = Some(work())).map_err(TurnError::BlockingJob)?;
         Ok(done.expect("the work was done"))
     })
 }
@@ -51,8 +52,8 @@ fn aside<D: Disk, S, R: Send>(
 /// instead would fetch the whole history again after each restart.
 pub(super) fn retry_while_full<D: Disk, S, R>(
     environment: &mut dyn CoreEnvironment<D, S>,
-    mut work: impl FnMut(&mut dyn CoreEnvironment<D, S>) -> Result<Result<R, StorageError>, String>,
-) -> Result<R, String> {
+    mut work: impl FnMut(&mut dyn CoreEnvironment<D, S>) -> Result<Result<R, StorageError>, TurnError>,
+) -> Result<R, TurnError> {
     let (mut pause, longest) = DISK_FULL_BACKOFF;
     loop {
         match work(environment)? {
@@ -60,14 +61,9 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
                 Probe::HistoryWaitsForSpace.hit();
                 pause = longest.min(2 * pause);
             }
-            done => return done.map_err(error_message),
+            done => return done.map_err(TurnError::Storage),
         }
     }
-}
-
-/// An error as a line for the operator.
-fn error_message(error: StorageError) -> String {
-    error.to_string()
 }
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
@@ -79,7 +75,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         upto: Zxid,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let discards = upto < self.replica.epochs().last;
         if discards && self.was_standalone() {
             return Err(self.standalone_data_refusal());
@@ -99,7 +95,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         } else if discards {
             self.supersede(&segments, environment)?;
         }
-        self.history.release().map_err(error_message)?;
+        self.history.release()?;
 
         let MemberOptions { snapshots, log, .. } = &self.options;
         let cut = aside(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
@@ -125,7 +121,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Builds the tree from the history on the disk, and opens the log again. Returns the end of the log.
-    fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, String> {
+    fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, TurnError> {
         self.free_tree(environment)?;
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
         let mut observer = environment.restore_observer(&log.dir);
@@ -142,15 +138,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Leaves an empty tree in the place of this member's. No client is served, and no job may run.
-    fn free_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn free_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         if mutation::is_on(Mutation::RecoveryKeepsTheOldTree) {
             return Ok(());
         }
         let mut old = Some(std::mem::replace(&mut *self.exchange.tree.write(), Tree::new(self.options.seed)));
-        environment.run_blocking(&mut || {
-            drop(old.take());
-            release_free_memory();
-        })
+        environment
+            .run_blocking(&mut || {
+                drop(old.take());
+                release_free_memory();
+            })
+            .map_err(TurnError::BlockingJob)
     }
 
     /// Makes room for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is complete.
@@ -159,7 +157,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         link: LinkId,
         zxid: Zxid,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
         let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
         let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
@@ -175,7 +173,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         &mut self,
         link: LinkId,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         if self.peers().arrival.take_if(|arrival| arrival.link == link).is_none() {
             return Ok(());
         }
@@ -184,12 +182,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             "the leader's snapshot was not received completely, so this server reloads its own tree from disk"
         );
         self.close_log(environment)?;
-        let (end, last) = (self.restore_tree(environment)?, self.replica.epochs().last);
+        let end = self.restore_tree(environment)?;
+        let last = self.replica.epochs().last;
         if !self.replica.reloaded(environment.now().uptime, end) {
-            return Err(format!(
-                "{}: the log ends with {end}, but it should contain all transactions up to {last}; restart this server",
-                self.options.log.dir.display()
-            ));
+            return Err(TurnError::ShortLog { log_dir: self.options.log.dir.clone(), end, expected: last });
         }
         Ok(())
     }
@@ -201,14 +197,8 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         current == FIRST_AS_MEMBER && last.epoch() == 0 && last > Zxid::ZERO
     }
 
-    fn standalone_data_refusal(&self) -> String {
-        let last = self.replica.epochs().last;
-        let log = self.options.log.dir.display();
-        format!(
-            "{log}: this server had its own data before it became a member, up to {last}, but the leader does not \
-             have it. Nothing was changed. To keep this data, stop the other servers, empty their directories, and \
-             start this server first. To discard it, move it out of the data directories"
-        )
+    fn standalone_data_refusal(&self) -> TurnError {
+        TurnError::StandaloneData { log_dir: self.options.log.dir.clone(), last: self.replica.epochs().last }
     }
 
     /// Replaces the history by the snapshot that has just arrived completely.
@@ -216,7 +206,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         &mut self,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let Arrival { link, decoder, replaced } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let tree = decoder.finish();
@@ -240,7 +230,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         });
         self.close_log(environment)?;
         self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
-        self.history.release().map_err(error_message)?;
+        self.history.release()?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
@@ -263,21 +253,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// This member is about to serve, so it has applied everything of which a leader's snapshot may hold parts.
-    pub(super) fn complete_snapshot(&mut self) -> Result<(), String> {
+    pub(super) fn complete_snapshot(&mut self) -> Result<(), TurnError> {
         if !self.peers().epochs.is_incomplete() {
             return Ok(());
         }
-        let (tree, snapshots) = (self.exchange.tree.read(), &self.options.snapshots);
-        let is_reached = match self.replica.follows() || tree.newest_write() <= tree.last_applied() {
-            true => tree.is_whole(),
-            false => Err("it holds parts of transactions that the log lacks".to_owned()),
-        };
-        is_reached.map_err(|why| {
-            format!(
-                "{}: the leader's snapshot cannot be served: {why}. Repair the data on the other members, and restart this server",
-                snapshots.dir.display()
-            )
-        })?;
+
+        let tree = self.exchange.tree.read();
+        let snapshots = &self.options.snapshots;
+        let partial = |missing| TurnError::PartialSnapshot { snapshot_dir: snapshots.dir.clone(), missing };
+        if !self.replica.follows() && tree.newest_write() > tree.last_applied() {
+            return Err(partial(PartialTree::ShortLog { needed: tree.newest_write(), last: tree.last_applied() }));
+        }
+        tree.check_whole().map_err(partial)?;
+
         let end = tree.last_txn().min(self.replica.durable_upto());
         drop(tree);
         let recorded = fuzzy_range::record(&*snapshots.files, &snapshots.dir, end);
@@ -288,12 +276,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// The newest transaction that this member knows to be committed.
-    fn known_committed(&mut self) -> Result<Zxid, String> {
+    fn known_committed(&mut self) -> Result<Zxid, TurnError> {
         // A leader's snapshot is known to be committed only when this member has served with it.
         if self.peers().epochs.is_incomplete() {
             return Ok(self.served);
         }
-        let snapshots = snapshot::list(&self.options.snapshots.dir).map_err(error_message)?;
+        let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))
     }
 
@@ -305,7 +293,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         is_unrecognized: bool,
         segments: &[PathBuf],
         environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TurnError> {
         let last = self.replica.epochs().last;
         if last == Zxid::ZERO {
             return Ok(());
@@ -350,7 +338,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Keeps hard links to the closed history until they are purged.
-    fn supersede(&mut self, segments: &[PathBuf], environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn supersede(
+        &mut self,
+        segments: &[PathBuf],
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
         let purges = environment.retained_snapshots().is_some();
         let files = &*self.options.log.files;
         let layout = self.history.layout();
@@ -364,7 +356,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let last = self.replica.epochs().last;
         tracing::info!("the log so far, up to {last}, is kept as {} until it is purged", copy.display());
         if !purges {
-            let kept = segment::list(&copy).map_err(error_message)?;
+            let kept = segment::list(&copy)?;
             self.maintenance.superseded.extend(kept.into_iter().map(|(_, path)| path));
         }
         Ok(())
@@ -375,16 +367,20 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     /// Closes the log before the history on the disk is truncated or replaced.
-    fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
+    fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         self.log = None;
         self.maintenance.forget_high_water_mark();
         self.scrubbing.reset();
         environment.cancel_jobs(&mut self.history);
-        self.history.check_directories().map_err(error_message)
+        self.history.check_directories().map_err(TurnError::Storage)
     }
 
-    fn open_log(&mut self, recovered: &Recovered, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        self.log = Some(environment.open_log(&self.options.log, recovered)?);
-        self.begin_maintenance()
+    fn open_log(
+        &mut self,
+        recovered: &Recovered,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
+        self.log = Some(environment.open_log(&self.options.log, recovered).map_err(TurnError::OpenLog)?);
+        Ok(self.begin_maintenance()?)
     }
 }

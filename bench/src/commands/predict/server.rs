@@ -250,7 +250,7 @@ impl Server {
         if outside.learners.front().is_some_and(|(at, _)| *at <= clock.now()) {
             machine.learner_waiting();
         }
-        machine.turn(started, outside)?;
+        machine.run_turn(started, outside).map_err(|error| error.to_string())?;
         // A real server has a thread that makes segments ahead of need.
         let before = outside.disk.file_bytes();
         while outside.maker.step(&mut outside.factory) {}

@@ -189,7 +189,7 @@ impl Core {
             }
             self.environment.conns.resume_reads(&mut self.machine, now);
             self.advance_logins(now);
-            self.machine.turn(now, &mut self.environment)?;
+            self.machine.run_turn(now, &mut self.environment).map_err(|error| error.to_string())?;
             let reported = self.report();
             self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
             self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);

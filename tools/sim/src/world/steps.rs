@@ -11,7 +11,7 @@ use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_proto::peer::PeerState;
-use corral_server::machine::{Job, JobEvent, Machine, Member as Voter};
+use corral_server::machine::{Job, JobEvent, Machine, Member as Voter, TurnError};
 use std::sync::atomic::AtomicBool;
 
 /// The time of one operation on a file or its name.
@@ -86,7 +86,7 @@ impl World {
             changes_history: false,
             elsewhere: 0,
         };
-        let outcome = account.run(|| machine.turn(now, &mut environment));
+        let outcome = account.run(|| machine.run_turn(now, &mut environment));
         let is_interrupted = environment.world.end_operation(index);
         if is_interrupted || outcome.is_err() {
             self.now = began;
@@ -161,7 +161,7 @@ impl World {
     }
 
     /// A process stops with an error, which is allowed only if its disk is full or damaged. It is restarted later.
-    fn stops(&mut self, index: usize, why: &str) {
+    fn stops(&mut self, index: usize, why: &TurnError) {
         let member = &self.members[index];
         assert!(member.sim_disk.is_full() || member.is_lost, "R5: server {} cannot go on: {why}", index + 1);
         self.trace(Some(index), || format!("cannot go on: {why}"));
