@@ -1,0 +1,75 @@
+# shellcheck shell=bash
+# Debian's ZooKeeper requires SASL through its `environment` file. The guide's commands replace it with Corral, and the
+# data and the authentication outlive an upgrade and a purge of the old package.
+
+old_config=/etc/zookeeper/conf
+login_module=org.apache.zookeeper.server.auth.DigestLoginModule
+
+# with_password PASSWORD COMMAND...
+with_password() {
+  echo "Client { $login_module required username=\"app\" password=\"$1\"; };" >client.conf
+  CLIENT_JVMFLAGS=-Djava.security.auth.login.config=$PWD/client.conf "${@:2}"
+}
+
+install_zookeeper() {
+  dpkg --install /opt/zookeeper_*.deb
+
+  sed -i 's,^dataDir=.*,dataDir=/var/lib/zookeeper,' "$old_config/zoo.cfg"
+  printf '%s\n' preAllocSize=1024 admin.enableServer=false \
+    authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider >>"$old_config/zoo.cfg"
+  echo "Server { $login_module required user_app=\"example\"; };" >"$old_config/jaas.conf"
+
+  local flags=(
+    -XX:TieredStopAtLevel=1
+    -Dzookeeper.sessionRequireClientSASLAuth=true
+    "-Djava.security.auth.login.config=$old_config/jaas.conf"
+  )
+  sed -i "s,^JAVA_OPTS=.*,JAVA_OPTS=\"${flags[*]}\"," "$old_config/environment"
+
+  dpkg --install /opt/zookeeperd_*.deb
+  eventually with_password example cli ls /
+}
+
+# check_service STAGE
+check_service() {
+  check "$1: the data is intact" with_password example has_node /n10
+  check "$1: the ACL admits its user" with_password example has_node /private
+  check "$1: a client without a login is refused" exits_with 1 cli create /anonymous x
+  check "$1: a wrong password is refused" exits_with 1 with_password wrong cli create /impostor x
+  check "$1: a client with a login can write" with_password example cli create "/$1" x
+}
+
+main() {
+  local stage
+  install_package
+  install_zookeeper
+  with_password example create_nodes 10
+  with_password example cli create /private x sasl:app:cdrwa
+  check_service original
+
+  capture check.txt with_password example corral-tool migrate --check 127.0.0.1:2181 --config "$old_config/zoo.cfg"
+  check "the check sees the flags of the process" contains check.txt sessionRequireClientSASLAuth
+
+  guide_commands migration.md 'Migration in place' >migrate.sh
+  sh -e migrate.sh
+  service_log
+  check "ZooKeeper has stopped" exits_with 1 pgrep --exact java
+  check_service migrated
+
+  dpkg --install /opt/zookeeper*.deb
+  systemctl restart corral
+  check_service upgraded
+
+  # The guide permits the purge once no file in /etc/corral refers to the old package's directories.
+  install -g corral -m 640 "$old_config/jaas.conf" /etc/corral/
+  sed -i "s,$old_config/jaas.conf,/etc/corral/jaas.conf," /etc/corral/environment
+  dpkg --purge zookeeperd zookeeper
+  check "the purge has deleted the old directory" test ! -e /var/lib/zookeeper
+
+  systemctl restart corral
+  service_log
+  check_service purged
+  for stage in original migrated upgraded; do
+    check "the write of the stage '$stage' has survived" with_password example has_node "/$stage"
+  done
+}
