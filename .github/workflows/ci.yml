@@ -23,7 +23,7 @@ jobs:
       matrix:
         script: >-
           ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["run"]' ||
-          '["full interop", "full operations", "full tools", "full packages", "full linux-5.10", "full linux-6.1", "full linux-6.12", "full systemd", "full scale", "full seeds", "full models", "full fuzz", "full api", "full upgrade", "full convert", "full timing", "full verdicts"]') }}
+          '["full interop", "full operations", "full tools", "full packages", "full linux-5.10", "full linux-6.1", "full linux-6.12", "full systemd", "full arm64", "full scale", "full seeds", "full models", "full fuzz", "full api", "full upgrade", "full convert", "full timing", "full verdicts"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # The tests need Debian's packages, and privileges for network namespaces, loop devices and io_uring.
@@ -38,6 +38,8 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
+      - run: rustup target add aarch64-unknown-linux-gnu
+        if: matrix.script == 'full arm64'
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
