@@ -6,7 +6,7 @@
 
 use super::admin::Admin;
 use super::roll::Target;
-use super::view::{ANSWER, Counts, View};
+use super::view::{ANSWER, Counts, View, try_session};
 use crate::failure::Failure;
 use crate::http::Route;
 use clap::Args;
@@ -326,6 +326,10 @@ impl Target for Local {
 
     fn counts(&self) -> Counts {
         Counts::query(self.member.client)
+    }
+
+    fn accepts_sessions(&self) -> bool {
+        try_session(self.member.client).is_ok()
     }
 
     fn admin(&self) -> Result<Admin, String> {

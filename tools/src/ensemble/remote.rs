@@ -7,7 +7,7 @@
 
 use super::admin::Admin;
 use super::roll::Target;
-use super::view::{ANSWER, Counts, View};
+use super::view::{ANSWER, Counts, View, try_session};
 use crate::http::Route;
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;
@@ -116,6 +116,10 @@ impl Target for Remote {
     fn counts(&self) -> Counts {
         // The address that answers to `srvr` is the one to ask.
         self.first(|server| View::query(server).map(|_| Counts::query(server))).unwrap_or_default()
+    }
+
+    fn accepts_sessions(&self) -> bool {
+        self.first(|server| try_session(server)).is_ok()
     }
 
     fn admin(&self) -> Result<Admin, String> {

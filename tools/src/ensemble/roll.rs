@@ -27,6 +27,9 @@ pub(super) trait Target {
     /// Asks it how many members it counts.
     fn counts(&self) -> Counts;
 
+    /// Returns true if a client can open a session on it.
+    fn accepts_sessions(&self) -> bool;
+
     /// Its admin server.
     ///
     /// # Errors

@@ -39,9 +39,11 @@ pub(super) fn spread(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let Some(first) = settle(members, before.map_or(0, |before| before.iter().sum())) else { return Ok(()) };
+    let leader_serves = leader_serves(members, &first);
+
     let (mut now, mut problem) = (first.clone(), None);
     for _ in 0..ROUNDS {
-        let shares = shares(&now);
+        let shares = shares(&now, leader_serves);
         if shares.iter().all(|share| *share == 0) {
             break;
         }
@@ -70,14 +72,22 @@ pub(super) fn spread(
     }
 }
 
+/// Returns false for `leaderServes=no`. A leader also has no clients if all have reconnected elsewhere after its election.
+fn leader_serves(members: &[Box<dyn Target>], views: &[View]) -> bool {
+    // Without any clients there is nothing to rebalance, so no session is opened.
+    let has_clients = views.iter().any(|view| view.clients > 0);
+    let leader = members.iter().zip(views).find(|(_, view)| view.mode == "leader");
+    has_clients && leader.is_some_and(|(member, view)| view.clients > 0 || member.accepts_sessions())
+}
+
 /// The share of its connections that each member has to close, in percent. All are 0 if no member has too few clients.
 ///
 /// Of `n` members, the one with fewest clients has `least`. A client that is sent away goes to each of the others equally often.
 /// Then all have the same number if each member sends away `(n - 1) / n` of what it has more than `least`.
-fn shares(views: &[View]) -> Vec<u64> {
-    // A leader without clients takes none (`leaderServes=no`). Observers serve clients of their own.
+fn shares(views: &[View], leader_serves: bool) -> Vec<u64> {
+    // Observers serve clients of their own.
     let takes = |view: &View| match view.mode.as_str() {
-        "leader" => view.clients > 0,
+        "leader" => leader_serves,
         mode => mode == "follower",
     };
     let taking: Vec<u64> = views.iter().filter(|view| takes(view)).map(|view| view.clients).collect();
@@ -132,8 +142,12 @@ mod tests {
     use super::*;
 
     fn shares_of(members: &[(&str, u64)]) -> Vec<u64> {
+        shares(&views(members), true)
+    }
+
+    fn views(members: &[(&str, u64)]) -> Vec<View> {
         let view = |(mode, clients): &(&str, u64)| View { mode: (*mode).to_owned(), zxid: 0, clients: *clients };
-        shares(&members.iter().map(view).collect::<Vec<_>>())
+        members.iter().map(view).collect()
     }
 
     #[test]
@@ -147,8 +161,10 @@ mod tests {
 
     #[test]
     fn only_members_that_take_the_same_clients_count() {
-        assert_eq!(shares_of(&[("leader", 0), ("follower", 10), ("follower", 10)]), [0, 0, 0]);
-        assert_eq!(shares_of(&[("leader", 0), ("follower", 20), ("follower", 0)]), [0, 50, 0]);
+        let idle_leader = views(&[("leader", 0), ("follower", 10), ("follower", 10)]);
+        assert_eq!(shares(&idle_leader, true), [0, 66, 66]);
+        assert_eq!(shares(&idle_leader, false), [0, 0, 0]);
+        assert_eq!(shares(&views(&[("leader", 0), ("follower", 20), ("follower", 0)]), false), [0, 50, 0]);
         assert_eq!(shares_of(&[("leader", 9), ("follower", 9), ("observer", 0), ("observer", 90)]), [0; 4]);
     }
 }

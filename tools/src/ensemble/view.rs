@@ -6,12 +6,14 @@
 //! **Not here**: what follows from it ([`super::roll`]).
 
 use corral_net::Endpoint;
-use corral_net::client::four_letter_word;
+use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_net::srvr::Srvr;
 use std::time::Duration;
 
 /// Timeout of a four-letter word.
 pub(super) const ANSWER: Duration = Duration::from_secs(2);
+/// Opening a session takes longer, because it needs a commit.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A member that serves clients as a part of an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +61,17 @@ impl View {
     pub(super) fn last_txn(&self) -> u64 {
         if self.zxid.trailing_zeros() >= 32 { 0 } else { self.zxid }
     }
+}
+
+/// Opens a session and closes it. No four-letter word that is allowed by default shows `leaderServes=no`.
+///
+/// # Errors
+/// Why the server has not granted the session.
+pub(super) fn try_session(server: impl Into<Endpoint>) -> Result<(), String> {
+    let client = BlockingClient::connect(server, Session::new(SESSION_TIMEOUT), SESSION_TIMEOUT);
+    // If closing fails, the session expires.
+    let _ = client.map_err(|error| error.to_string())?.close();
+    Ok(())
 }
 
 /// What `mntr` says about the members. Only a leader counts them.

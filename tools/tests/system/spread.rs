@@ -88,3 +88,19 @@ fn clients_are_spread_over_the_members_again() {
     let over_command = over_command.expect_success();
     assert!(is_even(&after_spread), "{over_command}{after_spread:?}");
 }
+
+/// Regression: every leader without clients was taken for one with `leaderServes=no`.
+#[test]
+fn a_leader_without_clients_gets_some_unless_it_refuses_them() {
+    for (setting, is_unbalanced) in [("leaderServes=yes", true), ("leaderServes=no", false)] {
+        let ensemble = LocalEnsemble::start(Kind::Corral, &["-o", setting]);
+        let mut followers = ensemble.addresses();
+        followers.retain(|address| four_letter_word(*address, "srvr", WAIT_MAX).unwrap().contains("Mode: follower"));
+        let _clients: Vec<Writer> = (0..12).map(|client| Writer::new(vec![followers[client % 2]])).collect();
+
+        // No admin server is at that port, so the tool reports its attempt and no client moves.
+        let port = ensemble.address(1).port().to_string();
+        let printed = ensemble.remote(&["spread"], &["--admin-port", &port]).expect_success();
+        assert_eq!(printed.contains("were not rebalanced"), is_unbalanced, "{setting}: {printed}");
+    }
+}
