@@ -233,7 +233,9 @@ fn a_worker_without_the_credentials_of_the_others_says_so() {
 fn malformed_credentials_are_not_echoed() {
     let (server, _dir) = server(&[]);
     let workers = format!("load --hosts {0} --workers 1 --coordinate {0} --coordinate-auth", server.address);
-    for command in ["load --auth", "replay file --auth", &workers] {
+    let with_space =
+        ["load --auth user", "load --auth=user:", "replay file --auth user:two", "load --coordinate-auth user"];
+    for command in ["load --auth", "replay file --auth", &workers].into_iter().chain(with_space) {
         let output = bench(&format!("{command} s3cret")).output().unwrap();
         let printed = text(&output.stderr);
         assert_eq!(output.status.code(), Some(2));

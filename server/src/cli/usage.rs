@@ -1,6 +1,6 @@
 //! Prints the help text or a command-line error for Corral's programs.
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use std::io::Write as _;
 use std::process::ExitCode;
 
@@ -8,6 +8,12 @@ use std::process::ExitCode;
 /// it. Returns the exit code: 2 after an error.
 pub fn explain(program: &str, error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
+    let arguments: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    if let Some(option) = option_with_split_credentials(error, &arguments) {
+        eprintln!("{program}: invalid argument after {option}: expected USER:PASSWORD as one word (see --help)");
+        return ExitCode::from(2);
+    }
+
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             // The reader may have closed the pipe already.
@@ -23,4 +29,27 @@ pub fn explain(program: &str, error: &clap::Error) -> ExitCode {
         }
     }
     ExitCode::from(2)
+}
+
+/// The option, such as `--auth`, whose password `error` may quote because a space has made it a separate argument.
+fn option_with_split_credentials<'a>(error: &clap::Error, arguments: &'a [String]) -> Option<&'a str> {
+    let quoted = [ContextKind::InvalidValue, ContextKind::InvalidArg].into_iter().find_map(|kind| error.get(kind))?;
+    let quoted = Some(quoted.to_string()).filter(|quoted| !quoted.is_empty())?;
+
+    let mut words = arguments.iter();
+    while let Some(word) = words.next() {
+        let option = word.split('=').next()?;
+        if !option.starts_with("--") || !option.ends_with("-auth") {
+            continue;
+        }
+
+        let value = if word.contains('=') { word } else { words.next()? };
+        let has_password = value.trim_end_matches(':').contains(':');
+        let mut following = words.clone().take_while(|word| !has_password || !word.starts_with("--"));
+        // Clap quotes only the beginning of a word that looks like an option.
+        if following.any(|word| word.starts_with(&quoted)) {
+            return Some(option);
+        }
+    }
+    None
 }
