@@ -21,6 +21,7 @@ use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
+use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -186,28 +187,48 @@ fn package_warnings(config: &config::Config) -> Vec<String> {
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
     let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
-    launch.warnings.iter().chain(&warnings).for_each(|warning| println!("warning: {}", launch.attribute(warning)));
-    errors.iter().for_each(|error| println!("error: {}", launch.attribute(&error.to_string())));
-    let is_good = match config::load_in(&launch.environment, file, settings, defaults)
-        .inspect(|(config, _)| path_warnings(config).iter().for_each(|warning| println!("warning: {warning}")))
-        .map(|(config, _)| {
-            launch.check(&config)?.iter().for_each(|warning| println!("warning: {warning}"));
-            security::check(&config).map_err(|error| error.to_string())
-        }) {
-        Ok(Ok(summary)) => {
-            summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
-            summary.lines.iter().for_each(|line| println!("{}", launch.attribute(line)));
-            println!("ok");
-            true
-        }
-        Ok(Err(error)) => {
-            println!("error: {error}");
-            false
-        }
-        // It was printed before.
-        Err(_) => false,
+    for warning in launch.warnings.iter().chain(&warnings) {
+        print_line(&format!("warning: {}", launch.attribute(warning)));
+    }
+    for error in &errors {
+        print_line(&format!("error: {}", launch.attribute(&error.to_string())));
+    }
+
+    // An error here is among those that were just printed.
+    let Ok((config, _)) = config::load_in(&launch.environment, file, settings, defaults) else {
+        return ExitCode::from(2);
     };
-    ExitCode::from(if is_good { 0 } else { 2 })
+    if let Err(error) = check_files(launch, &config) {
+        print_line(&format!("error: {error}"));
+        return ExitCode::from(2);
+    }
+
+    print_line("ok");
+    ExitCode::SUCCESS
+}
+
+/// Checks the directories and credentials that a valid configuration names, and prints its security settings.
+fn check_files(launch: &Launch, config: &config::Config) -> Result<(), String> {
+    print_warnings(&path_warnings(config));
+    print_warnings(&launch.check(config)?);
+
+    let summary = security::check(config).map_err(|error| error.to_string())?;
+    print_warnings(&summary.warnings);
+    for line in &summary.lines {
+        print_line(&launch.attribute(line));
+    }
+    Ok(())
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        print_line(&format!("warning: {warning}"));
+    }
+}
+
+/// Ignores errors, because a reader such as `head` may close the pipe. The exit code still has the result.
+fn print_line(line: &str) {
+    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Raises the soft limit of open files and connections to the hard limit of the system.

@@ -11,7 +11,7 @@
 //! [`super::client`]).
 
 use super::old_package::{self, JAVA_OPTS};
-use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Word};
+use super::shell::{OUTPUT, Shell, UNKNOWN, Unsupported, Value, Word};
 use super::{ConfigError, Environment, Origin, Setting};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -77,6 +77,9 @@ pub(super) struct JavaFlags {
     pub(super) properties: Vec<Setting>,
     /// A JAAS file that is named only in a variable which the scripts do not pass on, such as `KAFKA_OPTS`.
     pub(super) stray_jaas: Option<Setting>,
+    /// The warnings about flags of Debian's package that ZooKeeper may have applied, but that are not in `properties`.
+    pub(super) skipped: Vec<String>,
+    /// All other warnings.
     pub(super) warnings: Vec<String>,
 }
 
@@ -111,6 +114,10 @@ impl JavaFlags {
         for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {
             flags.take(side, word, environment)?;
         }
+        flags.find_unset_variables(&shell, &passed);
+
+        // Only the package's skipped flags are kept apart.
+        flags.warnings.append(&mut flags.skipped);
         flags.find_strays(side, &shell, &passed);
         Ok(flags)
     }
@@ -123,7 +130,8 @@ impl JavaFlags {
     ) -> JavaFlags {
         let side = Side::Server;
         let (own, other) = side.variables();
-        let passed = [JAVA_OPTS, own, "JVMFLAGS"];
+        // systemd exports every variable of an environment file, so the JVM's own need no `export`.
+        let passed = [OF_JVM[0], OF_JVM[1], JAVA_OPTS, own, "JVMFLAGS", OF_JVM[2]];
 
         let mut shell = Shell::new(environment, read);
         for name in passed.into_iter().chain([other]) {
@@ -147,12 +155,13 @@ impl JavaFlags {
             errors.extend(flags.judge(side, doubt).err());
         }
 
-        let words = passed.iter().flat_map(|name| shell.get(name).words(*name == JAVA_OPTS));
+        let words = passed.iter().flat_map(|name| shell.get(name).words(*name == JAVA_OPTS || OF_JVM.contains(name)));
         for word in without_copies(words.collect()) {
             errors.extend(flags.take(side, word, environment).err());
         }
 
-        flags.warnings.extend(errors.iter().map(old_package::skipped));
+        flags.skipped.extend(errors.iter().map(old_package::skipped));
+        flags.find_unset_variables(&shell, &passed);
         flags.find_strays(side, &shell, &passed);
         flags
     }
@@ -172,14 +181,49 @@ impl JavaFlags {
                 Err(error(location, format!("{name} is set in a line that is not understood; {advice}")))
             }),
             Unsupported::Opaque(location) => {
-                self.warnings.push(format!("{location}: any flags that this line sets are ignored; {advice}"));
+                self.skipped.push(format!("{location}: any flags that this line sets are ignored; {advice}"));
+                Ok(())
+            }
+            Unsupported::MissingScript(location) => {
+                let why =
+                    "the included script does not exist, so its flags are missing; restore it, or delete this line";
+                self.skipped.push(format!("{location}: {why}"));
                 Ok(())
             }
         }
     }
 
+    /// Warns of unset variables among the flags. ZooKeeper's service may have set them.
+    fn find_unset_variables(&mut self, shell: &Shell<'_>, passed: &[&str]) {
+        let mut locations = BTreeSet::new();
+        for name in passed {
+            locations.extend(shell.get(name).unset_variables());
+        }
+
+        for location in locations {
+            let why = "a variable among the flags is not set, so its flags are missing; write them here, or remove it";
+            self.skipped.push(format!("{location}: {why}"));
+        }
+    }
+
     /// Takes one argument of Java.
-    fn take(
+    fn take(&mut self, side: Side, word: Word, environment: &Environment) -> Result<(), ConfigError> {
+        let Some(space) = word.text.chars().find(|c| c.is_whitespace() && !c.is_ascii()) else {
+            return self.parse_argument(side, word, environment);
+        };
+
+        // It looks like an ordinary space, so any other message about this argument would be misleading.
+        let why =
+            format!("the Unicode space U+{:04X} does not separate flags; use an ordinary space", u32::from(space));
+        let problem = error(&word.location, why);
+        if self.parse_argument(side, word, environment).is_err() {
+            return Err(problem);
+        }
+        self.skipped.push(problem.to_string());
+        Ok(())
+    }
+
+    fn parse_argument(
         &mut self,
         side: Side,
         Word { text, location, doubt }: Word,
@@ -195,13 +239,15 @@ impl JavaFlags {
                 ));
             }
             if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") {
-                self.warnings
+                self.skipped
                     .push(format!("{location}: flags from a command or another file are not read; write them here"));
+            } else if let Some(name) = side.mentioned(word) {
+                self.skipped.push(format!("{location}: {name} is a part of another flag; put a space before it"));
             }
             return Ok(());
         };
         let (key, (_, value)) = (name_in(flag), flag.split_once('=').unwrap_or_default());
-        self.warnings.extend(java_only(key, value, environment).map(|why| format!("{location}: {key} {why}")));
+        self.warnings.extend(why_java_only(key, value, environment).map(|why| format!("{location}: {key} {why}")));
         if let Some(name) = side.mentioned(value) {
             return Err(error(&location, format!("{name} is a part of the value of {key}; put a space before it")));
         }
@@ -216,7 +262,7 @@ impl JavaFlags {
                 return Err(error(&location, format!("{name} is not followed by =; correct it")));
             }
             (Some(_), None) if flag.starts_with([UNKNOWN, OUTPUT]) => {
-                self.warnings
+                self.skipped
                     .push(format!("{location}: ignoring a property whose name cannot be determined; spell it out"));
             }
             (None, _) if is_whole => {
@@ -273,8 +319,10 @@ fn without_copies(mut words: Vec<Word>) -> Vec<Word> {
 }
 
 /// Why a property with which Java itself restricts TLS or Kerberos has no effect. `None` for any other property.
-fn java_only(key: &str, value: &str, environment: &Environment) -> Option<String> {
+pub fn why_java_only(key: &str, value: &str, environment: &Environment) -> Option<String> {
     let advice = match key {
+        // ZooKeeper sets this by itself, and Corral never renegotiates.
+        "jdk.tls.rejectClientInitiatedRenegotiation" if value == "true" => return None,
         "java.security.krb5.conf"
             if value == environment.get("KRB5_CONFIG").map_or("/etc/krb5.conf", String::as_str) =>
         {
@@ -287,6 +335,11 @@ fn java_only(key: &str, value: &str, environment: &Environment) -> Option<String
         _ => return None,
     };
     Some(format!("is for Java only, and has no effect; {advice}"))
+}
+
+/// Splits the value of one of the JVM's own variables, such as `JAVA_TOOL_OPTIONS`, into arguments.
+pub fn split_jvm_options(text: &str) -> Vec<String> {
+    Value::new(text, &"".into()).words(true).into_iter().map(|word| word.text).collect()
 }
 
 fn error(location: &str, why: String) -> ConfigError {

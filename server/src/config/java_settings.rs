@@ -29,6 +29,8 @@ pub(super) struct Merged {
     pub(super) settings: Vec<Setting>,
     /// What `${name}` stands for in the JAAS file.
     pub(super) properties: BTreeMap<String, String>,
+    /// See [`JavaFlags::skipped`].
+    pub(super) skipped: Vec<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -59,7 +61,7 @@ pub(super) fn merge(
     }
 
     let properties = flags.for_jaas(environment);
-    let JavaFlags { properties: mut given, stray_jaas, mut warnings } = flags;
+    let JavaFlags { properties: mut given, stray_jaas, skipped, mut warnings } = flags;
     if let Some(stray) = stray_jaas.filter(|_| !properties.contains_key(JAAS)) {
         let why =
             "is in a variable that ZooKeeper's scripts do not pass on; it is used, but move it to SERVER_JVMFLAGS";
@@ -99,46 +101,64 @@ pub(super) fn merge(
     }
     let (of_command_line, of_file): (Vec<_>, Vec<_>) =
         settings.into_iter().partition(|it| it.origin == Origin::CommandLine);
-    Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, warnings })
+    Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, skipped, warnings })
 }
 
 /// Adds the flags of Debian's package as the weakest source. Its files may be stale, so they only fill in what is set
 /// nowhere else, and only the keys of [`FROM_PACKAGE`].
 fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Setting]) {
     flags.warnings.extend(package.warnings);
+    flags.skipped.extend(package.skipped);
 
     if let Some(stray) = package.stray_jaas {
         let why = format!("{JAAS} is in a variable that does not reach Java; move it to JAVA_OPTS, or delete it");
-        flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: stray.origin, why }));
+        flags.skipped.push(old_package::skipped(&ConfigError::Syntax { origin: stray.origin, why }));
     }
 
-    let mut added = Vec::new();
-    for flag in package.properties {
-        let key = if flag.key == JAAS { "sasl.jaasFile" } else { flag.key.trim_start_matches("zookeeper.") };
-        let in_flags = flags.stray_jaas.iter().chain(&flags.properties).rfind(|other| other.key == flag.key);
-        let in_settings = settings.iter().rfind(|other| other.key == key);
+    let configured = |key: &str| {
+        let all_flags = flags.stray_jaas.iter().chain(&flags.properties);
+        let in_flags = all_flags.filter(|flag| is_of_zookeeper(&flag.key)).rfind(|flag| key_of(flag) == key);
+        settings.iter().rfind(|setting| setting.key == key).or(in_flags)
+    };
+    let is_on = |setting: &Setting| setting.value.eq_ignore_ascii_case("true");
+    let lists_sasl = |setting: &Setting| setting.value.split(',').any(|scheme| scheme.trim() == "sasl");
+    let enforces_other_schemes = configured("enforce.auth.enabled").is_some_and(is_on)
+        && configured("enforce.auth.schemes").is_some_and(|schemes| !lists_sasl(schemes));
 
-        if let Some(other) = in_settings.or(in_flags) {
+    let mut added = Vec::new();
+    for flag in &package.properties {
+        let key = key_of(flag);
+        let origin = flag.origin.clone();
+
+        if let Some(other) = configured(key) {
             if other.value != flag.value {
-                flags.warnings.push(format!("{}: {key} has no effect, because {} sets it", flag.origin, other.origin));
+                flags.warnings.push(format!("{origin}: {key} has no effect, because {} sets it", other.origin));
             }
+        } else if key == "sessionRequireClientSASLAuth" && is_on(flag) && enforces_other_schemes {
+            // An old password would admit a client that needs a certificate today.
+            let why = format!("{key} would override enforce.auth.schemes; if it is still wanted, set it in zoo.cfg");
+            flags.skipped.push(old_package::skipped(&ConfigError::Syntax { origin, why }));
         } else if is_of_zookeeper(&flag.key) && is_misspelt_security_key(key) {
-            let error =
-                ConfigError::UnknownKey { origin: flag.origin, key: key.to_owned(), nearest: keys::nearest(key) };
-            flags.warnings.push(old_package::skipped(&error));
+            let error = ConfigError::UnknownKey { origin, key: key.to_owned(), nearest: keys::nearest(key) };
+            flags.skipped.push(old_package::skipped(&error));
         } else if must_be_in_zoo_cfg(key) {
             let why = format!("{key} is not taken from this file; if it is still wanted, set it in zoo.cfg");
-            flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
+            flags.skipped.push(old_package::skipped(&ConfigError::Syntax { origin, why }));
         } else if !security::is_security_key(key)
             && keys::find(key).is_some_and(|known| known.kind.wrong(&flag.value).is_some())
         {
             let why = format!("{key} has an invalid value; correct it");
-            flags.warnings.push(old_package::skipped(&ConfigError::Syntax { origin: flag.origin, why }));
+            flags.skipped.push(old_package::skipped(&ConfigError::Syntax { origin, why }));
         } else {
-            added.push(flag);
+            added.push(flag.clone());
         }
     }
-    flags.properties.extend(added);
+    flags.properties.splice(..0, added);
+}
+
+/// The key in `zoo.cfg` that corresponds to a property.
+fn key_of(flag: &Setting) -> &str {
+    if flag.key == JAAS { "sasl.jaasFile" } else { flag.key.strip_prefix("zookeeper.").unwrap_or(&flag.key) }
 }
 
 /// The beginnings of the keys that the package's files may set: those that require authentication, and sizes. Any other

@@ -36,7 +36,7 @@ pub fn load_in(
     if let Some(jaas) = &mut config.jaas {
         jaas.properties = merged.properties;
     }
-    Ok((config, [dropped, merged.warnings, warnings].concat()))
+    Ok((config, [dropped, merged.skipped, merged.warnings, warnings].concat()))
 }
 
 /// All settings, those of the command line last.
@@ -94,24 +94,58 @@ pub fn check_settings_in(
     defaults: &Defaults,
     read: impl Fn(&Path) -> io::Result<String>,
 ) -> (Vec<ConfigError>, Vec<String>) {
-    let (mut settings, of_flags, mut errors) = match java_settings::merge(settings.clone(), path, environment, &read) {
-        Ok(merged) => (merged.settings, merged.warnings, Vec::new()),
-        Err(error) => (settings, Vec::new(), vec![error]),
-    };
+    let review = review_settings(environment, settings, path, defaults, read);
+    (review.errors, [review.skipped_flags, review.warnings].concat())
+}
+
+/// The problems of a configuration, by severity.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Review {
+    /// A server does not start with these.
+    pub errors: Vec<ConfigError>,
+    /// Warnings about flags in the files of Debian's package that ZooKeeper may have applied, but Corral does not.
+    pub skipped_flags: Vec<String>,
+    /// All other warnings.
+    pub warnings: Vec<String>,
+}
+
+/// Like [`check_settings_in`], but keeps the two kinds of warnings apart.
+pub fn review_settings(
+    environment: &Environment,
+    mut settings: Vec<Setting>,
+    path: Option<&Path>,
+    defaults: &Defaults,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Review {
+    let mut review = Review::default();
+    match java_settings::merge(settings.clone(), path, environment, &read) {
+        Ok(merged) => {
+            settings = merged.settings;
+            review.skipped_flags = merged.skipped;
+            review.warnings = merged.warnings;
+        }
+        Err(error) => review.errors.push(error),
+    }
+
     loop {
         let error = match resolve::resolve(settings.clone(), path, defaults, &read) {
-            Ok((_, warnings)) => return (errors, [of_flags, warnings].concat()),
+            Ok((_, warnings)) => {
+                review.warnings.extend(warnings);
+                return review;
+            }
             Err(error) => error,
         };
         // A key that was removed here is not missing, whatever its spelling.
-        let was_removed = matches!(&error, ConfigError::Missing { key, .. } if errors.iter().any(|it| it.means(key)));
+        let was_removed =
+            matches!(&error, ConfigError::Missing { key, .. } if review.errors.iter().any(|it| it.means(key)));
         let count = settings.len();
         settings.retain(|setting| error.key() != Some(&setting.key));
         if !was_removed {
-            errors.push(error);
+            review.errors.push(error);
         }
         if settings.len() == count {
-            return (errors, of_flags);
+            return review;
         }
     }
 }

@@ -52,7 +52,8 @@ pub(crate) use dropped_voters::check_voters;
 pub use file::{Origin, Setting, parse};
 pub use foreign_members::retire_foreign_members;
 pub use host::HostConfig;
-pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
+pub use java_flags::{split_jvm_options, why_java_only};
+pub use loading::{Review, check, check_in, check_settings, check_settings_in, load, load_in, review_settings};
 pub(crate) use member_source::{configured_members, is_same_list};
 pub use members::{MemberAddress, Members};
 pub use membership_files::MembershipFiles;
@@ -294,6 +295,13 @@ pub struct LogConfig {
     pub segment_bytes: VolumeShare,
     /// Report a sync that takes this long or longer.
     pub slow_sync_ms: u64,
+}
+
+impl LogConfig {
+    /// The block size of new segments: the configured one, or else the default.
+    pub fn block_size(&self) -> BlockSize {
+        self.block.unwrap_or(BlockSize::MAX)
+    }
 }
 
 /// When snapshots are taken, and how many are kept.

@@ -13,8 +13,6 @@ pub(super) const DEFAULTS: &str = "/etc/default/zookeeper";
 pub(super) const JAVA_OPTS: &str = "JAVA_OPTS";
 /// The directories that an upgrade of the package gives to its user, and that a purge deletes.
 const OWNED_DIRS: [&str; 2] = ["/var/lib/zookeeper", "/var/log/zookeeper"];
-/// Ends the warning about a flag that was skipped.
-const SKIPPED: &str = " (until then, it is not applied)";
 
 /// Returns true if the package is installed on this host, or was removed but not yet purged.
 pub fn is_present() -> bool {
@@ -38,11 +36,6 @@ pub fn owned_data_paths(settings: &[Setting]) -> Vec<(String, &'static str)> {
     found
 }
 
-/// Returns true if a warning is about flags in the package's files that could not be applied.
-pub fn is_about_skipped_flags(warning: &str) -> bool {
-    warning.ends_with(SKIPPED)
-}
-
 /// Returns true for a configuration directory of the package.
 pub(super) fn owns_configuration(dir: &Path) -> bool {
     is_below(dir, "/etc/zookeeper") || Path::new("/etc/zookeeper/conf").canonicalize().is_ok_and(|own| dir == own)
@@ -50,7 +43,7 @@ pub(super) fn owns_configuration(dir: &Path) -> bool {
 
 /// The warning that replaces an error in one of the package's files. Servers already run beside such files.
 pub(super) fn skipped(error: &ConfigError) -> String {
-    format!("{error}{SKIPPED}")
+    format!("{error} (until then, it is not applied)")
 }
 
 fn is_below(path: &Path, dir: &str) -> bool {

@@ -2,11 +2,13 @@
 //!
 //! **Not here**: the package's data directory, which the test of the migration guide covers.
 
-use corral_server::config::{self, Config, Defaults, old_package};
+use corral_server::config::{self, Config, Defaults};
+use corral_server::options::Scheme;
 use corral_testkit::{editors, temp_dir};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::process::Command;
 
 const SETTINGS: &str = "dataDir=/d\nclientPort=2181\n";
 
@@ -22,7 +24,8 @@ fn load(environment: &[u8]) -> (Config, Vec<String>) {
 fn the_flags_of_debian_and_puppet_are_applied() {
     let debian = "JAVA_OPTS=\"-Djute.maxbuffer=0x400000 -Djava.security.auth.login.config=/jaas.conf\"\n";
     let puppet = format!("{debian}SERVER_JVMFLAGS=$JAVA_OPTS\n");
-    for bytes in [debian, &puppet].into_iter().flat_map(editors::saved) {
+    let of_jvm = debian.replace("JAVA_OPTS", "export JAVA_TOOL_OPTIONS");
+    for bytes in [debian, &puppet, &of_jvm].into_iter().flat_map(editors::saved) {
         let (config, warnings) = load(&bytes);
         assert_eq!(config.frame_bytes_max, 4 << 20);
         assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
@@ -46,7 +49,7 @@ fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
     ] {
         let (config, warnings) = load(format!("{line}\nJVMFLAGS=-Djute.maxbuffer=0x400000").as_bytes());
         assert_eq!(config.frame_bytes_max, 4 << 20);
-        assert!(old_package::is_about_skipped_flags(&warnings[0]), "{warnings:?}");
+        assert!(warnings[0].ends_with("it is not applied)"), "{warnings:?}");
         assert!(!warnings.concat().contains("secret"), "{warnings:?}");
     }
 }
@@ -93,4 +96,41 @@ fn a_misspelt_security_flag_is_an_error_if_java_env_includes_the_file() {
 
     let error = config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap_err();
     assert!(matches!(error, config::ConfigError::UnknownKey { .. }), "{error}");
+}
+
+/// Loads further settings and a `java.env` beside a leftover that requires logins.
+fn load_beside_old_logins(settings: &str, script: &str) -> Config {
+    let dir = temp_dir();
+    let path = dir.path().join("zoo.cfg");
+    let leftover = "JAVA_OPTS='-Dzookeeper.sessionRequireClientSASLAuth=true -Djava.security.auth.login.config=/old'";
+    fs::write(&path, format!("{SETTINGS}{settings}")).unwrap();
+    fs::write(dir.path().join("environment"), leftover).unwrap();
+    fs::write(dir.path().join("java.env"), script).unwrap();
+    config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap().0
+}
+
+#[test]
+fn a_leftover_only_narrows_the_enforced_schemes() {
+    for (schemes, enforced) in [("x509", Scheme::X509), ("x509, sasl", Scheme::Sasl)] {
+        let config = load_beside_old_logins(&format!("enforce.auth.enabled=true\nenforce.auth.schemes={schemes}"), "");
+        assert_eq!(config.access.enforced, [enforced]);
+    }
+}
+
+#[test]
+fn a_leftover_does_not_displace_a_flag_with_another_name_for_its_key() {
+    let config = load_beside_old_logins("", "JVMFLAGS=-Dzookeeper.sasl.jaasFile=/new");
+    assert_eq!(config.jaas.unwrap().path, Path::new("/new"));
+}
+
+#[test]
+fn a_check_keeps_its_exit_code_if_nobody_reads_its_output() {
+    for (setting, code) in [("tickTime=2000", 0), ("tickTime=x", 2)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+
+        let mut check = Command::new(env!("CARGO_BIN_EXE_corral-server"));
+        let status = check.args(["--check-config", "-o", setting]).stdout(writer).status().unwrap();
+        assert_eq!(status.code(), Some(code));
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: only the process that listens on the checked address counts, and its flags are returned completely or not at all.
 
+use corral_server::config::split_jvm_options;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -83,7 +84,7 @@ fn parse(command_line: &str, environment: &str) -> Option<BTreeMap<String, Strin
 
     let variable = |name: &str| {
         let value = environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
-        split_options(value.unwrap_or_default())
+        split_jvm_options(value.unwrap_or_default())
     };
     let mut flags = variable("JAVA_TOOL_OPTIONS");
     flags.extend(variable("JDK_JAVA_OPTIONS"));
@@ -101,21 +102,4 @@ fn parse(command_line: &str, environment: &str) -> Option<BTreeMap<String, Strin
         }
     }
     Some(properties)
-}
-
-/// Splits one of the JVM's variables at white space outside of quotes.
-fn split_options(text: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word = String::new();
-    let mut quote = None;
-    for c in text.chars() {
-        match quote {
-            Some(open) if c == open => quote = None,
-            None if c == '"' || c == '\'' => quote = Some(c),
-            None if c.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
-            _ => word.push(c),
-        }
-    }
-    words.push(word);
-    words
 }

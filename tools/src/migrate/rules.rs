@@ -84,6 +84,12 @@ pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) 
         let action = "check this server alone, as root on its host, or enable its admin server (--admin-port)";
         found.push(Finding::new(Weight::Change, what, action));
     }
+    for (name, value) in &server.properties {
+        if let Some(why) = config::why_java_only(name, value, &Environment::new()) {
+            found.push(Finding::new(Weight::Note, format!("Java property {name} {why}"), ""));
+        }
+    }
+
     let check = |text, server| of_config(Path::new("zoo.cfg"), text, server, members);
     match (&server.config, file) {
         (Some(text), _) => found.extend(check(text, server)),
@@ -166,13 +172,10 @@ fn of_settings(
         _ => Err(io::Error::from(ErrorKind::NotFound)),
     };
     let environment = local.cloned().unwrap_or_default();
-    let (errors, warnings) =
-        config::check_settings_in(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
-    found.extend(errors.iter().map(problem));
-    for warning in warnings {
-        let weight = if old_package::is_about_skipped_flags(&warning) { Weight::Change } else { Weight::Note };
-        found.push(Finding::new(weight, warning, ""));
-    }
+    let review = config::review_settings(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
+    found.extend(review.errors.iter().map(problem));
+    found.extend(review.skipped_flags.into_iter().map(|warning| Finding::new(Weight::Change, warning, "")));
+    found.extend(review.warnings.into_iter().map(|warning| Finding::new(Weight::Note, warning, "")));
     found
 }
 
@@ -397,5 +400,15 @@ mod tests {
         assert!(found[1..].iter().all(|(weight, ..)| *weight == Weight::Note), "{found:#?}");
         let found = findings("dynamicConfigFile=/x.dynamic.0\ninitLimit=5\nsyncLimit=2", &[], members);
         assert!(found.iter().all(|(weight, ..)| *weight == Weight::Note), "{found:#?}");
+    }
+
+    #[test]
+    fn javas_own_security_properties_are_named_without_their_values() {
+        for name in ["javax.net.ssl.keyStorePassword", "jdk.tls.server.protocols", "java.security.krb5.conf"] {
+            let server = ServerView { properties: [(name.into(), "secret".into())].into(), ..ServerView::default() };
+            let found = format!("{:?}", of_server(&server, "", None));
+            assert!(found.contains(name), "{found}");
+            assert!(!found.contains("secret"), "{found}");
+        }
     }
 }

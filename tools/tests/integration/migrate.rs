@@ -35,6 +35,22 @@ fn a_flag_that_the_server_would_skip_fails_the_check() {
 }
 
 #[test]
+fn flags_that_cannot_be_read_fail_the_check() {
+    for (script, cause) in [
+        ("# \u{fffd}", "environment: cannot be read"),
+        ("JAVA_OPTS=\"-Xmx1g $UNSET_FLAGS\"", "is not set"),
+        ("JAVA_OPTS=-Xmx1g\u{a0}-Djute.maxbuffer=4000000", "U+00A0"),
+        ("JAVA_OPTS=$(cat flags)", "are not read"),
+        ("eval \"$(cat flags)\"", "are ignored"),
+        (". $ZOOCFGDIR/gone", "does not exist"),
+    ] {
+        let found = check("", &[("environment", script)]);
+        found.expect_exit(1);
+        assert!(found.out.contains(cause), "{found:#?}");
+    }
+}
+
+#[test]
 fn tls_keys_in_another_case_do_not_lead_to_plaintext() {
     for text in [
         "ZOOKEEPER.CLIENT.SECURE=TRUE",

@@ -35,6 +35,8 @@ pub(super) enum Unsupported {
     Command(Location, String),
     /// A command that may set any variable, such as `eval`, or `source` with a path that is not known.
     Opaque(Location),
+    /// An unconditional `source` of a script that does not exist.
+    MissingScript(Location),
 }
 
 /// The variables of a shell that reads scripts.
@@ -121,6 +123,10 @@ impl<'a> Shell<'a> {
         Ok(())
     }
 
+    fn is_missing(&self, path: &Path) -> bool {
+        (self.read)(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    }
+
     /// Counts work, and checks the bounds.
     fn charge(&mut self, work: usize, location: &Location) -> Result<(), Failure> {
         self.work += work;
@@ -190,6 +196,9 @@ impl<'a> Shell<'a> {
                 let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
                 match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
                     true => self.unsupported.push(Unsupported::Opaque(location)),
+                    false if flow.conditions() == 0 && self.is_missing(Path::new(path)) => {
+                        self.unsupported.push(Unsupported::MissingScript(location));
+                    }
                     // A script that is missing changes nothing, so a test for it is no condition.
                     false => {
                         self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?

@@ -31,7 +31,7 @@ fn is_marker(c: char) -> bool {
 }
 
 impl Value {
-    pub(super) fn new(text: &str, location: &Location) -> Value {
+    pub(in crate::config) fn new(text: &str, location: &Location) -> Value {
         Value(text.chars().map(|c| (c, location.clone())).collect())
     }
 
@@ -60,6 +60,12 @@ impl Value {
             }
         }
         words
+    }
+
+    /// Where the unset variables are that [`Value::words`] leaves out. Each may stand for any number of words.
+    pub(in crate::config) fn unset_variables(&self) -> impl Iterator<Item = Location> {
+        let starts = self.0.split(|(c, _)| c.is_ascii_whitespace()).filter_map(<[_]>::first);
+        starts.filter(|(c, _)| *c == UNKNOWN).map(|(_, location)| location.clone())
     }
 
     /// Returns true if it may be empty or not.
