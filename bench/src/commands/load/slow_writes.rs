@@ -34,6 +34,13 @@ pub(crate) struct SlowWrite {
     pub beside: Option<String>,
 }
 
+impl SlowWrite {
+    /// The time of the reply without its date. Other programs may have rewritten it in any form of RFC 3339.
+    pub(crate) fn time_of_day(&self) -> &str {
+        self.answered.split(['T', 't', ' ', 'Z', 'z']).nth(1).unwrap_or(&self.answered)
+    }
+}
+
 /// Reads the reply to `slow`. Empty for anything else.
 pub(crate) fn parse(answer: &str) -> Vec<SlowWrite> {
     let mut lines = answer.lines();
@@ -81,7 +88,7 @@ pub(crate) fn table(writes: &[SlowWrite]) -> String {
     table.row("slowest writes us", head);
     for write in writes.iter().take(SHOWN) {
         let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| write.stages_us.get(stage).copied()));
-        let time = write.answered.split(['T', '.']).nth(1).unwrap_or_default().to_owned();
+        let time = write.time_of_day().split('.').next().unwrap_or_default().to_owned();
         let rest = [write.batch_txns.to_string(), time, write.beside.clone().unwrap_or_default()];
         table.row(&write.op, times.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}"))).chain(rest));
     }
@@ -126,5 +133,15 @@ pub(crate) mod tests {
             assert!(between(&[], &parse(answer)).is_empty() && table(&[]).is_empty());
         }
         assert!(parse(&(HEAD.to_owned() + "2026\tNaN\n")).is_empty());
+    }
+
+    #[test]
+    fn a_space_may_separate_date_and_time() {
+        for answered in ["2026-01-02T03:04:05.6Z", "2026-01-02 03:04:05.6Z", "03:04:05.6"] {
+            let json = serde_json::json!({"answered": answered, "total_us": 1, "stages_us": {}, "op": "", "bytes": 1,
+            "zxid": "", "batch_txns": 1, "batch_bytes": 1});
+            let write: SlowWrite = serde_json::from_value(json).unwrap();
+            assert_eq!(write.time_of_day(), "03:04:05.6");
+        }
     }
 }

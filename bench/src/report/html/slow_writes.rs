@@ -27,7 +27,7 @@ pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a Slow
     let mut writes: Vec<&SlowWrite> = writes.into_iter().collect();
     writes.sort_by(|a, b| b.total_us.total_cmp(&a.total_us));
     let us = |write: &SlowWrite, stage: &str| write.stages_us.get(stage).copied();
-    let clock = |write: &SlowWrite| write.answered.split(['T', 'Z']).nth(1).unwrap_or_default().to_owned();
+    let clock = |write: &SlowWrite| write.time_of_day().to_owned();
     let bar = |write: &&SlowWrite| {
         let part = |(css_class, name, stages): &(&'static str, &str, &[&str])| {
             let length = stages.iter().filter_map(|stage| us(write, stage)).sum();

@@ -82,8 +82,13 @@ impl Saved {
         match json.get("schema").map(Value::as_u64) {
             Some(Some(1..=SCHEMA)) => {}
             None => return Err("is from an older corral-bench and has no schema version: repeat the run".into()),
-            Some(_) => {
+            Some(None | Some(0)) => {
                 let version = &json["schema"];
+                return Err(format!(
+                    "has schema version {version}, which is not a positive integer: use the original file"
+                ));
+            }
+            Some(Some(version)) => {
                 return Err(format!(
                     "has schema version {version}; this corral-bench reads up to {SCHEMA}: use a newer one"
                 ));
@@ -123,6 +128,7 @@ mod tests {
             ("", "is empty"),
             ("{\"benchmark\": \"disks\",\n\"cells\": [", "is truncated: it ends at line 2"),
             ("latency us 12", "is not a JSON report"),
+            ("{\"benchmark\": \"load\", \"schema\": 1.0}", "1.0, which is not a positive integer"),
             ("[1, 2]", "is not a report of corral-bench"),
             ("{\"benchmark\": \"probe\"}", "is a report of \"probe\""),
             ("{\"benchmark\": \"load\", \"schema\": 99}", "has schema version 99"),

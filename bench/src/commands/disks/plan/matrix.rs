@@ -10,11 +10,13 @@
 //! load = ["1x1", "10x1", "16x64"]
 //! ```
 //!
-//! **Not here**: whether a value is valid (the parser of the command line says so).
+//! **Not here**: whether the values fit together ([`DisksOptions::plan`]).
 
 use super::options::DisksOptions;
+use clap::error::ErrorKind;
 use clap::{ArgAction, Args};
 use corral_server::config::{keys, text};
+use std::error::Error as _;
 use std::ffi::OsString;
 use std::path::Path;
 use toml::{Table, Value};
@@ -52,6 +54,10 @@ fn options(text: &str) -> Result<Vec<String>, String> {
         let line = error.span().map_or(1, |span| text[..span.start].lines().count().max(1));
         format!("line {line}: {}", error.message().lines().next().unwrap_or_default())
     })?;
+    if table.is_empty() {
+        return Err("the file has no options; add some, or leave out --matrix for the default run".into());
+    }
+
     let mut arguments = Vec::new();
     add(&table, "", &mut arguments)?;
     Ok(arguments)
@@ -88,10 +94,40 @@ fn add(table: &Table, prefix: &str, arguments: &mut Vec<String>) -> Result<(), S
                 Value::Boolean(is) => is.to_string(),
                 _ => return Err(format!("{key}: expected a string, a number, a boolean, or a list of these")),
             };
-            arguments.push(format!("{option}={value}"));
+            let argument = format!("{option}={value}");
+            if let Some(why) = why_invalid_setting(&key, &value).or_else(|| why_invalid_argument(&argument)) {
+                return Err(format!("{key}: {why}"));
+            }
+            arguments.push(argument);
         }
     }
     Ok(())
+}
+
+/// Why the server rejects one of these comma-separated values. `None` also if `key` is not a setting of the server.
+fn why_invalid_setting(key: &str, values: &str) -> Option<String> {
+    let key = match key {
+        "log-io" => "log.io",
+        "log-sync" => "log.sync",
+        key => key,
+    };
+    let kind = keys::find(key)?.kind;
+    values
+        .split(',')
+        .map(str::trim)
+        .find_map(|value| Some(format!("{value:?} {}; allowed: {kind}", kind.wrong(value)?)))
+}
+
+/// Why the parser of the command line rejects the value in this argument.
+fn why_invalid_argument(argument: &str) -> Option<String> {
+    let command = DisksOptions::augment_args(clap::Command::new("disks"));
+    let error = command.try_get_matches_from(["disks", argument]).err()?;
+    match error.kind() {
+        ErrorKind::ValueValidation => error.source().map(ToString::to_string),
+        ErrorKind::InvalidValue => Some(format!("{:?} is invalid (see --help)", argument.split_once('=')?.1)),
+        // Other arguments may supply what this one requires.
+        _ => None,
+    }
 }
 
 /// The argument for a key, up to the equals sign.
@@ -148,6 +184,11 @@ mod tests {
             ("log-dri = 'x'", "unknown key log-dri; did you mean log-dir?"),
             ("log.pipelineDpth = 1", "unknown key log.pipelineDpth; did you mean log.pipelineDepth?"),
             ("Rounds = 1", "unknown key Rounds; did you mean rounds?"),
+            ("# nothing\n", "the file has no options"),
+            ("snapCount = 'many'", "snapCount: \"many\" "),
+            ("log-io = 'pwrite, paper'", "log-io: \"paper\" is invalid; allowed: "),
+            ("load = 'much'", "load: \"much\" is not a load"),
+            ("noise = 'loud'", "noise: \"loud\" is invalid"),
             ("colour = 'red'", "unknown key colour"),
             ("load = [[1]]", "load: expected a string"),
             ("no-html = 'yes'", "no-html: expected true or false"),

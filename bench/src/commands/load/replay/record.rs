@@ -176,8 +176,8 @@ impl<'a> Record<'a> {
     /// Reads a line with its end. `None` if it is damaged or incomplete.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Record<'a>> {
         let line = str::from_utf8(line).ok()?.strip_suffix('\n')?;
-        // Some programs save every line with a carriage return.
-        let (text, sum) = line.strip_suffix('\r').unwrap_or(line).rsplit_once(' ')?;
+        // Some programs save every line with a carriage return or trailing spaces.
+        let (text, sum) = line.trim_ascii_end().rsplit_once(' ')?;
         if sum.len() != 8 || u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(text.as_bytes())) {
             return None;
         }
@@ -378,6 +378,7 @@ mod tests {
             let mut count = 0;
             read(&path, |_| count += 1).map(|cut| (count, cut))
         };
+        assert_eq!(count(text.replace('\n', " \n").into_bytes()), Ok((1, None)));
         for saved in editors::saved(&text) {
             let is_wide = saved.contains(&0);
             let is_old = saved.contains(&b'\r') && !saved.contains(&b'\n');
