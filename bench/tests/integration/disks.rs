@@ -87,6 +87,19 @@ fn a_matrix_file_defines_scenes_and_cells() {
 }
 
 #[test]
+fn the_floor_has_the_block_size_of_the_log() {
+    let dir = temp_dir();
+    let arguments = "--log-io pwrite --log-sync fdatasync -o log.blockBytes=512,1024 --rounds 1 --load 1x1";
+    let (_, report) = compare(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+    assert_eq!(report["places"][0]["floor"]["bytes"], 1024);
+
+    let table = list(&report, "tables").iter().find(|table| table["load"] == "1x1").unwrap();
+    for row in list(table, "rows") {
+        assert_eq!(row["to_floor"].is_number(), row["cell"] == 1, "{row}");
+    }
+}
+
+#[test]
 fn the_production_mix_runs_on_the_deep_tree() {
     let dir = temp_dir();
     let arguments = "--log-io pwrite --log-sync dsync --workload production --nodes 2000 --rounds 1 --load 100/s";

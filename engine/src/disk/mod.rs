@@ -236,6 +236,12 @@ impl WriteMode {
         }
     }
 
+    /// True if writes to a new segment in `dir` bypass the page cache. It tests that with a temporary file.
+    pub fn is_direct_in(&self, dir: &Path) -> bool {
+        let falls_back = self.io == LogIo::Pwrite && Durability::of(dir).why_unsynced(self.sync).is_some();
+        self.prefers_direct() && !falls_back && direct::test(dir, self.block).is_ok()
+    }
+
     /// Opens an existing segment for writing in this mode.
     ///
     /// # Errors

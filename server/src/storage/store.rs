@@ -170,9 +170,9 @@ impl ChosenMode {
         let log = &config.log;
         let (mut used, mut is_new, mut failed) = (None, false, None);
         let trial = || {
-            used = Trial::kept(log_home, dir).filter(|_| log.measure);
+            used = Trial::kept_with(log_home, dir, log.block_size()).filter(|_| log.measure);
             if used.is_none() && log.measure {
-                match Trial::run(dir) {
+                match Trial::run_with(dir, log.block_size()) {
                     Ok(trial) => (used, is_new) = (Some(trial), true),
                     Err(error) => failed = Some(error.to_string()),
                 }

@@ -88,7 +88,11 @@ pub(crate) fn run(
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
     let hosts = Hosts::connect(&options.ensemble, plan, &stop)?;
-    let report = compare(options, plan, hosts.clone(), &output, &stop);
+    let (plan, skipped) = match &hosts {
+        Some(hosts) => hosts.prepare(plan)?,
+        None => skip_unavailable(plan),
+    };
+    let report = compare(options, &plan, &skipped, hosts.clone(), &output, &stop);
     let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
     let out_of_space = guard.finish().inspect(|why| print_stderr(why));
     let why_interrupted = why_lost.clone().or(out_of_space).or_else(interrupt::cause).filter(|_| report.interrupted);
@@ -137,6 +141,7 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
 fn compare(
     options: &DisksOptions,
     plan: &Plan,
+    skipped: &[String],
     hosts: Option<Rc<Hosts>>,
     output: &Output,
     stop: &Arc<AtomicBool>,
@@ -144,7 +149,6 @@ fn compare(
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
 
-    let (plan, skipped) = &if hosts.is_none() { skip_unavailable(plan) } else { (plan.clone(), Vec::new()) };
     let testbed = hosts.map_or_else(|| Testbed::Local(TargetDirs::new(&plan.cells, plan.is_steady)), Testbed::Remote);
     let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
     let passes = comparison.passes();
@@ -175,7 +179,7 @@ fn compare(
         DisksReport {
             cpu_busy_percent,
             load_average,
-            skipped: skipped.clone(),
+            skipped: skipped.to_vec(),
             ..comparison.report(environment, hosts)
         }
     };

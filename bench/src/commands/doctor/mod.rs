@@ -39,8 +39,6 @@ use snapshots::SnapshotWriter;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use verdict::{Measured, weigh};
 
-/// Bytes of a small commit in the log.
-const COMMIT_BYTES: usize = 4096;
 /// Measurements while snapshots are written, a third of a second each.
 const ROUNDS: u64 = 3;
 
@@ -67,14 +65,16 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     let (mut host, before) = (Host::inspect(), CpuTimes::now());
     let log = Storage::inspect(log_dir);
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
-    let ChosenMode { mode, trial, .. } = {
-        // The files of a trial go with this directory.
-        let dir = ScratchDir::make(log_dir, "doctor-")?;
-        ChosenMode::new(server, log_dir, dir.path())?
-    };
+
+    // The files of a trial go with this directory.
+    let scratch = ScratchDir::make(log_dir, "doctor-")?;
+    let ChosenMode { mode, trial, .. } = ChosenMode::new(server, log_dir, scratch.path())?;
+    let is_log_direct = mode.is_direct_in(scratch.path());
+    drop(scratch);
+
     let other_writers = OtherWriters::watch(&log.stack);
     let members_before = MemberCounters::now(&log);
-    let diagnostics = Diagnostics::measure(log_dir, stop)?;
+    let diagnostics = Diagnostics::measure(log_dir, mode.block.bytes(), stop)?;
     let raid_members = members_before.writes_since();
     let snapshots_or_log = snapshots.as_ref().unwrap_or(&log);
     let is_shared = log.shared_disk(snapshots_or_log).is_some();
@@ -82,6 +82,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
         diagnostics,
         beside_snapshots_us: if is_shared { Some(beside_snapshots(server, stop)?) } else { None },
         log_mode: format!("{}/{}", mode.io, mode.sync),
+        is_log_direct,
         other_writers,
     };
     host.cpu.stolen_percent = Some(CpuTimes::now().stolen_percent(before));
@@ -109,7 +110,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 /// The p50 of a commit while the server's snapshots are written, and the p99 if there were enough commits, in µs.
 fn beside_snapshots(server: &Config, stop: &AtomicBool) -> Result<(f64, Option<f64>), String> {
     let writer = SnapshotWriter::start(server)?;
-    let mut rounds = FloorRounds::new(COMMIT_BYTES);
+    let mut rounds = FloorRounds::new(server.log.block_size().bytes());
     let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
     writer.stop()?;
     measured?;

@@ -5,6 +5,7 @@
 //! **Not here**: which facts are findings ([`crate::host`]), and what they cost ([`super::verdict`]).
 
 use super::verdict::Measured;
+use crate::commands::probe::plan::size_name;
 use crate::host::finding::{Finding, Severity};
 use crate::host::hardware::Hardware;
 use crate::host::raid::MemberWrites;
@@ -124,7 +125,7 @@ impl DoctorReport {
         let Measured { diagnostics, beside_snapshots_us, log_mode, .. } = &self.measured;
         let mut table = Table::new().align_left(&[0, 2]);
         table.blank_row();
-        table.row("4 KiB in the log's directory", ["p50 us"]);
+        table.row(&format!("{} in the log's directory", size_name(diagnostics.floor.bytes)), ["p50 us"]);
         let (floor, (low, high)) = (&diagnostics.floor, diagnostics.floor_range_us);
         let own_mode = diagnostics.mode(log_mode).filter(|own| own.mode != floor.mode);
         let p99 = |us: Option<f64>| us.map_or(String::new(), |us| format!(", p99 {us:.1}"));
@@ -174,6 +175,11 @@ fn line(out: &mut String, name: &str, text: &str) {
     writeln!(out, "{name:<10} {text}").expect("a string grows");
 }
 
+/// Whole GiB, or MiB where rounding to GiB would lose more than a tenth.
+fn capacity(bytes: u64) -> String {
+    if bytes < 10 << 30 { format!("{} MiB", bytes >> 20) } else { format!("{} GiB", bytes >> 30) }
+}
+
 fn put_storage(out: &mut String, name: &str, storage: &Storage) {
     let mut text = storage.file_system.as_ref().map_or("unknown".to_owned(), |system| {
         let name = |option: &&str| option.split('=').next().is_some_and(|name| OF_INTEREST.contains(&name));
@@ -185,7 +191,8 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
         write!(text, ", journal {journal}").expect("a string grows");
     }
     if let Some(space) = storage.space {
-        write!(text, ", {} of {} GiB free", space.free_bytes >> 30, space.total_bytes >> 30).expect("a string grows");
+        write!(text, ", {} of {} free", capacity(space.free_bytes), capacity(space.total_bytes))
+            .expect("a string grows");
     }
     line(out, name, &text);
     for (device, settings) in storage.devices() {
@@ -266,5 +273,10 @@ mod tests {
         assert_eq!((&json["findings"][0]["severity"], &json["benchmark"]), (&"loss".into(), &"doctor".into()));
         assert_eq!(json["measured"]["floor"]["p50_us"], 100.0);
         assert!(json["log"]["space"]["free_bytes"].is_u64() && json["host"]["system"]["kernel"].is_string());
+    }
+
+    #[test]
+    fn a_small_volume_is_not_shown_as_empty() {
+        assert_eq!([300 << 20, 40 << 30].map(capacity), ["300 MiB", "40 GiB"]);
     }
 }

@@ -26,6 +26,9 @@ pub(crate) struct Measured {
     pub beside_snapshots_us: Option<(f64, Option<f64>)>,
     /// The mode in which the server writes its log.
     pub log_mode: String,
+    /// Whether that mode bypasses the page cache here. Reports show this as a finding.
+    #[serde(skip)]
+    pub is_log_direct: bool,
     /// Who else wrote to the log's disk before the measurement.
     pub other_writers: Option<OtherWriters>,
 }
@@ -123,7 +126,7 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
         );
     }
     let has_cause = known.iter().any(|one| matches!(one.id.as_str(), "no-io-uring" | "journaled-data" | "in-memory"));
-    (!mode.prefers_direct() && !has_cause).then(|| {
+    (!measured.is_log_direct && !has_cause).then(|| {
         slow(
             "buffered-log",
             format!("the log is written through the page cache: {}", mode.why),
@@ -230,12 +233,14 @@ pub(crate) mod tests {
             },
             beside_snapshots_us: Some((180.0, Some(900.0))),
             log_mode: "uring-direct/dsync".into(),
+            is_log_direct: true,
             other_writers: None,
         }
     }
 
     fn weighed(known: Vec<Finding>, measured: &Measured, io: LogIo, sync: LogSync) -> Vec<Finding> {
-        let measured = Measured { log_mode: format!("{io}/{sync}"), ..measured.clone() };
+        let measured =
+            Measured { log_mode: format!("{io}/{sync}"), is_log_direct: io == LogIo::UringDirect, ..measured.clone() };
         let mode = WriteMode { io, sync, block: BlockSize::MAX, why: "for a reason".into() };
         weigh(known, &measured, &mode, &Durability::default())
     }
@@ -284,6 +289,13 @@ pub(crate) mod tests {
         let mut frozen = measured();
         frozen.diagnostics.stalled_time = StalledTime { measured_s: 6.0, stalled_s: 3.0, longest_s: 1.0 };
         assert_eq!(costs(&by_default(vec![], &frozen)), [("stalls", Severity::Slow, Some(100.0))]);
+    }
+
+    #[test]
+    fn pwrite_with_dsync_is_buffered_where_direct_io_does_not_work() {
+        let mut measured = measured();
+        measured.diagnostics.modes[1].mode = "pwrite/dsync".into();
+        assert_eq!(weighed(vec![], &measured, LogIo::Pwrite, LogSync::Dsync)[0].id, "buffered-log");
     }
 
     #[test]

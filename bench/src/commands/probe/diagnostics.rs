@@ -2,14 +2,16 @@
 //!
 //! **Not here**: interpreting the results.
 
-use super::figures::{Figures, Floor, Repeats};
+use super::figures::{Figures, Floor, Repeats, best, write_only};
 use super::files::Files;
-use super::plan::{Cell, Extent, FLOOR_BYTES, State};
-use super::report::{CellReport, find};
+use super::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, State};
+use super::report::{CellReport, ProbeReport, cells, find};
+use super::rounds::Results;
 use super::verdict::QUIET;
-use super::{commits, probe};
+use super::{commits, floor_of, probe, why_no_floor};
 use crate::statistics::omission::StalledTime;
 use crate::statistics::rounds::seed;
+use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -18,7 +20,7 @@ use std::time::Duration;
 /// Long enough for cores, disk and hypervisor to fall asleep. NVMe disks may do so after 100 ms.
 const PAUSE: Duration = Duration::from_millis(120);
 
-/// The parts of a commit in a directory. Times are the p50 of 4 KiB in µs.
+/// The parts of a commit in a directory. Times are the p50 of one block of the log in µs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Diagnostics {
     /// The best way to commit.
@@ -55,12 +57,16 @@ pub(crate) struct ModeStats {
 }
 
 impl Diagnostics {
-    /// Measures `dir` for about eight seconds.
-    pub(crate) fn measure(dir: &Path, stop: &AtomicBool) -> Result<Diagnostics, String> {
-        let (report, best) = probe(dir, Extent::Quick, "quick", seed(None), stop)?;
+    /// Measures commits of `bytes` in `dir`. That takes about eight seconds, and four more unless they have the default size.
+    pub(crate) fn measure(dir: &Path, bytes: usize, stop: &AtomicBool) -> Result<Diagnostics, String> {
+        let (mut report, mut best) = probe(dir, Extent::Quick, "quick", seed(None), stop)?;
+        if bytes != FLOOR_BYTES {
+            best = repeat_commits(&mut report, dir, bytes, stop)?;
+        }
+
         let measured = &report.cells;
         let figures = find(&report.last_cells, best).expect("the floor is one of the last cells");
-        let baseline = Cell::baseline(FLOOR_BYTES);
+        let baseline = Cell::baseline(bytes);
         let prepared = Cell { state: State::Zeroed, ..baseline };
         let p50 = |cell| find(measured, cell).map(|figures| figures.p50_us);
         let mode = |one: &CellReport| {
@@ -91,6 +97,24 @@ impl Diagnostics {
     pub(crate) fn mode(&self, name: &str) -> Option<&ModeStats> {
         self.modes.iter().find(|figures| figures.mode == name)
     }
+}
+
+/// Replaces the commits in `report` by commits of `bytes`, and returns the fastest durable cell.
+fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &AtomicBool) -> Result<Cell, String> {
+    let seed = seed(None);
+    let mut files = Files::make(dir, seed, stop)?;
+    let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &ProgressBar::hidden());
+
+    let mut durable = results.cells();
+    durable.retain(|(cell, _)| cell.is_durable() && results.figures(Item::Commits(*cell)).is_some());
+    let (fastest, _) = best(&durable).ok_or_else(|| why_no_floor(&results, dir))?;
+
+    let measured = results.measured();
+    report.floor = floor_of(&results, fastest).expect("the cell was measured");
+    report.write_p50_us = write_only(&measured, bytes).map(|figures| figures.p50_us);
+    report.cells = cells(&measured);
+    report.last_cells = cells(&measured);
+    Ok(fastest)
 }
 
 fn after_pause(dir: &Path, cell: &Cell, stop: &AtomicBool) -> Result<Option<f64>, String> {

@@ -202,6 +202,13 @@ impl Plan {
         Plan { items, rounds: 1, time: Duration::from_millis(50) }
     }
 
+    /// Every mode and the baseline at one size.
+    pub(crate) fn all_modes(bytes: usize) -> Plan {
+        let modes = IOS.into_iter().flat_map(|io| SYNCS.map(|sync| (io, sync)));
+        let cells = modes.map(|mode| one_at_a_time(mode, bytes)).chain([Cell::baseline(bytes)]);
+        Plan { items: cells.map(Item::Commits).collect(), rounds: 7, time: Extent::Quick.time() }
+    }
+
     /// The plan of a short probe of these items.
     pub(crate) fn short(items: Vec<Item>) -> Plan {
         Plan { items, rounds: 12, time: Duration::from_millis(50) }

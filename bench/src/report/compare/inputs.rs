@@ -1,4 +1,4 @@
-//! Warns if the compared runs did not send the same load, so that a change need not come from the servers.
+//! Warns if the compared runs did not send the same load, or if the name of an I/O mode has changed its meaning.
 //!
 //! **Not here**: the list of all settings that differ ([`super::differences`]).
 
@@ -14,10 +14,28 @@ const WARNINGS: [(&str, &str); 2] = [
     ),
 ];
 
+const BUFFERED_PWRITE: &str = "pwrite/dsync was buffered in the older runs, and now uses direct I/O where that works: \
+    repeat the older runs with this version of corral-bench";
+
 /// The warnings for these reports, from both sides.
 pub(super) fn warnings(reports: &[&Value]) -> Vec<String> {
     let differs = |name| reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name));
-    WARNINGS.into_iter().filter(|(name, _)| differs(*name)).map(|(_, warning)| warning.to_owned()).collect()
+    let mut warnings: Vec<String> =
+        WARNINGS.into_iter().filter(|(name, _)| differs(*name)).map(|(_, warning)| warning.to_owned()).collect();
+
+    let direct: Vec<bool> = reports.iter().filter_map(|report| has_direct_pwrite(report)).collect();
+    if direct.contains(&true) && direct.contains(&false) {
+        warnings.push(BUFFERED_PWRITE.to_owned());
+    }
+    warnings
+}
+
+/// Whether the version that wrote a report of `disks` uses direct I/O for `pwrite/dsync`. `None` if no cell has that mode.
+fn has_direct_pwrite(report: &Value) -> Option<bool> {
+    let mut modes =
+        report["cells"].as_array()?.iter().filter_map(|cell| cell["picked"].as_str().or(cell["mode"].as_str()));
+    // The field `skipped` was added by the same release.
+    modes.any(|mode| mode.contains("pwrite/dsync")).then(|| report.get("skipped").is_some())
 }
 
 fn parameter<'a>(report: &'a Value, name: &str) -> &'a Value {
@@ -43,5 +61,14 @@ mod tests {
         assert_eq!(warnings(&[&json!({"environment": old}), &json!({"environment": new})]).len(), 1);
         assert!(warnings(&[&old, &old]).is_empty());
         assert!(warnings(&[&new, &new]).is_empty());
+    }
+
+    #[test]
+    fn buffered_and_direct_pwrite_get_a_warning() {
+        let old = |mode: &str| json!({"cells": [{"mode": mode}]});
+        let new = |mode: &str| json!({"cells": [{"mode": mode}], "skipped": []});
+        assert_eq!(warnings(&[&old("pwrite/dsync"), &new("pwrite/dsync")]), [BUFFERED_PWRITE]);
+        assert!(warnings(&[&new("pwrite/dsync"), &new("pwrite/dsync")]).is_empty());
+        assert!(warnings(&[&old("pwrite/fdatasync"), &new("pwrite/fdatasync")]).is_empty());
     }
 }

@@ -5,7 +5,7 @@
 //! is the reverse. No reported property of a drive predicts this, so it has to be measured.
 //!
 //! The server measures the disk of a new log once and caches the latencies in a small file next to the log. They stay
-//! valid as long as the log is on the same device.
+//! valid as long as the log is on the same device and has the same block size.
 //!
 //! ```text
 //! writes ─ times ─ the fastest mode
@@ -26,7 +26,7 @@ use super::block::BlockDevice;
 use super::files::Files;
 use super::filesystem::FileSystem;
 use super::metadata_file::MetadataFile;
-use super::{LogIo, ring};
+use super::{BlockSize, LogIo, ring};
 use crate::error::StorageError;
 use std::fmt::Write as _;
 use std::io;
@@ -49,6 +49,8 @@ pub fn modes() -> &'static [Mode] {
 pub struct Trial {
     /// The file system and the device that were tried.
     location: String,
+    /// The size of each write.
+    block: BlockSize,
     times: Times,
 }
 
@@ -58,26 +60,49 @@ impl Trial {
     /// # Errors
     /// The I/O error.
     pub fn run(dir: &Path) -> io::Result<Trial> {
+        Trial::run_with(dir, BlockSize::MAX)
+    }
+
+    /// Like [`Trial::run`], for a log with this block size.
+    ///
+    /// # Errors
+    /// The I/O error.
+    pub fn run_with(dir: &Path, block: BlockSize) -> io::Result<Trial> {
         let modes = modes();
-        let times = Times::measure(&mut Writes::open(dir, modes)?, modes)?;
-        Ok(Trial { location: location(dir), times })
+        let times = Times::measure(&mut Writes::open(dir, modes, block)?, modes)?;
+        Ok(Trial { location: location(dir), block, times })
     }
 
     /// The trial that is kept in `home`, if `dir` is still on the same device and the same modes are available.
     pub fn kept(home: &Path, dir: &Path) -> Option<Trial> {
+        Trial::kept_with(home, dir, BlockSize::MAX)
+    }
+
+    /// Like [`Trial::kept`], for a log with this block size.
+    pub fn kept_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
         let note = MetadataFile::read(home, FILE).ok()??;
         let text = |name: &str| note.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
 
+        // Earlier releases always measured the largest block, and did not record it.
+        if text("block").unwrap_or_else(|| BlockSize::MAX.to_string()) != block.to_string() {
+            return None;
+        }
+
         let modes = modes();
         let rounds = modes.iter().copied().map(times).collect::<Option<_>>()?;
-        let trial = Trial { location: text("place")?, times: Times { modes, rounds } };
+        let trial = Trial { location: text("place")?, block, times: Times { modes, rounds } };
         (text("version")? == VERSION && trial.location == location(dir)).then_some(trial)
     }
 
     /// The trial that is kept in `home` for the disk of `dir`, or else a new one. `None` if that fails.
     pub fn find(home: &Path, dir: &Path) -> Option<Trial> {
-        Trial::kept(home, dir).or_else(|| Trial::run(dir).ok())
+        Trial::find_with(home, dir, BlockSize::MAX)
+    }
+
+    /// Like [`Trial::find`], for a log with this block size.
+    pub fn find_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
+        Trial::kept_with(home, dir, block).or_else(|| Trial::run_with(dir, block).ok())
     }
 
     /// Keeps the times in `home`, the directory above the log.
@@ -86,6 +111,9 @@ impl Trial {
     /// [`StorageError::Io`]. The disk is then tried again at the next start.
     pub fn keep(&self, files: &dyn Files, home: &Path) -> Result<(), StorageError> {
         let mut lines = format!("version={VERSION}\nplace={}\n", self.location);
+        if self.block != BlockSize::MAX {
+            let _ = writeln!(lines, "block={}", self.block);
+        }
         for (mode, times) in self.times.modes.iter().copied().zip(&self.times.rounds) {
             let times: Vec<String> = times.iter().map(u32::to_string).collect();
             let _ = writeln!(lines, "{}={}", name(mode), times.join(","));
@@ -140,7 +168,7 @@ mod tests {
 
     fn trial(dir: &Path, modes: &'static [Mode]) -> Trial {
         let rounds = [4000, 1600, 1700].map(|us| vec![us; 11])[..modes.len()].to_vec();
-        Trial { location: location(dir), times: Times { modes, rounds } }
+        Trial { location: location(dir), block: BlockSize::MAX, times: Times { modes, rounds } }
     }
 
     #[test]
@@ -183,5 +211,17 @@ mod tests {
         assert!(MODES.contains(&trial.fastest(None)));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(Trial::run(&dir.path().join("none")).is_err());
+    }
+
+    #[test]
+    fn the_times_count_only_for_their_block_size() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = dir.path();
+        for block in BlockSize::ALL {
+            Trial { block, ..trial(dir, modes()) }.keep(&RealFiles, dir).unwrap();
+            for wanted in BlockSize::ALL {
+                assert_eq!(Trial::kept_with(dir, dir, wanted).is_some(), wanted == block);
+            }
+        }
     }
 }

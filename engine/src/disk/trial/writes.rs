@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-const BLOCK: usize = BlockSize::MAX.bytes();
 /// Size of each file. When it is full, the writes begin again at its start.
 const FILE_BYTES: usize = 2 << 20;
 
@@ -47,7 +46,7 @@ impl Writes {
     ///
     /// # Errors
     /// The I/O error, also if a mode does not work there.
-    pub(super) fn open(dir: &Path, modes: &[Mode]) -> io::Result<Writes> {
+    pub(super) fn open(dir: &Path, modes: &[Mode], block: BlockSize) -> io::Result<Writes> {
         // Direct writes would meet the cached pages of the others in the same file.
         let files = Removed(["trial-direct.new", "trial-cached.new"].map(|name| dir.join(name)));
         for path in &files.0 {
@@ -57,14 +56,15 @@ impl Writes {
         let [direct, cached] = &files.0;
         let mut lanes = Vec::new();
         for &(io, sync) in modes {
-            let mode = WriteMode { io, sync, block: BlockSize::MAX, why: String::new() };
+            let mode = WriteMode { io, sync, block, why: String::new() };
             let file = mode.open(if mode.prefers_direct() { direct } else { cached })?;
             lanes.push((Device::open(&mode)?, Arc::new(file)));
         }
 
-        let mut data = AlignedBuf::zeroed(BLOCK);
+        let mut data = AlignedBuf::zeroed(block.bytes());
         SmallRng::seed_from_u64(1).fill_bytes(data.as_mut_slice());
-        Ok(Writes { lanes, data: Bytes::from_owner(data), count: 0, done: Vec::new(), _files: files })
+        let data = Bytes::from_owner(data).slice(..block.bytes());
+        Ok(Writes { lanes, data, count: 0, done: Vec::new(), _files: files })
     }
 }
 
@@ -72,7 +72,7 @@ impl TimedDisk for Writes {
     fn write(&mut self, mode: usize) -> io::Result<Duration> {
         let (device, file) = &mut self.lanes[mode];
         self.count += 1;
-        let offset = self.count * BLOCK as u64 % FILE_BYTES as u64;
+        let offset = self.count * self.data.len() as u64 % FILE_BYTES as u64;
         device.submit(Write { token: self.count, file: file.clone(), offset, data: self.data.clone() });
         if let Device::Ring(ring) = device {
             ring.wait_for_write()?;

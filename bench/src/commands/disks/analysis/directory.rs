@@ -44,7 +44,7 @@ pub(crate) struct DirReport {
     pub why_volatile: Option<String>,
     /// Why no server can use it.
     pub why_unusable: Option<String>,
-    /// The lowest latency of a durable append of 4 KiB.
+    /// The lowest latency of a durable append of one block of the log.
     pub floor: Option<Floor>,
     /// The p50 of a TCP echo over loopback, in µs. Like the floor, it is the median of the rounds.
     pub echo_p50_us: Option<f64>,

@@ -11,7 +11,7 @@ use super::snapshots;
 use crate::cli::numbers::grouped;
 use crate::cli::output::as_text;
 use crate::commands::disks::plan::noise::{self, Noise};
-use crate::commands::disks::plan::{Cell, Criterion, Load, Scenario, Server};
+use crate::commands::disks::plan::{Cell, Criterion, Load, Scenario, Server, block_size};
 use crate::commands::probe::floors::{self, DiskFloor};
 use crate::host::placement::Placement;
 use serde::{Deserialize, Serialize};
@@ -142,7 +142,11 @@ impl Table {
         dir_reports: &[DirReport],
     ) -> Table {
         let floor = |cell: &CellReport| match cell.log_dirs.as_slice() {
-            [dir] => dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?.expected_us(),
+            [dir] => {
+                let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+                let has_smaller_blocks = block_size(&cell.settings).bytes() < dir_report.floor.as_ref()?.bytes;
+                if has_smaller_blocks { None } else { dir_report.expected_us() }
+            }
             _ => None,
         };
         let is_single = matches!(load, Load::Closed { connections: 1, outstanding: 1 });

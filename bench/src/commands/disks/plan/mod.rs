@@ -13,6 +13,7 @@ pub(crate) mod options;
 pub(crate) mod order;
 pub(crate) mod sampling;
 
+use corral_engine::disk::BlockSize;
 use noise::Noise;
 use sampling::Sampling;
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,12 @@ impl Cell {
     pub(crate) fn dirs(&self) -> impl Iterator<Item = &Path> {
         self.log_dirs().iter().chain([&self.data_dir]).map(PathBuf::as_path)
     }
+}
+
+/// The block size of a log with these `key=value` settings.
+pub(crate) fn block_size(settings: &[String]) -> BlockSize {
+    let configured = settings.iter().rev().find_map(|setting| setting.strip_prefix("log.blockBytes="));
+    configured.and_then(|bytes| BlockSize::new(bytes.parse().ok()?)).unwrap_or(BlockSize::MAX)
 }
 
 /// The values to combine.

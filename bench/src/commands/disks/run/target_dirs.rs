@@ -4,22 +4,20 @@
 
 use crate::commands::disks::analysis::directory::{DirReport, LONG_RUN_FREE_BYTES_MIN, check};
 use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::{Cell, Server, once};
+use crate::commands::disks::plan::{Cell, Server, block_size, once};
 use crate::commands::probe::FloorRounds;
 use crate::host::Machine;
 use crate::host::scratch::ScratchDir;
 use crate::host::storage::Storage;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::trial::Trial;
-use corral_engine::disk::{LogIo, LogSync, WriteMode};
+use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_server::config::{self, Choice, Defaults, LogConfig};
-use std::cell::OnceCell;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-
-/// Bytes of the append that defines the floor: a small commit in the log has this size.
-const FLOOR_BYTES: usize = 4096;
 
 /// A directory while it is measured.
 #[derive(Debug)]
@@ -32,13 +30,13 @@ struct TargetDir {
     /// The kernel's number of its file system.
     mounted: Option<u64>,
     rounds: FloorRounds,
-    /// How fast its disk takes writes in several modes, if somebody has asked.
-    trial: OnceCell<Option<Trial>>,
+    /// How fast its disk takes writes in several modes, for each block size that was needed.
+    trials: RefCell<BTreeMap<BlockSize, Option<Trial>>>,
 }
 
 impl TargetDir {
     /// Inspects `dir`. Measures nothing yet.
-    fn new(dir: &Path) -> TargetDir {
+    fn new(dir: &Path, floor_block: BlockSize) -> TargetDir {
         let storage = Storage::inspect(dir);
         let (dir, durability) = (dir.to_owned(), storage.durability.clone());
         TargetDir {
@@ -46,8 +44,8 @@ impl TargetDir {
             mounted: mounted(&dir),
             dir,
             durability,
-            rounds: FloorRounds::new(FLOOR_BYTES),
-            trial: OnceCell::new(),
+            rounds: FloorRounds::new(floor_block.bytes()),
+            trials: RefCell::default(),
         }
     }
 
@@ -56,9 +54,15 @@ impl TargetDir {
     fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
         let find = || {
             let dir = ScratchDir::make(&self.dir, "").ok()?;
-            Trial::find(&self.dir, dir.path())
+            Trial::find_with(&self.dir, dir.path(), log.block_size())
         };
-        let trial = || if log.measure { self.trial.get_or_init(find).clone() } else { None };
+        let trial = || {
+            if log.measure {
+                self.trials.borrow_mut().entry(log.block_size()).or_insert_with(find).clone()
+            } else {
+                None
+            }
+        };
         WriteMode::choose_fastest(&self.dir, io, sync, log.block, trial).ok()
     }
 
@@ -99,8 +103,12 @@ pub(crate) struct TargetDirs {
 impl TargetDirs {
     /// Inspects the directories of `cells`. Measures nothing yet.
     pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
+        // All floors have the same size, so that the disks can be compared.
+        let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
+        let floor_block = blocks.max().unwrap_or(BlockSize::MAX);
+
         let mut target_dirs: Vec<TargetDir> =
-            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(TargetDir::new).collect();
+            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block)).collect();
         if is_steady {
             target_dirs.iter_mut().for_each(|target_dir| target_dir.needs(LONG_RUN_FREE_BYTES_MIN));
         }
@@ -211,7 +219,7 @@ mod tests {
         let parent = tempfile::tempdir_in(".").unwrap();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut target_dir = TargetDir::new(&dir);
+        let mut target_dir = TargetDir::new(&dir, BlockSize::MAX);
         assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();

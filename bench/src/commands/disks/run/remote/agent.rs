@@ -20,6 +20,7 @@ use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::disks::run::apache;
+use crate::commands::disks::run::availability::missing_features;
 use crate::commands::disks::run::member::{Member, Seat};
 use crate::commands::disks::run::neighbour::Neighbour;
 use crate::commands::disks::run::target_dirs::TargetDirs;
@@ -44,6 +45,8 @@ pub(super) const GREETING: &str = "corral-bench agent";
 /// What the driver asks of a host. A `slot` identifies one of the ensembles that run at the same time.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
+    /// Returns the [`missing_features`] of these cells.
+    MissingFeatures { cells: Vec<Cell> },
     /// Checks that these cells can run here. Returns [`HostInfo`].
     Inspect { cells: Vec<Cell>, is_steady: bool },
     /// Listens on these ports until [`Request::Unlisten`]. Returns the address, by default the one that ssh connected to.
@@ -120,6 +123,7 @@ pub(crate) fn run(timeout: Duration) -> Result<(), String> {
 impl Agent {
     fn handle(&mut self, request: Request, stop: &Arc<AtomicBool>) -> Result<Value, String> {
         match request {
+            Request::MissingFeatures { cells } => reply(missing_features(&cells)),
             Request::Inspect { cells, is_steady } => {
                 let facts = self.inspect(&cells, is_steady)?;
                 self.guard = Some(VolumeGuard::start(cells.iter().flat_map(Cell::dirs), stop)?);

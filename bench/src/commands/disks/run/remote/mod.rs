@@ -17,6 +17,7 @@ mod ssh;
 
 pub(crate) use agent::run as run_agent;
 
+use super::availability::skip_unavailable_on;
 use super::member::Seat;
 use crate::cli::output::print_stderr;
 use crate::commands::disks::analysis::directory::DirReport;
@@ -57,7 +58,7 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Starts an agent on each host, and checks everything that `plan` needs there. Returns `None` for a local comparison.
+    /// Starts an agent on each host, and checks the ports that `plan` needs. Returns `None` for a local comparison.
     ///
     /// # Errors
     /// One line that names the host.
@@ -84,11 +85,25 @@ impl Hosts {
         let listen = |at: usize| Request::Listen { address: options.hosts[at].address, ports: hosts.ports.clone() };
         hosts.addresses = hosts.ask(listen)?;
         hosts.check_network(options.ssh_timeout.min(REACH_TIMEOUT))?;
-        hosts.facts.replace(hosts.ask(|_| Request::Inspect { cells: plan.cells.clone(), is_steady: plan.is_steady })?);
-        let addresses = hosts.addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
-        let (first, last) = (options.port, hosts.ports[count - 1]);
-        print_stderr(&format!("unauthenticated test servers listen on {addresses}, ports {first}-{last}"));
         Ok(Some(Rc::new(hosts)))
+    }
+
+    /// Checks the directories and programs that `plan` needs. Returns the plan without the modes that a host lacks, and
+    /// one line for each reason.
+    ///
+    /// # Errors
+    /// One line that names the host.
+    pub(crate) fn prepare(&self, plan: &Plan) -> Result<(Plan, Vec<String>), String> {
+        let missing = self.ask(|_| Request::MissingFeatures { cells: plan.cells.clone() })?;
+        let by_host: Vec<_> = self.links.iter().map(|link| link.name.as_str()).zip(missing).collect();
+        let (plan, skipped) = skip_unavailable_on(plan, &by_host);
+        self.facts.replace(self.ask(|_| Request::Inspect { cells: plan.cells.clone(), is_steady: plan.is_steady })?);
+
+        let addresses = self.addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
+        let first = self.ports[0];
+        let last = self.ports[self.ports.len() - 1];
+        print_stderr(&format!("unauthenticated test servers listen on {addresses}, ports {first}-{last}"));
+        Ok((plan, skipped))
     }
 
     /// Checks that the driver reaches every client port, and each host the other ports of its peers.
