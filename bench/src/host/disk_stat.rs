@@ -1,4 +1,4 @@
-//! Reads the I/O counters of a block device, `/sys/class/block/NAME/stat` (the kernel's `Documentation/block/stat.rst`).
+//! Reads the I/O counters of a block device, `/sys/class/block/NAME/stat` (Linux's `block/stat.rst`).
 //!
 //! **Invariants**: the kernel counts a request, its bytes and its time when the request completes.
 

@@ -107,9 +107,14 @@ impl Machine {
         Machine { findings, ..self }
     }
 
-    /// A warning for each finding that endangers data. Reports have their own words for a directory in memory.
+    /// A warning for each finding that endangers data, or may hide such a one. Reports have their own words for a
+    /// directory in memory and for ZFS.
     pub(crate) fn data_risks(&self) -> Vec<String> {
-        let risks = self.findings.iter().filter(|it| it.severity == Severity::Loss && it.id != "in-memory");
+        let risks = self.findings.iter().filter(|finding| match finding.id.as_str() {
+            "in-memory" => false,
+            "uninspected-raid" => true,
+            _ => finding.severity == Severity::Loss,
+        });
         risks.map(|finding| format!("{}: {}", finding.what, finding.why)).collect()
     }
 }

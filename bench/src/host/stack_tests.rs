@@ -142,6 +142,12 @@ fn blocks_and_pages_above_the_log_block_risk_torn_writes() {
 
     let stack = mounted(&sample, "4kn").stack;
     assert_eq!(stack.torn_write_risk(BlockSize::MAX, Some(4096)), None);
-    assert_eq!(stack.torn_write_risk(BlockSize::MIN, None).unwrap().remedy, "use log.blockBytes=auto");
+    assert_eq!(stack.torn_write_risk(BlockSize::MIN, Some(4096)).unwrap().remedy, "use log.blockBytes=auto");
     assert!(stack.torn_write_risk(BlockSize::MAX, Some(65_536)).unwrap().what.contains("pages of 65536 B"));
+}
+
+#[test]
+fn an_nvme_drive_does_not_tear_its_physical_blocks() {
+    let sample = Sample::new(&edited("physical_block_size", "= 4096", "= 16384"));
+    assert_eq!(losses(&sample, "4kn"), [""; 0]);
 }

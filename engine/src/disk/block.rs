@@ -13,7 +13,7 @@
 use super::filesystem::FileSystem;
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Upper bound for the levels of devices on top of each other. More would be a cycle.
@@ -72,9 +72,9 @@ impl BlockDevice {
         read_device(sys, dir, DEPTH_MAX)
     }
 
-    /// Finds the device that the mount table names.
-    pub(super) fn mounted(sys: &Path, system: &FileSystem) -> Option<BlockDevice> {
-        BlockDevice::at(sys, &source_dir(sys, &system.device)?)
+    /// Finds a device that the mount table names, such as `/dev/sda1`.
+    pub(super) fn named(sys: &Path, source: &str) -> Option<BlockDevice> {
+        BlockDevice::at(sys, &source_dir(sys, source)?)
     }
 
     /// The name in `/dev`: that of the partition, or else of the disk.
@@ -89,7 +89,7 @@ impl BlockDevice {
         all
     }
 
-    /// Whether this device and all below it have FUA. md always claims it, and its members then emulate it with a flush.
+    /// Whether this device and all below it have FUA. md always claims it, even if its members need a flush.
     pub fn passes_fua(&self) -> Option<bool> {
         let levels: Option<Vec<bool>> = self.with_those_below().iter().map(|device| device.fua).collect();
         Some(!levels?.contains(&false))
@@ -141,7 +141,8 @@ impl BlockDevice {
 
 fn find(sys: &Path, path: &Path, depth: usize) -> Option<BlockDevice> {
     let depth = depth.checked_sub(1)?;
-    let number = fs::metadata(path).ok()?.dev();
+    let metadata = fs::metadata(path).ok()?;
+    let number = if metadata.file_type().is_block_device() { metadata.rdev() } else { metadata.dev() };
 
     // A btrfs has a synthetic device number, but its mount names one of its devices.
     read_device(sys, &numbered_dir(sys, number), depth)
@@ -153,7 +154,7 @@ fn numbered_dir(sys: &Path, number: u64) -> PathBuf {
 }
 
 /// The directory in `sys` of a mount's source. The name is tried first, because containers and systemd's
-/// `PrivateDevices` hide the device node.
+/// `PrivateDevices=yes` hide the device node.
 fn source_dir(sys: &Path, source: &str) -> Option<PathBuf> {
     let name = source.strip_prefix("/dev/")?;
     let is_source = |dir: &PathBuf| match name.strip_prefix("mapper/") {

@@ -28,7 +28,10 @@ pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
     let is_reported = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::DIOALIGN);
     let is_in_memory = [TMPFS, RAMFS].contains(&in_place::type_of(file)?);
     let is_buffered = if is_reported { seen.stx_dio_offset_align == 0 } else { has_buffering_attribute(file) };
-    if is_buffered || is_in_memory || in_place::copies(file) {
+
+    // On a btrfs RAID, copying is the log's own choice, and must not invalidate a configured `uring-direct`.
+    let must_copy = in_place::copies(file) && !in_place::needs_checksums(file);
+    if is_buffered || is_in_memory || must_copy {
         return Err(not_direct());
     }
     Ok(is_reported.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))

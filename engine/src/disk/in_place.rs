@@ -4,12 +4,17 @@
 //! Linux 6.15 `O_DIRECT` goes through the page cache. So new segments get the attribute that `chattr +C` sets. btrfs keeps no
 //! checksums for them; the log has its own.
 //!
+//! A btrfs RAID is the exception. Without checksums, btrfs cannot tell a stale copy from the current one after a crash
+//! or the return of a disk, and reads either. So segments are copied on write there.
+//!
 //! **Not here**: blocks that a file shares with a copy or a snapshot of the volume. The first write to them needs free
 //! space on every file system, and the log waits for it ([`crate::txnlog::log`]).
 
+use super::stack::StorageStack;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -24,9 +29,16 @@ pub(super) fn type_of(file: &File) -> io::Result<u64> {
     Ok(rustix::fs::fstatfs(file)?.f_type as u64 & 0xffff_ffff)
 }
 
-/// Has an empty file overwritten in place from now on, where that is a choice. [`copies`] tells whether it worked.
+/// Has an empty file overwritten in place from now on, where that is possible and safe.
+/// [`copies`] tells whether it worked.
 pub fn prefer(file: &File) {
     let Ok(flags) = ioctl_getflags(file) else { return };
+    if needs_checksums(file) {
+        // The file may have inherited the attribute from its directory.
+        let _ = ioctl_setflags(file, flags - IFlags::NOCOW);
+        return;
+    }
+
     if flags.contains(IFlags::NOCOW) || type_of(file).ok() != Some(BTRFS) {
         return;
     }
@@ -37,13 +49,23 @@ pub fn prefer(file: &File) {
     let _ = ioctl_setflags(file, plain | IFlags::NOCOW);
 }
 
+/// Returns true if the file is on a btrfs RAID.
+pub(crate) fn needs_checksums(file: &File) -> bool {
+    if type_of(file).ok() != Some(BTRFS) {
+        return false;
+    }
+
+    let Ok(path) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return false };
+    path.parent().is_some_and(|dir| StorageStack::of(dir).is_btrfs_raid())
+}
+
 /// Returns true if btrfs writes each change of this file to new blocks.
 pub fn copies(file: &File) -> bool {
     type_of(file).ok() == Some(BTRFS) && !ioctl_getflags(file).is_ok_and(|flags| flags.contains(IFlags::NOCOW))
 }
 
-/// Returns true if btrfs does so with new segments in `dir`, although the log prefers the opposite: on disks that are written
-/// zone by zone. Leaves no file there.
+/// Returns true if btrfs does so with new segments in `dir`: on a RAID, and on zoned disks.
+/// Leaves no file there.
 pub fn copies_in(dir: &Path) -> bool {
     let unnamed = OpenOptions::new().write(true).custom_flags(libc::O_TMPFILE).open(dir);
     unnamed.is_ok_and(|file| {

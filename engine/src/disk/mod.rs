@@ -242,6 +242,11 @@ impl WriteMode {
         self.prefers_direct() && !falls_back && direct::test(dir, self.block).is_ok()
     }
 
+    /// The unit in which the page cache writes, if this mode goes through it.
+    pub fn page_bytes(&self) -> Option<u64> {
+        (!self.prefers_direct()).then(|| rustix::param::page_size() as u64)
+    }
+
     /// Opens an existing segment for writing in this mode.
     ///
     /// # Errors

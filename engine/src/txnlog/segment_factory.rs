@@ -530,8 +530,9 @@ impl SegmentFactory {
         while let Some(spare) = self.spares.pop() {
             let Ok(data) = fs::metadata(&spare) else { continue };
             // A spare with a second name is part of a copy that was made with hard links. Writing to it would
-            // change the copy. One that is copied on write saves nothing.
-            let is_usable = data.nlink() == 1 && File::open(&spare).is_ok_and(|file| !in_place::copies(&file));
+            // change the copy. One that is, or should be, copied on write saves nothing.
+            let is_overwritten = |file: File| !in_place::copies(&file) && !in_place::needs_checksums(&file);
+            let is_usable = data.nlink() == 1 && File::open(&spare).is_ok_and(is_overwritten);
             if is_usable
                 && self.files.rename(&spare, unnamed).is_ok()
                 && let Ok(file) = BulkFile::open(&*self.files, unnamed)

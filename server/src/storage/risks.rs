@@ -7,7 +7,7 @@ use crate::config::Config;
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::block_size::BlockSize;
 use corral_engine::disk::stack::{Risk, StorageStack};
-use corral_engine::history::layout::LOG_DIR;
+use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use std::path::{Path, PathBuf};
 
 /// The warnings that can be given without opening the log.
@@ -18,8 +18,7 @@ pub fn storage_warnings(config: &Config) -> Vec<String> {
 
 /// Logs the risks of a server that writes its log in `mode`.
 pub(crate) fn log(config: &Config, mode: &WriteMode) {
-    let page_bytes = (!mode.prefers_direct()).then(|| rustix::param::page_size() as u64);
-    warn_of_settings(&warnings(config, mode.block, page_bytes));
+    warn_of_settings(&warnings(config, mode.block, mode.page_bytes()));
 
     for line in lines(config, StorageStack::uninspected) {
         tracing::info!("{line}");
@@ -29,14 +28,14 @@ pub(crate) fn log(config: &Config, mode: &WriteMode) {
 fn warnings(config: &Config, block: BlockSize, page_bytes: Option<u64>) -> Vec<String> {
     let mut warnings = lines(config, StorageStack::risks);
 
-    let [log_dir, _] = directories(config);
+    let [log_dir, ..] = directories(config);
     if let Some(risk) = stack_below(&log_dir).torn_write_risk(block, page_bytes) {
         warnings.push(format!("{}: {risk}", log_dir.display()));
     }
     warnings
 }
 
-/// One line for each risk, also if both directories have it.
+/// One line for each risk, also if several directories have it.
 fn lines(config: &Config, find: fn(&StorageStack) -> Vec<Risk>) -> Vec<String> {
     let mut seen = Vec::new();
     let mut lines = Vec::new();
@@ -52,9 +51,9 @@ fn lines(config: &Config, find: fn(&StorageStack) -> Vec<Risk>) -> Vec<String> {
     lines
 }
 
-/// The directory of the segments may be a mount point or a symbolic link of its own.
-fn directories(config: &Config) -> [PathBuf; 2] {
-    [config.log_dir.join(LOG_DIR), config.data_dir.clone()]
+/// Each of them may be a mount point or a symbolic link of its own.
+fn directories(config: &Config) -> [PathBuf; 3] {
+    [config.log_dir.join(LOG_DIR), config.data_dir.clone(), config.data_dir.join(SNAPSHOT_DIR)]
 }
 
 /// A directory that does not exist yet will be on the storage of its parent.

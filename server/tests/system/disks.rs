@@ -323,6 +323,21 @@ fn the_log_is_overwritten_in_place_on_btrfs() {
     }
 }
 
+/// Regression: segments had no checksums, so btrfs read stale copies of them after a missing disk had returned.
+#[test]
+fn the_log_keeps_its_checksums_on_a_redundant_btrfs() {
+    let image = Image::new("btrfs", 1024);
+    succeed(external("btrfs").args(["balance", "start", "-dconvert=dup"]).arg(image.path()));
+    succeed(external("chattr").arg("+C").arg(image.path()));
+
+    let mut server = Server::start(image.path(), &["preAllocSize=64", "log.io=uring-direct"]);
+    create(&mut server.client(), "/node", b"").unwrap();
+    server.kill();
+
+    let first = File::open(&segments(image.path())[0]).unwrap();
+    assert!(in_place::copies(&first));
+}
+
 /// After the copy, a write to a segment that was filled before needs new blocks. Regression test: the server stopped.
 #[test]
 fn a_full_disk_delays_writes_to_blocks_that_a_copy_shares() {

@@ -46,7 +46,7 @@ find /sys/fs/cgroup \( -name cpu.max -o -name cpu.stat -o -name io.max -o -name 
 for device in /sys/class/block/*; do
     [ "$(cat "$device/size")" = 0 ] && continue
     link "/sys/dev/block/$(cat "$device/dev")" "$device" "$device/device" "$device/device/driver" "$device"/slaves/*
-    for fact in cache_type device/state dev stat partition start dm/name dm/uuid loop/backing_file md/level md/raid_disks md/degraded \
+    for fact in ro cache_type device/state dev stat partition start dm/name dm/uuid loop/backing_file md/level md/raid_disks md/degraded \
         md/chunk_size md/sync_action md/bitmap/location device/model device/rev device/firmware_rev \
         device/device/numa_node device/power/pm_qos_latency_tolerance_us 'device/scsi_disk/*/cache_type' \
         queue/rotational queue/logical_block_size queue/physical_block_size queue/write_cache queue/fua \
@@ -55,7 +55,7 @@ for device in /sys/class/block/*; do
     done
 done
 link /sys/fs/btrfs/*/devices/*
-file /sys/fs/btrfs/*/devinfo/*/missing /sys/class/nvme/*/transport
+file /sys/fs/btrfs/*/devinfo/*/missing /sys/fs/btrfs/*/allocation/data/*/used_bytes /sys/class/nvme/*/transport
 file /sys/class/scsi_host/*/link_power_management_policy
 
 # Controllers: the paths of multipath NVMe, temperature sensors, PCIe links and interrupts.

@@ -71,6 +71,15 @@ fn risks(report: &DisksReport) -> Vec<String> {
             hosts_by_risk.entry(risk).or_default().push(&host.name);
         }
     }
+
+    // A device's name does not tell whether the recommendation is affected, and its settings may add a risk.
+    for risk in report.advice.iter().flat_map(|advice| &report.cells[advice.cell].risks) {
+        if !hosts_by_risk.contains_key(risk) {
+            risks.retain(|listed| listed != risk);
+            risks.push(format!("in the recommended configuration, {risk}"));
+        }
+    }
+
     risks.extend(hosts_by_risk.iter().map(|(risk, hosts)| format!("on {}, {risk}", hosts.join(", "))));
     risks
 }

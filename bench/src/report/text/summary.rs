@@ -293,6 +293,14 @@ mod tests {
     }
 
     #[test]
+    fn a_risk_of_the_recommended_settings_is_named() {
+        let mut report = measured(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]);
+        report.cells[0].risks = vec!["the blocks are too small".to_owned()];
+
+        assert!(summary(&report).contains("WARNING    in the recommended configuration, the blocks are too small"));
+    }
+
+    #[test]
     fn zookeeper_is_not_one_of_corrals_modes() {
         let mut report = measured(&[in_dir("/a"), zookeeper("/a")], &[("1x1", &[(100.0, 900.0), (200.0, 900.0)])]);
         report.cells[0].is_default = true;

@@ -20,10 +20,11 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default)]
 pub struct StorageStack {
     file_system: Option<FileSystem>,
-    /// The devices directly below the file system. Only btrfs has more than one.
+    /// The devices directly below the file system. A btrfs, or an XFS with an external log, has several.
     members: Vec<BlockDevice>,
     /// How many devices of a btrfs are missing, if the kernel reports that.
     missing_members: Option<usize>,
+    is_btrfs_raid: bool,
     journal: Option<String>,
     /// The state of every device in `members`, at any depth, by name.
     states: BTreeMap<String, DeviceState>,
@@ -52,6 +53,7 @@ pub struct DeviceState {
     pub paths: Vec<BlockDevice>,
     /// The NVMe controller or subsystem, if all its namespaces are on one drive.
     nvme_drive: Option<String>,
+    is_read_only: bool,
     is_offline: bool,
 }
 
@@ -69,6 +71,11 @@ impl StorageStack {
     /// The journal mode of ext4: `ordered`, `writeback`, `journal`, or `none`.
     pub fn journal(&self) -> Option<&str> {
         self.journal.as_deref()
+    }
+
+    /// Returns true for a btrfs that stores file data redundantly.
+    pub fn is_btrfs_raid(&self) -> bool {
+        self.is_btrfs_raid
     }
 
     /// All devices, each before those below it.
@@ -92,6 +99,10 @@ impl StorageStack {
     /// The names of the drives. Directories that have one in common compete for it, even if they are on different
     /// partitions, logical volumes or NVMe namespaces.
     pub fn drives(&self) -> BTreeSet<String> {
+        if let Some(upper) = &self.upper {
+            return upper.drives();
+        }
+
         let drive = |disk: &BlockDevice| self.state(disk).nvme_drive.as_ref().unwrap_or(&disk.name).clone();
         self.disks().into_iter().map(drive).collect()
     }
@@ -124,6 +135,9 @@ impl StorageStack {
 
     /// Whether `device`, or one below it, is known to have a volatile cache.
     fn needs_flushes(&self, device: &BlockDevice) -> bool {
+        if self.state(device).is_read_only {
+            return false;
+        }
         self.has_own_cache(device) || device.below.iter().any(|below| self.needs_flushes(below))
     }
 
@@ -135,9 +149,10 @@ impl StorageStack {
             return false;
         }
 
-        // A volume inherits the claim from below. A pool, however, commits its metadata only on a flush.
+        // A plain volume inherits the claim from below. One that combines devices may be a cache or a pool, which
+        // commits its metadata only on a flush.
         if let Some(uuid) = &state.volume_uuid {
-            let is_inherited = device.below.iter().any(BlockDevice::is_write_back) && !uuid.ends_with("pool");
+            let is_inherited = matches!(&device.below[..], [only] if only.is_write_back()) && !uuid.ends_with("pool");
             return device.is_write_back() && !is_inherited;
         }
 

@@ -1,7 +1,7 @@
 //! The ways in which a [`StorageStack`] can lose acknowledged writes.
 //!
-//! **Invariants**: no I/O. An unknown fact is no risk. A risk is a warning and never a reason to refuse a start, because
-//! the operator may know of power-loss protection that the kernel does not report.
+//! **Invariants**: no I/O. An unknown fact is no risk. A risk is a warning and never a reason to refuse a start,
+//! because the operator may know of power-loss protection that the kernel does not report.
 
 use super::StorageStack;
 use crate::disk::block::BlockDevice;
@@ -62,7 +62,7 @@ impl StorageStack {
         // A volume inherits faults from its disks, so the disks come first.
         for device in self.devices().into_iter().rev() {
             if is_ram_disk(&device.name) {
-                risks.push(self.in_memory(&device.name));
+                risks.push(in_memory(&device.name));
             }
             risks.extend(self.ignored_cache(device));
             risks.extend(self.degraded_array(device));
@@ -86,7 +86,10 @@ impl StorageStack {
     /// `block`. `page_bytes` is the page size if the log is written through the page cache.
     pub fn torn_write_risk(&self, block: BlockSize, page_bytes: Option<u64>) -> Option<Risk> {
         let block_bytes = block.bytes() as u64;
-        let largest = self.devices().into_iter().max_by_key(|device| device.physical_block_bytes);
+
+        // An NVMe drive reports no more than it writes atomically in a power loss.
+        let may_tear = self.disks().into_iter().filter(|disk| !disk.name.starts_with("nvme"));
+        let largest = may_tear.max_by_key(|disk| disk.physical_block_bytes);
 
         let (unit, unit_bytes, remedy) = if let Some(device) = largest
             && let Some(bytes) = device.physical_block_bytes
@@ -140,11 +143,11 @@ impl StorageStack {
     }
 
     fn mount_risks(&self, system: &FileSystem) -> Vec<Risk> {
-        let FileSystem { dir, kind, device, options } = system;
+        let FileSystem { kind, device, options, .. } = system;
         let mut risks = Vec::new();
 
         if system.is_in_memory() {
-            risks.push(self.in_memory(kind));
+            risks.push(in_memory(kind));
         }
 
         if let Some(option) = options.split(',').find(|option| self.disables_syncs(kind, option)) {
@@ -152,7 +155,7 @@ impl StorageStack {
                 id: "no-barriers",
                 what: format!("{device} is mounted with {option}"),
                 why: NEVER_FLUSHED,
-                remedy: format!("remove {option} from the options of {device} in /etc/fstab, and mount it again"),
+                remedy: format!("mount {device} without {option}"),
                 volatile: Some(Volatile::Unflushed(option.to_owned())),
             });
         }
@@ -160,8 +163,8 @@ impl StorageStack {
         if kind == "overlay" {
             risks.push(Risk {
                 id: "container-layer",
-                what: format!("{dir} is in the writable layer of a container or live system"),
-                why: "the data is deleted together with the container",
+                what: "the data is in the writable layer of a container or live system".to_owned(),
+                why: "it is deleted together with the container",
                 remedy: "mount a volume there".to_owned(),
                 volatile: None,
             });
@@ -173,6 +176,16 @@ impl StorageStack {
                 what: format!("the {kind} file system on {device} has no journal"),
                 why: "a crash can corrupt the file system and its files",
                 remedy: format!("unmount it and run tune2fs -O has_journal {device}"),
+                volatile: None,
+            });
+        }
+
+        if self.is_btrfs_raid && system.has_option("nodatasum") {
+            risks.push(Risk {
+                id: "no-checksums",
+                what: format!("the btrfs RAID on {device} is mounted without checksums"),
+                why: "after a crash or the return of a disk, it may read a stale copy",
+                remedy: format!("mount {device} without nodatacow and nodatasum"),
                 volatile: None,
             });
         }
@@ -195,17 +208,6 @@ impl StorageStack {
         }
     }
 
-    fn in_memory(&self, name: &str) -> Risk {
-        let dir = self.file_system.as_ref().map_or("the directory", |system| &system.dir);
-        Risk {
-            id: "in-memory",
-            what: format!("{dir} is on {name}, which is in memory"),
-            why: "the data does not survive a power loss or a reboot",
-            remedy: "choose a directory on a disk".to_owned(),
-            volatile: Some(Volatile::InMemory(name.to_owned())),
-        }
-    }
-
     /// The kernel drops flushes and FUA at the first write-through queue on the way to a cache.
     fn ignored_cache(&self, device: &BlockDevice) -> Option<Risk> {
         if !self.needs_flushes(device) {
@@ -214,15 +216,17 @@ impl StorageStack {
 
         let state = self.state(device);
         let name = &[device].into_iter().chain(&state.paths).find(|queue| queue.is_write_through())?.name;
-        let mut remedy = format!("echo write back > /sys/block/{name}/queue/write_cache");
+        let mut remedy = format!("run `echo write back > /sys/block/{name}/queue/write_cache`");
+        let mut subject = format!("{name} has");
         if state.volume_uuid.is_some() {
+            subject = format!("{} ({name}) is above", volume_name(device));
             remedy.push_str(", or reactivate the volume once its disks are write-back");
         }
 
         Some(Risk {
             id: "ignored-cache",
             what: format!(
-                "{name} has a volatile write cache, but the kernel is configured to treat it as write-through"
+                "{subject} a volatile write cache, but the kernel is configured to treat it as write-through"
             ),
             why: NEVER_FLUSHED,
             remedy,
@@ -253,6 +257,16 @@ impl StorageStack {
     }
 }
 
+fn in_memory(name: &str) -> Risk {
+    Risk {
+        id: "in-memory",
+        what: format!("{name} is in memory"),
+        why: "the data does not survive a power loss or a reboot",
+        remedy: "choose a directory on a disk".to_owned(),
+        volatile: Some(Volatile::InMemory(name.to_owned())),
+    }
+}
+
 fn degraded(what: String, command: &str) -> Risk {
     Risk {
         id: "degraded-raid",
@@ -263,7 +277,7 @@ fn degraded(what: String, command: &str) -> Risk {
     }
 }
 
-/// The members of an LVM RAID or mirror, which LVM names `VOLUME_rimage_N` or `VOLUME_mimage_N`.
+/// The members of an LVM RAID or mirror, which LVM names "VOLUME_rimage_N" or "VOLUME_mimage_N".
 fn lvm_images(device: &BlockDevice) -> Vec<&BlockDevice> {
     let is_image = |below: &&BlockDevice| {
         let stem = volume_name(below).trim_end_matches(|c: char| c.is_ascii_digit());

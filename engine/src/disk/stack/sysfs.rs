@@ -6,13 +6,14 @@ use super::{DeviceState, StorageStack};
 use crate::disk::block::{self, BlockDevice, attribute, entries, file_name};
 use crate::disk::filesystem::FileSystem;
 use std::fs;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 /// Upper bound for file systems on top of each other. More would be a cycle.
 const LEVELS_MAX: usize = 8;
 
-/// The virtual controllers of Google Cloud and Azure attach each independent volume as a namespace.
-const CLOUD_CONTROLLERS: [&str; 2] = ["nvme_card", "MSFT NVMe Accelerator"];
+/// The virtual controllers of VMware, Google Cloud and Azure attach each independent volume as a namespace.
+const CLOUD_CONTROLLERS: [&str; 3] = ["VMware Virtual NVMe", "nvme_card", "MSFT NVMe Accelerator"];
 
 impl StorageStack {
     /// Reads the stack below a file or directory of this host.
@@ -37,7 +38,7 @@ impl StorageStack {
         levels: usize,
     ) -> StorageStack {
         let sys = root.join("sys");
-        let device = device.or_else(|| BlockDevice::mounted(&sys, file_system.as_ref()?));
+        let device = device.or_else(|| BlockDevice::named(&sys, &file_system.as_ref()?.device));
         let upper_dir = file_system.as_ref().and_then(FileSystem::upper_dir);
 
         let mut stack = StorageStack {
@@ -48,14 +49,22 @@ impl StorageStack {
             ..StorageStack::default()
         };
         stack.add_btrfs_members(&sys);
+        stack.members.extend(stack.xfs_log_device(&sys));
 
         for device in stack.members.iter().flat_map(BlockDevice::with_those_below) {
             stack.states.insert(device.name.clone(), DeviceState::read(&sys, device));
-            if let Some(file) = &device.file {
+            if let Some(file) = &device.file
+                && !fs::metadata(file).is_ok_and(|node| node.file_type().is_block_device())
+            {
                 stack.images.push(StorageStack::below(block::image_path(file), levels));
             }
         }
         stack
+    }
+
+    fn xfs_log_device(&self, sys: &Path) -> Option<BlockDevice> {
+        let mut options = self.file_system.as_ref()?.options.split(',');
+        BlockDevice::named(sys, options.find_map(|option| option.strip_prefix("logdev="))?)
     }
 
     /// The mount table names only one device of a btrfs.
@@ -69,6 +78,9 @@ impl StorageStack {
                 self.members.extend(BlockDevice::at(sys, &link));
             }
         }
+
+        let has_profile = |profile: &&str| btrfs.join("allocation/data").join(profile).exists();
+        self.is_btrfs_raid = ["dup", "raid1", "raid1c3", "raid1c4", "raid10", "raid5", "raid6"].iter().any(has_profile);
 
         // `devinfo` exists from Linux 5.6 on. It does not mark a device that has vanished since the mount.
         let expected = entries(&btrfs.join("devinfo"));
@@ -100,12 +112,13 @@ impl DeviceState {
             counter_files: counted.iter().map(|dir| dir.join("stat")).collect(),
             paths: paths.iter().filter_map(|path| BlockDevice::at(sys, path)).collect(),
             nvme_drive: nvme_drive(&dir, device),
+            is_read_only: number("ro") == Some(1),
             is_offline: matches!(read("device/state").as_deref(), Some("offline" | "transport-offline" | "dead")),
         }
     }
 }
 
-/// The directories of the paths to a multipath namespace. The path to `nvme1n2` through `nvme3` is `nvme1c3n2`.
+/// The directories of the paths to a multipath namespace. The path to nvme1n2 through nvme3 is nvme1c3n2.
 fn nvme_paths(dir: &Path, name: &str) -> Vec<PathBuf> {
     let Some((subsystem, namespace)) = name.strip_prefix("nvme").and_then(|numbers| numbers.split_once('n')) else {
         return Vec::new();

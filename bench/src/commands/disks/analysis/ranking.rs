@@ -36,6 +36,9 @@ pub(crate) struct CellReport {
     pub is_default: bool,
     /// Why a power loss can delete acknowledged writes; `None` if they are durable.
     pub why_not_durable: Option<String>,
+    /// What endangers its data, in its directories and with its settings.
+    #[serde(default)]
+    pub risks: Vec<String>,
     /// What rules it out whatever its latency is, such as a failure or a slow member.
     pub why_excluded: Option<String>,
     /// The NUMA node and the CPUs of the server for each of `log_dirs`. Empty if the servers were not placed.
@@ -55,6 +58,7 @@ impl CellReport {
             is_corral: cell.server == Server::Corral,
             picked,
             is_default: false,
+            risks: Vec::new(),
             why_excluded: None,
             why_not_durable,
         }

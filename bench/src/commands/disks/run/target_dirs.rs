@@ -10,6 +10,7 @@ use crate::host::Machine;
 use crate::host::scratch::ScratchDir;
 use crate::host::storage::Storage;
 use corral_engine::disk::durability::Durability;
+use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_server::config::{self, Choice, Defaults, LogConfig};
@@ -27,6 +28,7 @@ struct TargetDir {
     dir_report: DirReport,
     /// What a power loss does there.
     durability: Durability,
+    stack: StorageStack,
     /// The kernel's number of its file system.
     mounted: Option<u64>,
     rounds: FloorRounds,
@@ -40,6 +42,7 @@ impl TargetDir {
         let storage = Storage::inspect(dir);
         let (dir, durability) = (dir.to_owned(), storage.durability.clone());
         TargetDir {
+            stack: storage.stack.clone(),
             dir_report: DirReport::new(&dir, storage),
             mounted: mounted(&dir),
             dir,
@@ -159,6 +162,7 @@ impl TargetDirs {
         let names = |mode: WriteMode| (mode.io, mode.sync);
         let is_default = cell.server == Server::Corral
             && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
+        let risks = self.risks(cell, chosen(io, sync).as_ref());
         // Apache's server writes, and then calls fdatasync.
         let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
         let is_log = |target_dir: &&TargetDir| cell.log_dirs().contains(&target_dir.dir);
@@ -167,7 +171,21 @@ impl TargetDirs {
         let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
         let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
-        CellReport { is_default, ..report }
+        CellReport { is_default, risks, ..report }
+    }
+
+    /// What endangers the data of a cell whose log is written in `mode`.
+    fn risks(&self, cell: &Cell, mode: Option<&WriteMode>) -> Vec<String> {
+        let mut risks = Vec::new();
+        for TargetDir { dir, stack, .. } in self.of(cell) {
+            risks.extend(stack.risks());
+            if let Some(mode) = mode
+                && cell.log_dirs().contains(dir)
+            {
+                risks.extend(stack.torn_write_risk(mode.block, mode.page_bytes()));
+            }
+        }
+        once(risks.iter().map(|risk| format!("{}: {}", risk.what, risk.why)))
     }
 
     /// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has a new log,

@@ -191,6 +191,9 @@ impl SweepReport {
         let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.asked_per_s));
 
         let mut warnings = self.environment.machine.data_risks();
+        if let Some(why) = self.environment.disk.as_ref().and_then(|disk| disk.durability.volatile.as_ref()) {
+            warnings.push(format!("nothing was durable: {why}"));
+        }
         for point in &self.points {
             warnings.extend(point.failures.iter().map(|why| at_rate(point, why)));
         }

@@ -163,6 +163,7 @@ impl Hosts {
             picked: (!picked.is_empty()).then(|| picked.join(", ")),
             is_default: each().all(|it| it.is_default),
             why_not_durable: each().zip(&self.links).find_map(lost),
+            risks: once(each().flat_map(|it| it.risks.clone())),
             ..facts[0].cells[cell].clone()
         }
     }
