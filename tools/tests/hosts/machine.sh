@@ -75,10 +75,12 @@ add_ordinary_disks() {
 
 add_volatile_disks() {
   local name
+  # QEMU's NVMe drive ignores FUA, so even `dd oflag=direct,dsync` loses data on it. Only flushes work there.
   add_disk cut-nvme1 nvme,bus=node0-slot0,serial=cut-nvme1
   add_disk cut-nvme2 nvme,bus=node0-slot1,serial=cut-nvme2
 
-  add_scsi cut-fua dpofua=on
+  add_scsi cut-fua1 dpofua=on
+  add_scsi cut-fua2 dpofua=on
   for name in cut-scsi{1..5} cut-xfs cut-layers-{a,b}; do
     add_scsi "$name"
   done

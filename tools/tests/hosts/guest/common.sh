@@ -83,6 +83,8 @@ kill_server() {
   wait "$server_pid" 2>/dev/null || true
 }
 
+is_listening() { [ -n "$(ss --no-header --listening --tcp sport = "$1")" ]; }
+
 cli() { corral-cli -server "127.0.0.1:$port" "$@"; }
 
 # create_nodes COUNT: creates /n1, /n2 and so on, one after the other.

@@ -11,9 +11,13 @@ with_password() {
   CLIENT_JVMFLAGS=-Djava.security.auth.login.config=$PWD/client.conf "${@:2}"
 }
 
+# is_refused COMMAND...
+is_refused() { ! capture refusal.txt "$@" && contains refusal.txt 'RequireSaslAuth|rejected the login'; }
+
 install_zookeeper() {
   dpkg --install /opt/zookeeper_*.deb
 
+  echo 1 >"$old_config/myid"
   sed -i 's,^dataDir=.*,dataDir=/var/lib/zookeeper,' "$old_config/zoo.cfg"
   printf '%s\n' preAllocSize=1024 admin.enableServer=false \
     authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider >>"$old_config/zoo.cfg"
@@ -27,6 +31,7 @@ install_zookeeper() {
   sed -i "s,^JAVA_OPTS=.*,JAVA_OPTS=\"${flags[*]}\"," "$old_config/environment"
 
   dpkg --install /opt/zookeeperd_*.deb
+  eventually is_listening 2181
   eventually with_password example cli ls /
 }
 
@@ -34,8 +39,8 @@ install_zookeeper() {
 check_service() {
   check "$1: the data is intact" with_password example has_node /n10
   check "$1: the ACL admits its user" with_password example has_node /private
-  check "$1: a client without a login is refused" exits_with 1 cli create /anonymous x
-  check "$1: a wrong password is refused" exits_with 1 with_password wrong cli create /impostor x
+  check "$1: a client without a login is refused" is_refused cli create /anonymous x
+  check "$1: a wrong password is refused" is_refused with_password wrong cli create /impostor x
   check "$1: a client with a login can write" with_password example cli create "/$1" x
 }
 
@@ -47,7 +52,9 @@ main() {
   with_password example cli create /private x sasl:app:cdrwa
   check_service original
 
-  capture check.txt with_password example corral-tool migrate --check 127.0.0.1:2181 --config "$old_config/zoo.cfg"
+  # The check advises adding the flags to zoo.cfg. This test relies on the guide's copy of `environment` instead.
+  capture check.txt exits_with 1 with_password example \
+    corral-tool migrate --check 127.0.0.1:2181 --config "$old_config/zoo.cfg"
   check "the check sees the flags of the process" contains check.txt sessionRequireClientSASLAuth
 
   guide_commands migration.md 'Migration in place' >migrate.sh

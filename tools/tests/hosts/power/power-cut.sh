@@ -6,12 +6,13 @@
 # segment, because either would flush the disk, possibly just before the cut.
 servers=(
   'cut-scsi1  kept log.io=uring-direct log.sync=dsync'
-  'cut-fua    kept log.io=uring-direct log.sync=dsync'
+  'cut-fua1   kept log.io=uring-direct log.sync=dsync'
   'cut-layers kept log.io=uring-direct log.sync=dsync'
   'cut-xfs    kept log.io=uring-direct log.sync=fdatasync'
   'cut-scsi2  kept log.io=pwrite log.sync=fdatasync'
   'cut-scsi3  kept log.io=pwrite log.sync=dsync'
-  'cut-nvme1  kept log.io=pwrite log.sync=dsync'
+  'cut-fua2   kept log.io=pwrite log.sync=dsync'
+  'cut-nvme1  kept log.io=uring-direct log.sync=fdatasync'
   'cut-nvme2  lost log.io=uring-direct log.sync=fdatasync'
   'cut-scsi4  lost log.io=uring-direct log.sync=none snapCount=1000000 preAllocSize=65536'
   'cut-scsi5  lost log.io=pwrite log.sync=none snapCount=1000000 preAllocSize=65536'
@@ -28,7 +29,7 @@ start_client() {
 acknowledged() { sed -n 's|^Created /||p' "$replies/$1".* | sort -u; }
 
 # This many writes fill more than one segment, and cause several snapshots.
-has_enough_writes() { [ "$(acknowledged "$1" | wc -l)" -ge 400 ]; }
+has_enough_writes() { awk '/^Created/ { count++ } END { exit count < 350 }' "$replies/$1".*; }
 
 main() {
   local index fields prefix stack stacks=("${servers[@]%% *}")

@@ -5,8 +5,6 @@ sound=/mnt/cut-scsi1/powercut
 unflushed=/mnt/cut-scsi2/powercut
 notes=/share/notes
 
-is_listening() { [ -n "$(ss --no-header --listening --tcp sport = 7000)" ]; }
-
 completed_writes() { awk '{ print $5 }' "/sys/block/${1#/dev/}/stat"; }
 
 has_completed() { [ "$(completed_writes "$1")" -ge "$2" ]; }
@@ -22,7 +20,7 @@ main() {
   sync
 
   corral-bench powercut --listen 127.0.0.1:7000 --notes "$notes" &
-  eventually is_listening
+  eventually is_listening 7000
   corral-bench powercut "$sound" "$unflushed" --size 8 --witness 127.0.0.1:7000 &
   await_writes "$disk"
 

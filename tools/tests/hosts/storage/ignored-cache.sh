@@ -11,13 +11,13 @@ check_warnings() {
   serve "/mnt/$1/ignored-cache"
   stop_server
   cat server.log
-  check "the server warns on $1" contains server.log 'not durable|power loss'
+  check "the server warns on $1" contains server.log 'not durable'
 
   if [ "$1" = 16k ]; then
     capture disks.txt disks "/mnt/$1" --rounds 2 --log-io auto --log-sync auto
-    check "disks warns on $1" contains disks.txt 'not durable|power loss'
+    check "disks does not recommend $1" lacks disks.txt 'dataDir='
+    check "disks warns on $1" contains disks.txt 'not durable'
 
-    # The large blocks of this disk cause another warning about power loss.
     check "disks names the cause" contains disks.txt 'write.through'
     check "the server names the cause" contains server.log 'write.through'
   fi
