@@ -330,7 +330,7 @@ fn the_log_keeps_its_checksums_on_a_redundant_btrfs() {
     succeed(external("btrfs").args(["balance", "start", "-dconvert=dup"]).arg(image.path()));
     succeed(external("chattr").arg("+C").arg(image.path()));
 
-    let mut server = Server::start(image.path(), &["preAllocSize=64", "log.io=uring-direct"]);
+    let server = Server::start(image.path(), &["preAllocSize=64", "log.io=uring-direct"]);
     create(&mut server.client(), "/node", b"").unwrap();
     server.kill();
 
