@@ -131,7 +131,7 @@ impl JavaFlags {
         let side = Side::Server;
         let (own, other) = side.variables();
         // systemd exports every variable of an environment file, so the JVM's own need no `export`.
-        let passed = [OF_JVM[0], OF_JVM[1], JAVA_OPTS, own, "JVMFLAGS", OF_JVM[2]];
+        let passed = [OF_JVM[0], OF_JVM[1], JAVA_OPTS, own, "JVMFLAGS", "ZOOMAIN", OF_JVM[2]];
 
         let mut shell = Shell::new(environment, read);
         for name in passed.into_iter().chain([other]) {

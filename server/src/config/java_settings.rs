@@ -130,6 +130,15 @@ fn add_package_flags(flags: &mut JavaFlags, package: JavaFlags, settings: &[Sett
         let key = key_of(flag);
         let origin = flag.origin.clone();
 
+        // Which of two flags ZooKeeper has applied depends on how it was started.
+        let mut all_flags = package.properties.iter().chain(&flags.properties);
+        if security::is_security_key(key)
+            && !settings.iter().any(|setting| setting.key == key)
+            && let Some(other) = all_flags.find(|other| other.key == flag.key && other.value != flag.value)
+        {
+            flags.skipped.push(format!("{origin}: {key} has another value in {}; set it in zoo.cfg", other.origin));
+        }
+
         if let Some(other) = configured(key) {
             if other.value != flag.value {
                 flags.warnings.push(format!("{origin}: {key} has no effect, because {} sets it", other.origin));

@@ -40,6 +40,11 @@ fn flags_that_cannot_be_read_fail_the_check() {
         ("# \u{fffd}", "environment: cannot be read"),
         ("JAVA_OPTS=\"-Xmx1g $UNSET_FLAGS\"", "is not set"),
         ("JAVA_OPTS=-Xmx1g\u{a0}-Djute.maxbuffer=4000000", "U+00A0"),
+        (
+            "JAVA_OPTS=-Dzookeeper.enforce.auth.enabled=true; JVMFLAGS=-Dzookeeper.enforce.auth.enabled=false",
+            "has another value",
+        ),
+        ("ZOOMAIN='-Dzookeeper.skipACL=yes Main'", "is not taken from this file"),
         ("JAVA_OPTS=$(cat flags)", "are not read"),
         ("eval \"$(cat flags)\"", "are ignored"),
         (". $ZOOCFGDIR/gone", "does not exist"),
