@@ -88,7 +88,10 @@ impl Files for RealFiles {
         if is_direct {
             open.custom_flags(libc::O_DIRECT);
         }
-        open.open(path)
+
+        let file = open.open(path)?;
+        in_place::keep_checksums(&file);
+        Ok(file)
     }
 
     fn open(&self, path: &Path, mode: Option<&WriteMode>) -> io::Result<File> {

@@ -5,7 +5,7 @@
 //! checksums for them; the log has its own.
 //!
 //! A btrfs RAID is the exception. Without checksums, btrfs cannot tell a stale copy from the current one after a crash
-//! or the return of a disk, and reads either. So segments are copied on write there.
+//! or the return of a disk, and reads either. So all files are copied on write there.
 //!
 //! **Not here**: blocks that a file shares with a copy or a snapshot of the volume. The first write to them needs free
 //! space on every file system, and the log waits for it ([`crate::txnlog::log`]).
@@ -32,13 +32,11 @@ pub(super) fn type_of(file: &File) -> io::Result<u64> {
 /// Has an empty file overwritten in place from now on, where that is possible and safe.
 /// [`copies`] tells whether it worked.
 pub fn prefer(file: &File) {
-    let Ok(flags) = ioctl_getflags(file) else { return };
     if needs_checksums(file) {
-        // The file may have inherited the attribute from its directory.
-        let _ = ioctl_setflags(file, flags - IFlags::NOCOW);
-        return;
+        return keep_checksums(file);
     }
 
+    let Ok(flags) = ioctl_getflags(file) else { return };
     if flags.contains(IFlags::NOCOW) || type_of(file).ok() != Some(BTRFS) {
         return;
     }
@@ -47,6 +45,15 @@ pub fn prefer(file: &File) {
         let _ = ioctl_setflags(file, plain);
     }
     let _ = ioctl_setflags(file, plain | IFlags::NOCOW);
+}
+
+/// On a btrfs RAID, removes the attribute that an empty file may have inherited from its directory.
+pub(super) fn keep_checksums(file: &File) {
+    if needs_checksums(file)
+        && let Ok(flags) = ioctl_getflags(file)
+    {
+        let _ = ioctl_setflags(file, flags - IFlags::NOCOW);
+    }
 }
 
 /// Returns true if the file is on a btrfs RAID.

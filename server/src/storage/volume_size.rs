@@ -2,6 +2,7 @@
 
 use crate::budget::Bounds;
 use corral_engine::disk::filesystem::{free_bytes, volume_bytes};
+use corral_engine::disk::stack::StorageStack;
 use corral_engine::history::DataLayout;
 use corral_engine::snapshot;
 use std::fs;
@@ -19,7 +20,10 @@ fn is_same_volume(one: &Path, other: &Path) -> bool {
 fn available(layout: &DataLayout, dir: &Path) -> Option<u64> {
     let own = [layout.snapshot_dir(), layout.log_dir()].into_iter().filter(|own| is_same_volume(own, dir));
     let files = own.flat_map(fs::read_dir).flatten().filter_map(|entry| entry.ok()?.metadata().ok());
-    Some(free_bytes(dir).ok()?? + files.map(|file| file.len()).sum::<u64>())
+    let bytes = free_bytes(dir).ok()?? + files.map(|file| file.len()).sum::<u64>();
+
+    // With copy-on-write, the preallocated blocks of a segment stay allocated beside those that replace them.
+    Some(if StorageStack::of(dir).is_btrfs_raid() { bytes / 2 } else { bytes })
 }
 
 /// The size in bytes to which the defaults of `preAllocSize` and `snapSizeLimitInKb` are scaled.

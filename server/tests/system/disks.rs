@@ -336,6 +336,7 @@ fn the_log_keeps_its_checksums_on_a_redundant_btrfs() {
 
     let first = File::open(&segments(image.path())[0]).unwrap();
     assert!(in_place::copies(&first));
+    assert!(in_place::copies(&File::open(image.path().join("corral-identity")).unwrap()));
 }
 
 /// After the copy, a write to a segment that was filled before needs new blocks. Regression test: the server stopped.
