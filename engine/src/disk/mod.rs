@@ -236,6 +236,17 @@ impl WriteMode {
         }
     }
 
+    /// True if writes to a new segment in `dir` bypass the page cache. It tests that with a temporary file.
+    pub fn is_direct_in(&self, dir: &Path) -> bool {
+        let falls_back = self.io == LogIo::Pwrite && Durability::of(dir).why_unsynced(self.sync).is_some();
+        self.prefers_direct() && !falls_back && direct::test(dir, self.block).is_ok()
+    }
+
+    /// The unit in which the page cache writes, if this mode goes through it.
+    pub fn page_bytes(&self) -> Option<u64> {
+        (!self.prefers_direct()).then(|| rustix::param::page_size() as u64)
+    }
+
     /// Opens an existing segment for writing in this mode.
     ///
     /// # Errors

@@ -47,7 +47,8 @@ pub use crate::settings::file::{Origin, Setting, parse};
 pub use crate::settings::text;
 pub use data_paths::unsafe_data_paths;
 pub use host::HostConfig;
-pub use loading::{check, check_in, check_settings, check_settings_in, load, load_in};
+pub use java_flags::{split_jvm_options, why_java_only};
+pub use loading::{Review, check, check_in, check_settings, check_settings_in, load, load_in, review_settings};
 pub use membership::retire_foreign_members;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};
@@ -286,6 +287,13 @@ pub struct LogConfig {
     pub segment_bytes: VolumeShare,
     /// Report a sync that takes this long or longer.
     pub slow_sync_ms: u64,
+}
+
+impl LogConfig {
+    /// The block size of new segments: the configured one, or else the default.
+    pub fn block_size(&self) -> BlockSize {
+        self.block.unwrap_or(BlockSize::MAX)
+    }
 }
 
 /// When snapshots are taken, and how many are kept.

@@ -11,7 +11,7 @@ use super::snapshots;
 use crate::cli::numbers::grouped;
 use crate::cli::output::as_text;
 use crate::commands::disks::plan::noise::{self, Noise};
-use crate::commands::disks::plan::{Cell, Criterion, Load, Scenario, Server};
+use crate::commands::disks::plan::{Cell, Criterion, Load, Scenario, Server, block_size};
 use crate::commands::probe::floors::{self, DiskFloor};
 use crate::host::placement::Placement;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,9 @@ pub(crate) struct CellReport {
     pub is_default: bool,
     /// Why a power loss can delete acknowledged writes; `None` if they are durable.
     pub why_not_durable: Option<String>,
+    /// What endangers its data, in its directories and with its settings.
+    #[serde(default)]
+    pub risks: Vec<String>,
     /// What rules it out whatever its latency is, such as a failure or a slow member.
     pub why_excluded: Option<String>,
     /// The NUMA node and the CPUs of the server for each of `log_dirs`. Empty if the servers were not placed.
@@ -55,6 +58,7 @@ impl CellReport {
             is_corral: cell.server == Server::Corral,
             picked,
             is_default: false,
+            risks: Vec::new(),
             why_excluded: None,
             why_not_durable,
         }
@@ -142,7 +146,11 @@ impl Table {
         dir_reports: &[DirReport],
     ) -> Table {
         let floor = |cell: &CellReport| match cell.log_dirs.as_slice() {
-            [dir] => dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?.expected_us(),
+            [dir] => {
+                let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+                let has_smaller_blocks = block_size(&cell.settings).bytes() < dir_report.floor.as_ref()?.bytes;
+                if has_smaller_blocks { None } else { dir_report.expected_us() }
+            }
             _ => None,
         };
         let is_single = matches!(load, Load::Closed { connections: 1, outstanding: 1 });

@@ -4,22 +4,21 @@
 
 use crate::commands::disks::analysis::directory::{DirReport, LONG_RUN_FREE_BYTES_MIN, check};
 use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::{Cell, Server, once};
+use crate::commands::disks::plan::{Cell, Server, block_size, once};
 use crate::commands::probe::FloorRounds;
 use crate::host::Machine;
 use crate::host::scratch::ScratchDir;
 use crate::host::storage::Storage;
 use corral_engine::disk::durability::Durability;
+use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
-use corral_engine::disk::{LogIo, LogSync, WriteMode};
+use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_server::config::{self, Choice, Defaults, LogConfig};
-use std::cell::OnceCell;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-
-/// Bytes of the append that defines the floor: a small commit in the log has this size.
-const FLOOR_BYTES: usize = 4096;
 
 /// A directory while it is measured.
 #[derive(Debug)]
@@ -29,25 +28,27 @@ struct TargetDir {
     dir_report: DirReport,
     /// What a power loss does there.
     durability: Durability,
+    stack: StorageStack,
     /// The kernel's number of its file system.
     mounted: Option<u64>,
     rounds: FloorRounds,
-    /// How fast its disk takes writes in several modes, if somebody has asked.
-    trial: OnceCell<Option<Trial>>,
+    /// How fast its disk takes writes in several modes, for each block size that was needed.
+    trials: RefCell<BTreeMap<BlockSize, Option<Trial>>>,
 }
 
 impl TargetDir {
     /// Inspects `dir`. Measures nothing yet.
-    fn new(dir: &Path) -> TargetDir {
+    fn new(dir: &Path, floor_block: BlockSize) -> TargetDir {
         let storage = Storage::inspect(dir);
         let (dir, durability) = (dir.to_owned(), storage.durability.clone());
         TargetDir {
+            stack: storage.stack.clone(),
             dir_report: DirReport::new(&dir, storage),
             mounted: mounted(&dir),
             dir,
             durability,
-            rounds: FloorRounds::new(FLOOR_BYTES),
-            trial: OnceCell::new(),
+            rounds: FloorRounds::new(floor_block.bytes()),
+            trials: RefCell::default(),
         }
     }
 
@@ -56,9 +57,15 @@ impl TargetDir {
     fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
         let find = || {
             let dir = ScratchDir::make(&self.dir, "").ok()?;
-            Trial::find(&self.dir, dir.path())
+            Trial::find_with(&self.dir, dir.path(), log.block_size())
         };
-        let trial = || if log.measure { self.trial.get_or_init(find).clone() } else { None };
+        let trial = || {
+            if log.measure {
+                self.trials.borrow_mut().entry(log.block_size()).or_insert_with(find).clone()
+            } else {
+                None
+            }
+        };
         WriteMode::choose_fastest(&self.dir, io, sync, log.block, trial).ok()
     }
 
@@ -99,8 +106,12 @@ pub(crate) struct TargetDirs {
 impl TargetDirs {
     /// Inspects the directories of `cells`. Measures nothing yet.
     pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
+        // All floors have the same size, so that the disks can be compared.
+        let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
+        let floor_block = blocks.max().unwrap_or(BlockSize::MAX);
+
         let mut target_dirs: Vec<TargetDir> =
-            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(TargetDir::new).collect();
+            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block)).collect();
         if is_steady {
             target_dirs.iter_mut().for_each(|target_dir| target_dir.needs(LONG_RUN_FREE_BYTES_MIN));
         }
@@ -151,6 +162,7 @@ impl TargetDirs {
         let names = |mode: WriteMode| (mode.io, mode.sync);
         let is_default = cell.server == Server::Corral
             && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
+        let risks = self.risks(cell, chosen(io, sync).as_ref());
         // Apache's server writes, and then calls fdatasync.
         let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
         let is_log = |target_dir: &&TargetDir| cell.log_dirs().contains(&target_dir.dir);
@@ -159,7 +171,21 @@ impl TargetDirs {
         let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
         let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
-        CellReport { is_default, ..report }
+        CellReport { is_default, risks, ..report }
+    }
+
+    /// What endangers the data of a cell whose log is written in `mode`.
+    fn risks(&self, cell: &Cell, mode: Option<&WriteMode>) -> Vec<String> {
+        let mut risks = Vec::new();
+        for TargetDir { dir, stack, .. } in self.of(cell) {
+            risks.extend(stack.risks());
+            if let Some(mode) = mode
+                && cell.log_dirs().contains(dir)
+            {
+                risks.extend(stack.torn_write_risk(mode.block, mode.page_bytes()));
+            }
+        }
+        once(risks.iter().map(|risk| format!("{}: {}", risk.what, risk.why)))
     }
 
     /// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has a new log,
@@ -211,7 +237,7 @@ mod tests {
         let parent = tempfile::tempdir_in(".").unwrap();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut target_dir = TargetDir::new(&dir);
+        let mut target_dir = TargetDir::new(&dir, BlockSize::MAX);
         assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
