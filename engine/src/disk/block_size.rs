@@ -11,6 +11,7 @@
 //!
 //! **Not here**: finding the device ([`super::block`]), what is written ([`crate::txnlog`]).
 
+use super::mode_error::ModeError;
 use std::fmt;
 
 /// Block size of a segment: a power of two from 512 to 4096 bytes.
@@ -52,13 +53,13 @@ impl fmt::Display for BlockSize {
 ///
 /// # Errors
 /// When direct I/O needs larger blocks than configured.
-pub(super) fn choose(configured: Option<BlockSize>, alignment: Option<u64>) -> Result<(BlockSize, String), String> {
+pub(super) fn choose(configured: Option<BlockSize>, alignment: Option<u64>) -> Result<(BlockSize, String), ModeError> {
     let Some(size) = configured else { return Ok((BlockSize::MAX, "the default".to_owned())) };
 
     if let Some(needed) = alignment
         && needed > size.0.into()
     {
-        return Err(format!("log.blockBytes={size} is too small: direct I/O needs {needed} B here"));
+        return Err(ModeError::BlockTooSmall { block_bytes: size.bytes(), needed });
     }
     Ok((size, format!("log.blockBytes={size} as configured")))
 }
@@ -80,7 +81,7 @@ mod tests {
             }
         }
 
-        let refused = choose(BlockSize::new(512), Some(4096)).unwrap_err();
+        let refused = choose(BlockSize::new(512), Some(4096)).unwrap_err().to_string();
         assert_eq!(refused, "log.blockBytes=512 is too small: direct I/O needs 4096 B here");
         assert_eq!([0, 256, 513, 8192].map(BlockSize::new), [None; 4]);
     }

@@ -19,6 +19,7 @@ pub mod place {
 
 use bytes::Bytes;
 use durability::Durability;
+use mode_error::ModeError;
 use ring_support::RingRefusal;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
@@ -44,6 +45,7 @@ pub mod in_place;
 pub(crate) mod metadata_file;
 #[cfg(feature = "simulated-disk")]
 pub mod metered;
+pub mod mode_error;
 pub mod opened_dir;
 pub mod pace;
 pub mod pwrite;
@@ -160,20 +162,34 @@ impl WriteMode {
         block: Option<BlockSize>,
         trial: impl FnOnce() -> Option<Trial>,
     ) -> Result<WriteMode, String> {
+        WriteMode::select(dir, io, sync, block, trial).map_err(|error| error.to_string())
+    }
+
+    /// Like [`WriteMode::choose_fastest`], with a typed error.
+    ///
+    /// # Errors
+    /// When a configured setting does not work in `dir`.
+    pub fn select(
+        dir: &Path,
+        io: Option<LogIo>,
+        sync: Option<LogSync>,
+        block: Option<BlockSize>,
+        trial: impl FnOnce() -> Option<Trial>,
+    ) -> Result<WriteMode, ModeError> {
         let support = Support::probe(dir, io);
         if let Some(io) = io
             && let Some(feature) = support.missing_feature(dir, io)
         {
-            return Err(format!("log.io={io} needs {feature}; use log.io=pwrite"));
+            return Err(ModeError::MissingFeature { io: io.to_string(), feature });
         }
 
         let Support { ring, direct } = support;
-        if let Err(error) = &direct
-            && !direct::is_unsupported(error)
-            && matches!(io, None | Some(LogIo::UringDirect))
-        {
-            return Err(format!("cannot determine whether O_DIRECT works in {}: {error}", dir.display()));
-        }
+        let direct = match direct {
+            Err(source) if !direct::is_unsupported(&source) && matches!(io, None | Some(LogIo::UringDirect)) => {
+                return Err(ModeError::ProbeFailed { dir: dir.to_owned(), source });
+            }
+            direct => direct,
+        };
 
         let durability = Durability::of(dir);
         let ignores_dsync = durability.why_unsynced(LogSync::Dsync);
@@ -209,10 +225,7 @@ impl WriteMode {
             && block < BlockSize::MAX
             && direct::test(dir, block).is_err_and(|error| direct::is_unsupported(&error))
         {
-            return Err(format!(
-                "direct writes of {block} B are rejected in {}; use log.blockBytes=auto",
-                dir.display()
-            ));
+            return Err(ModeError::BlockRejected { block_bytes: block.bytes(), dir: dir.to_owned() });
         }
 
         let _ = write!(why, "; blocks of {block} B: {why_block}");
