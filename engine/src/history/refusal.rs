@@ -4,7 +4,6 @@
 //! [`StorageError`] adds that of a server.
 
 use super::identity::{self, Identity};
-use super::layout::LOG_DIR;
 use crate::error::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
@@ -38,7 +37,7 @@ pub enum Reason {
         accepted_by: Option<Identity>,
     },
     #[error("the log of this server is still in {}, where it was before dataLogDir was set", data_dir.display())]
-    LogNotMoved { data_dir: PathBuf, log_home: PathBuf },
+    LogNotMoved { data_dir: PathBuf, old_log: PathBuf, log_home: PathBuf },
     #[error("the log in this directory does not belong to {}; were disks swapped?", data_dir.display())]
     ForeignVolume { data_dir: PathBuf },
     #[error("this log belongs to other data than {}", data_dir.display())]
@@ -95,7 +94,7 @@ impl fmt::Display for Loss {
                 write!(
                     f,
                     "the log is missing from this directory. It belongs to {} and holds all writes \
-                     acknowledged{after}{upto}; is its disk mounted, or was the directory {LOG_DIR} moved?",
+                     acknowledged{after}{upto}; is its disk mounted, or was the directory corral-log moved?",
                     data_dir.display()
                 )
             }
@@ -139,9 +138,9 @@ impl Reason {
             Reason::Loss { accepted_by: None, .. } | Reason::ForeignVolume { .. } => {
                 "To start empty, move both directories away".to_owned()
             }
-            Reason::LogNotMoved { data_dir, log_home } => format!(
+            Reason::LogNotMoved { old_log, log_home, .. } => format!(
                 "Move the log and restart the server: mkdir -p {1} && mv {0} {1}",
-                data_dir.join(LOG_DIR).display(),
+                old_log.display(),
                 log_home.display()
             ),
             Reason::ForeignLog { .. } => format!(

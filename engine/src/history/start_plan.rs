@@ -142,9 +142,17 @@ impl StartPlan {
 
     /// The log must follow when `dataLogDir` is set for the first time.
     fn check_log_was_moved(&self) -> Result<(), Refusal> {
-        if self.own_old_log().is_some_and(Directory::has_segments) && self.inventory.log_dir.names.is_empty() {
+        if let Some(old) = self.own_old_log()
+            && old.has_segments()
+            && self.inventory.log_dir.names.is_empty()
+        {
             let DataLayout { data_dir, log_home, .. } = &self.layout;
-            return Err(Reason::LogNotMoved { data_dir: data_dir.clone(), log_home: log_home.clone() }.at(log_home));
+            let reason = Reason::LogNotMoved {
+                data_dir: data_dir.clone(),
+                old_log: old.path.clone(),
+                log_home: log_home.clone(),
+            };
+            return Err(reason.at(log_home));
         }
         Ok(())
     }
