@@ -15,12 +15,14 @@ use corral_server::container::{self, Launch};
 use corral_server::os::host_defaults;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
+use corral_server::storage::{self, risks};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
+use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -43,7 +45,8 @@ struct Options {
     /// Set one configuration key, overriding the file. May be repeated.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
-    /// Check the configuration, print each security setting with its source, and exit: 0 if it is valid, 2 if not.
+    /// Check the configuration, print each security setting with its source and what a start would do with the data, and
+    /// exit: 0 if the configuration is valid, 2 if not.
     #[arg(long)]
     check_config: bool,
     /// Convert the data of this stopped server back into Apache ZooKeeper's format, in place, and exit.
@@ -85,10 +88,10 @@ fn main() -> ExitCode {
     warn_of_settings(&launch.warnings);
     let mut config = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok((config, warnings)) => {
-            warn_of_settings(&warnings.iter().map(|warning| launch.attribute(warning)).collect::<Vec<_>>());
+            warn_of_settings(&warnings);
             config
         }
-        Err(error) => return fail(2, &launch.attribute(&error.to_string())),
+        Err(error) => return fail(2, &error.to_string()),
     };
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
@@ -101,7 +104,7 @@ fn main() -> ExitCode {
         return fail(1, &format!("cannot install the signal handlers: {error}"));
     }
     if reverts {
-        let report = match corral_server::storage::revert(&config) {
+        let report = match storage::revert(&config) {
             Ok(report) => report,
             Err(error) => return fail(3, &error.to_string()),
         };
@@ -186,28 +189,63 @@ fn package_warnings(config: &config::Config) -> Vec<String> {
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
     let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
-    launch.warnings.iter().chain(&warnings).for_each(|warning| println!("warning: {}", launch.attribute(warning)));
-    errors.iter().for_each(|error| println!("error: {}", launch.attribute(&error.to_string())));
-    let is_good = match config::load_in(&launch.environment, file, settings, defaults)
-        .inspect(|(config, _)| path_warnings(config).iter().for_each(|warning| println!("warning: {warning}")))
-        .map(|(config, _)| {
-            launch.check(&config)?.iter().for_each(|warning| println!("warning: {warning}"));
-            security::check(&config).map_err(|error| error.to_string())
-        }) {
-        Ok(Ok(summary)) => {
-            summary.warnings.iter().for_each(|warning| println!("warning: {warning}"));
-            summary.lines.iter().for_each(|line| println!("{}", launch.attribute(line)));
-            println!("ok");
-            true
-        }
-        Ok(Err(error)) => {
-            println!("error: {error}");
-            false
-        }
-        // It was printed before.
-        Err(_) => false,
+    print_warnings(&launch.warnings);
+    print_warnings(&warnings);
+    for error in &errors {
+        print_line(&format!("error: {error}"));
+    }
+
+    // An error here is among those that were just printed.
+    let Ok((config, _)) = config::load_in(&launch.environment, file, settings, defaults) else {
+        return ExitCode::from(2);
     };
-    ExitCode::from(if is_good { 0 } else { 2 })
+    if let Err(error) = check_files(launch, &config) {
+        print_line(&format!("error: {error}"));
+        return ExitCode::from(2);
+    }
+
+    report_data(&config);
+    print_line("ok");
+    ExitCode::SUCCESS
+}
+
+/// Checks the directories and credentials that a valid configuration names, and prints its security settings.
+fn check_files(launch: &Launch, config: &config::Config) -> Result<(), String> {
+    print_warnings(&path_warnings(config));
+    print_warnings(&launch.check(config)?);
+
+    let summary = security::check(config).map_err(|error| error.to_string())?;
+    print_warnings(&summary.warnings);
+    for line in &summary.lines {
+        print_line(line);
+    }
+    Ok(())
+}
+
+/// Prints what a start would do with the data. This does not affect the exit code, because a configuration is often
+/// checked before its data is in place.
+fn report_data(config: &config::Config) {
+    print_warnings(&risks::storage_warnings(config));
+
+    match storage::preview(config) {
+        Ok(lines) => {
+            for line in lines {
+                print_line(&format!("data: {line}"));
+            }
+        }
+        Err(refusal) => print_line(&format!("warning: a start would be refused: {refusal}")),
+    }
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        print_line(&format!("warning: {warning}"));
+    }
+}
+
+/// Ignores errors, because a reader such as `head` may close the pipe. The exit code still has the result.
+fn print_line(line: &str) {
+    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Raises the soft limit of open files and connections to the hard limit of the system.

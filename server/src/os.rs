@@ -39,3 +39,8 @@ pub(crate) fn open_descriptors() -> u64 {
 pub(crate) fn descriptors_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64)
 }
+
+/// Returns true if this machine can listen on a host name or address.
+pub(crate) fn is_local(host: &str) -> bool {
+    std::net::TcpListener::bind((host, 0)).is_ok()
+}

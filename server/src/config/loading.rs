@@ -44,7 +44,9 @@ fn settings(path: Option<&Path>, overrides: &[String]) -> Result<Vec<Setting>, C
     let mut settings = Vec::new();
     if let Some(path) = path {
         let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.into(), source })?;
-        settings = file::parse(path, &text::decode(&bytes))?;
+        let text = text::decode(&bytes);
+        settings = file::parse(path, &text)?;
+        super::generated::attribute(&mut settings, &text);
     }
     for argument in overrides {
         settings.push(file::parse_override(argument)?);

@@ -19,6 +19,7 @@ mod access;
 pub mod client;
 mod data_paths;
 mod effective;
+pub(crate) mod generated;
 mod host;
 mod java_flags;
 mod java_settings;
@@ -217,15 +218,10 @@ impl Config {
         effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
     }
 
-    /// Checks that this server may use the data of an ensemble's member.
-    pub(crate) fn check_member_data(&self) -> Result<(), &'static str> {
-        if self.members.is_some()
+    /// Returns true if this server may use the data of an ensemble's member.
+    pub(crate) fn may_use_member_data(&self) -> bool {
+        self.members.is_some()
             || effective::EffectiveSettings::new(self.settings.clone()).flag("datadir.allowStandalone")
-        {
-            return Ok(());
-        }
-        Err("this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; \
-             configure the members, or set datadir.allowStandalone=true if the ensemble no longer runs")
     }
 }
 

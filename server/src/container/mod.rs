@@ -18,12 +18,12 @@ mod volumes;
 use crate::cli::logging::warn_of_settings;
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
 use crate::os::variables;
-use crate::process::start::DroppedVoters;
-use crate::storage::store::real_path;
+use crate::storage::directories::{layout, real_path};
+use crate::storage::policy::{self, DroppedVoters};
 use command::Command;
-use corral_engine::history::epochs::Epochs;
+use corral_engine::history::Inventory;
 use layouts::bitnami;
-use layouts::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
+use layouts::plan::{FirstAcl, Layout, MyId, Plan, Source};
 use pravega::Script;
 use runtime_dir::{RuntimeDir, write_durably};
 use std::ffi::OsString;
@@ -54,7 +54,8 @@ pub struct Launch {
     is_in_container: bool,
     /// `None` outside a container, or if no such directory is writable.
     runtime_dir: Option<RuntimeDir>,
-    generated: Option<(PathBuf, Properties)>,
+    /// The configuration file was generated from variables.
+    is_generated: bool,
     exposes_admin: bool,
     may_start_empty: bool,
     first_acl: Option<FirstAcl>,
@@ -210,7 +211,9 @@ impl Launch {
     /// Writes the files of a plan. The user's `arguments` override it.
     fn planned(mut plan: Plan, arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
         write_my_id(&plan).map_err(|why| Failure(3, why))?;
-        let (mut own, mut generated) = (Vec::new(), None);
+        let is_generated = matches!(plan.source, Source::Generated(_));
+
+        let mut own = Vec::new();
         let write = |name, text: &str| RuntimeDir::create().and_then(|dir| dir.write(name, text)).map_err(invalid);
         match plan.source {
             Source::File(path) => own.extend(["--config".into(), path.display().to_string()]),
@@ -226,7 +229,6 @@ impl Launch {
                 }
                 let path = write("zoo.cfg", &properties.text())?;
                 own.extend(["--config".into(), path.display().to_string()]);
-                generated = Some((path, properties));
             }
             Source::Overrides => {}
         }
@@ -238,16 +240,11 @@ impl Launch {
         environment.insert(IMAGE_VARIABLE.into(), Layout::name(plan.layout).into());
         Ok(Launch {
             warnings: plan.warnings,
-            generated,
+            is_generated,
             exposes_admin: plan.exposes_admin,
             first_acl: plan.first_acl,
             ..Launch::configured([own, arguments].concat(), environment)?
         })
-    }
-
-    /// Makes a message about the configuration name variables, instead of the lines that were generated from them.
-    pub fn attribute(&self, message: &str) -> String {
-        self.generated.as_ref().map_or_else(|| message.to_owned(), |(path, lines)| lines.attribute(path, message))
     }
 
     /// Checks the directories and the ports of a server in a container, and returns warnings.
@@ -266,15 +263,18 @@ impl Launch {
         };
         let mut warnings = Vec::new();
         if !self.may_start_empty {
-            warnings.extend(directories.check_empty_start(&RealContainer)?);
+            warnings.extend(directories.check_empty_start(&RealContainer).map_err(|refusal| refusal.to_string())?);
         }
-        if matches!(Epochs::are_in(&config.data_dir), Ok(true)) {
-            config.check_member_data().map_err(|why| format!("{}: {why}", config.data_dir.display()))?;
+
+        // The start reports directories that cannot be read.
+        if let Ok(inventory) = Inventory::read(&layout(config)) {
+            policy::check_member_data(&inventory, config).map_err(|refusal| refusal.to_string())?;
         }
+
         warnings.extend(directories.warnings(&RealContainer));
         if let Some(port) = config.client_port
             && self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
-            && self.generated.is_some()
+            && self.is_generated
             && config.tls.as_ref().is_some_and(|tls| tls.port.is_some())
         {
             warnings.push(format!(
@@ -300,7 +300,7 @@ impl Launch {
         // Rolling an image back is one command, and it also reaches the members that were added since.
         config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !has_fence;
         // The layout has put the log where ZooKeeper's image has it.
-        config.is_log_dir_set |= self.generated.is_some();
+        config.is_log_dir_set |= self.is_generated;
         if let Some((host, _)) = config.http.admin.as_mut().filter(|_| self.exposes_admin && !has_address) {
             "0.0.0.0".clone_into(host);
             // Anyone could download nodes that ACLs protect, which ZooKeeper up to 3.8 does not allow.

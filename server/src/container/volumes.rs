@@ -1,11 +1,16 @@
-//! What the entry point knows of a container's mounts, and whether a server may start on its directories.
+//! What the entry point knows of a container's mounts, and of the data on them.
 //!
 //! **Invariants**: no I/O except through [`Container`]. A server does not start empty beside a volume that has data, or on top of one,
 //! unless the operator asks for that. A directory that does not outlive the container is named in a warning.
 //!
-//! **Not here**: choosing the directories ([`super::layouts`]).
+//! **Not here**: choosing the directories ([`super::layouts`]); the rules for an empty start ([`policy`]).
 
+use crate::conversion::apache::directory::{self, LEVEL};
+use crate::conversion::in_place::import::STAGED;
+use crate::storage::policy::{self, MountedVolumes, Owner};
+use crate::storage::refusal::Refusal;
 use corral_engine::disk::filesystem::unescape;
+use corral_engine::history::inventory;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -90,10 +95,12 @@ impl dyn Container + '_ {
 
     fn is_data(&self, entry: &Entry) -> bool {
         match entry.name() {
-            "corral-log" | "corral-identity" => true,
-            "version-2" => !self.is_empty(&entry.path),
+            // A directory that cannot be listed may have data.
+            LEVEL => {
+                self.list(&entry.path).ok().is_none_or(|files| files.iter().any(|file| directory::is_data(file.name())))
+            }
             // An import that was interrupted has left its staging directory.
-            name => name.starts_with("corral-import-"),
+            name => inventory::is_data(name) || name.starts_with(STAGED),
         }
     }
 
@@ -174,52 +181,42 @@ pub(super) struct Directories<'a> {
 }
 
 impl Directories<'_> {
-    /// Checks that the server would not hide data by starting empty. Returns a warning for each unrelated volume that
-    /// could not be searched.
-    ///
-    /// # Errors
-    /// One line for the operator.
-    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<Vec<String>, String> {
-        let (data, remedy) = (self.data.display(), format!("or set {START_EMPTY}=true to start with an empty tree"));
+    /// Applies [`policy::check_empty_start`] if the server would start empty.
+    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<Vec<String>, Refusal> {
         if container.has_data(self.data) || container.has_data(self.log) {
             return Ok(Vec::new());
         }
-        if let [above @ .., Mount { at, is_anonymous: true, .. }] = &container.mounts_above(self.data)[..]
-            && let Some(hidden) = above.iter().find(|mount| !mount.is_anonymous)
-        {
-            let (at, hidden) = (at.display(), hidden.at.display());
-            return Err(format!(
-                "{data}: an anonymous volume at {at} hides that part of the volume at {hidden}; mount that \
-                 part at {at}, too, {remedy}"
-            ));
-        }
-        let Search { found, gaps } = container.search_volumes();
-        let is_of_peer = |dir: &PathBuf| {
-            container.read(&dir.join("myid")).ok().map(|id| self.peers.iter().any(|peer| peer == id.trim()))
-        };
-        // A log directory has no `myid`.
-        let is_shared = container.is_on_volume(self.data) && found.iter().any(|dir| is_of_peer(dir) == Some(true));
-        if let Some(other) = found.iter().find(|dir| !is_shared || is_of_peer(dir) == Some(false)) {
-            return Err(format!(
-                "{data}: dataDir is empty, but a mounted volume has data in {}; correct dataDir, the mount or \
-                 CORRAL_IMAGE, {remedy}",
-                other.display()
-            ));
-        }
+        policy::check_empty_start(self.data, self.read_volumes(container))
+    }
 
-        let own_volumes = [self.data, self.log].map(|dir| container.mounts_above(dir).pop());
-        let mut warnings = Vec::new();
-        for Gap { volume, reason } in gaps {
-            if own_volumes.iter().flatten().any(|own| own.at == volume) {
-                return Err(format!(
-                    "{data}: dataDir has no readable data, and {reason}; correct the user or the mount, {remedy}"
-                ));
+    fn read_volumes(&self, container: &dyn Container) -> MountedVolumes {
+        let hidden = match &container.mounts_above(self.data)[..] {
+            [above @ .., Mount { at, is_anonymous: true, .. }] => {
+                above.iter().find(|mount| !mount.is_anonymous).map(|hidden| (at.clone(), hidden.at.clone()))
             }
-            warnings.push(format!(
-                "{data}: dataDir is empty, and {reason}; if this server's data is there, correct dataDir or the mount"
-            ));
+            _ => None,
+        };
+
+        let Search { found, gaps } = container.search_volumes();
+        let own_volumes = [self.data, self.log].map(|dir| container.mounts_above(dir).pop());
+        let (own_gaps, other_gaps): (Vec<_>, Vec<_>) =
+            gaps.into_iter().partition(|gap| own_volumes.iter().flatten().any(|own| own.at == gap.volume));
+
+        MountedVolumes {
+            hidden,
+            has_data_dir: container.is_on_volume(self.data),
+            data: found.iter().map(|dir| (dir.clone(), self.owner(container, dir))).collect(),
+            own_gaps: own_gaps.into_iter().map(|gap| gap.reason).collect(),
+            other_gaps: other_gaps.into_iter().map(|gap| gap.reason).collect(),
         }
-        Ok(warnings)
+    }
+
+    fn owner(&self, container: &dyn Container, dir: &Path) -> Owner {
+        match container.read(&dir.join("myid")) {
+            Ok(id) if self.peers.iter().any(|peer| peer == id.trim()) => Owner::Peer,
+            Ok(_) => Owner::NoPeer,
+            Err(_) => Owner::Unknown,
+        }
     }
 
     /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may hide.
@@ -313,7 +310,7 @@ pub(super) mod tests {
             assert!(warnings[0].contains(&format!("{dir} cannot be searched")), "{warnings:?}");
         }
         for dir in ["/data/zk", "/data/old", "/log"] {
-            let error = check(dir).unwrap_err();
+            let error = check(dir).unwrap_err().to_string();
             assert!(error.contains(&format!("{dir} cannot be searched")), "{error}");
         }
     }

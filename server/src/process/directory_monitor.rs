@@ -9,8 +9,8 @@
 use super::state::ServerState;
 use super::state::background::Background;
 use crate::admin::storage::{DirectoryStats, newest_snapshot};
+use crate::storage::directories::{DirectoryLock, lock};
 use crate::storage::forecast::{Forecast, roughly};
-use crate::storage::store::{DirectoryLock, lock};
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::filesystem::volume_bytes;

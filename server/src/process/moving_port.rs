@@ -6,11 +6,10 @@
 //!
 //! **Not here**: opening sockets, and the threads that accept on them.
 
-use crate::os::spawn;
+use crate::os::{is_local, spawn};
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{RecvTimeoutError, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,11 +17,6 @@ use std::time::Duration;
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(30));
 /// Failures are logged from this pause on.
 const WARN_FROM: Duration = Duration::from_millis(300);
-
-/// Returns true if this machine can listen on a host name or address.
-pub(crate) fn is_local(host: &str) -> bool {
-    TcpListener::bind((host, 0)).is_ok()
-}
 
 /// Where a port should be, and where it is.
 pub(crate) struct MovingPort {

@@ -78,6 +78,7 @@ pub struct Server {
 pub(super) struct Opened {
     pub(super) store: Store,
     pub(super) restored: Restored,
+    pub(super) listeners: Listeners,
     /// Only a member of an ensemble has epochs, ports and peer handshake settings.
     pub(super) own: Option<(Epochs, Ports, PeerHandshake)>,
     /// Only with TLS for clients.
@@ -92,8 +93,7 @@ impl Server {
     /// Starts the threads of a server.
     ///
     /// # Errors
-    /// One line for the operator: the address cannot be bound, or the system refuses a thread, a poll or a
-    /// ring.
+    /// One line for the operator: the system refuses a thread, a poll or a ring.
     pub(super) fn start(
         config: Config,
         pinning: Pinning,
@@ -101,7 +101,7 @@ impl Server {
         mut info: ServerInfo,
         seed: u64,
     ) -> Result<Server, String> {
-        let Opened { store, restored, own, certificates, peer_certificates, logins } = opened;
+        let Opened { store, restored, listeners, own, certificates, peer_certificates, logins } = opened;
         let damage = restored.damage();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
@@ -114,8 +114,7 @@ impl Server {
         });
         let cores = config.host.core_threads;
         let listening = usize::from(config.host.replica_own_core);
-        let Listeners { plain_address, secure_address, cores: sockets, for_tls } =
-            Listeners::open(&config, cores - listening)?;
+        let Listeners { plain_address, secure_address, cores: sockets, for_tls } = listeners;
         info.client_address = plain_address.or(secure_address);
         let max_pending = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
         let acceptors: Vec<TlsAcceptor> =

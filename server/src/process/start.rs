@@ -1,13 +1,14 @@
-//! The startup sequence: opens and locks the store, recovers the tree, opens a member's ports, and starts the threads.
+//! The startup sequence: loads the credentials, recovers the data, opens the ports, applies the start plan, and starts
+//! the threads.
 //!
-//! **Not here**: checking that the log and snapshots are complete ([`corral_engine::history`]); the threads
-//! ([`super::server::Server`]).
-
-#![expect(clippy::disallowed_methods, reason = "the duration of the recovery is only logged")]
+//! **Invariants**: the data is changed only after all checks have passed. No port is open while a tree is being loaded,
+//! so clients and peers fail over instead of waiting.
+//!
+//! **Not here**: the checks of the data (`storage`); the threads ([`super::server::Server`]).
 
 use super::banner::{self, Described, TreeSize};
+use super::clients::listening::Listeners;
 use super::dedicated;
-use super::moving_port::is_local;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::pinning::Pinning;
@@ -15,29 +16,34 @@ use super::security;
 use super::server::{Opened, Server};
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerInfo;
-use crate::auth::certificates;
+use crate::auth::certificates::{self, Certificates};
 use crate::auth::logins;
 use crate::cli::logging;
+use crate::clients::worker::LoginOptions;
 use crate::config::Config;
 use crate::config::processors::listed;
-use crate::membership_store::MembershipStore;
 use crate::requests::audit::log_server;
-use crate::storage::restore_progress;
+use crate::storage::directories::nearest_existing;
+use crate::storage::prepared::{Applied, Prepared, RecoveryTimes};
 use crate::storage::risks;
 use crate::storage::store::Store;
 use crate::storage::unclean_shutdowns;
 use crate::storage::volume_size;
 use corral_engine::StorageError;
-use corral_engine::disk::files::RealFiles;
-use corral_engine::history::Inventory;
+use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
-use corral_engine::history::from_backup;
-use corral_engine::history::restore::{Progress, Restored};
-use corral_net::tls::TlsError;
+use corral_engine::history::layout::LOG_DIR;
+use corral_engine::history::restore::Restored;
+use corral_net::tls::{PeerOptions, ServerOptions, TlsError};
+use corral_proto::Zxid;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+#[doc(inline)]
+pub use crate::storage::policy::DroppedVoters;
 
 /// Why a server did not start, as one line for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -68,26 +74,6 @@ pub fn start(config: Config) -> Result<(Server, String), StartError> {
     start_with(config, DroppedVoters::Warn)
 }
 
-/// What a start does if the configuration lacks voters that may have the only copies of acknowledged writes.
-#[derive(Clone, Copy, Debug, Default)]
-pub enum DroppedVoters {
-    /// It logs a warning. ZooKeeper starts, too.
-    #[default]
-    Warn,
-    /// It fails, and the error ends with this remedy.
-    Refuse(&'static str),
-}
-
-impl DroppedVoters {
-    fn apply(self, data_dir: &Path, why: &str) -> Result<(), StorageError> {
-        if let DroppedVoters::Refuse(remedy) = self {
-            return Err(StorageError::Refused { path: data_dir.to_owned(), why: format!("{why}; {remedy}") });
-        }
-        tracing::warn!("{}: {why}; keep the dropped servers stopped", data_dir.display());
-        Ok(())
-    }
-}
-
 /// Like [`start`], with a policy for a configuration that has dropped voters.
 ///
 /// # Errors
@@ -99,90 +85,185 @@ pub fn start_with(mut config: Config, dropped_voters: DroppedVoters) -> Result<(
     let user = config.access.audited_by.clone();
     let started = start_threads(config, dropped_voters);
     let result = if started.is_ok() { "success" } else { "failure" };
-    user.into_iter().for_each(|user| log_server(&user, "serverStart", result));
+    if let Some(user) = user {
+        log_server(&user, "serverStart", result);
+    }
     started
 }
 
 fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(Server, String), StartError> {
-    let (certificates, peer_certificates) = (certificates::for_clients(&config)?, certificates::for_peers(&config)?);
-    let mut warnings: Vec<String> = certificates.iter().flat_map(|it| it.warnings()).collect();
-    warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
-    let logins = logins::load(&config, &mut warnings).map_err(StartError::Sasl)?;
-    logging::warn_of_settings(&warnings);
-    let handshake = config.members.as_ref().map(|_| PeerHandshake::load(&config, peer_certificates.clone()));
-    let handshake = handshake.transpose().map_err(StartError::Sasl)?;
-    let mut store = Store::open(&config)?;
-    let inventory = Inventory::read(store.history.layout())?;
-    let mut membership = MembershipStore::plan(&inventory, &config).map_err(StorageError::from)?;
-    membership.check_not_replaced(is_local).map_err(StorageError::from)?;
-    membership.apply(&RealFiles)?;
-    if logins.as_ref().is_some_and(|it| it.may_block) || handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos) {
-        logins::try_replay_cache(&config).map_err(StartError::Sasl)?;
-    }
-    risks::log(&config, &store.mode);
-    config.host = dedicated::claim(&config.host, &store.history.layout().log_dir());
     let seed = rand::rngs::SmallRng::from_os_rng().random();
-    let before = Instant::now();
-    let (mut snapshot_read, mut log_progress) = (before, restore_progress::logger(store.history.layout().log_dir()));
-    let restored = store.history.restore(seed, |progress| {
-        if matches!(progress, Progress::Snapshot(..)) {
-            snapshot_read = Instant::now();
+    let credentials = Credentials::load(&config)?;
+    config.host = dedicated::claim(&config.host, nearest_existing(&config.log_dir.join(LOG_DIR)));
+
+    let prepared = Prepared::new(&config, dropped_voters, seed).map_err(StorageError::from)?;
+    let sockets = Sockets::open(&config)?;
+    credentials.check_replay_cache(&config)?;
+
+    let (data, sockets) = apply_plan(&config, prepared, sockets)?;
+    data.report(&config);
+    serve(&config, credentials, data, sockets, seed)
+}
+
+/// The certificates and logins for clients and peers.
+struct Credentials {
+    certificates: Option<Arc<Certificates<ServerOptions>>>,
+    peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
+    logins: Option<LoginOptions>,
+    /// Only for a member of an ensemble.
+    handshake: Option<PeerHandshake>,
+}
+
+impl Credentials {
+    fn load(config: &Config) -> Result<Credentials, StartError> {
+        let certificates = certificates::for_clients(config)?;
+        let peer_certificates = certificates::for_peers(config)?;
+
+        let mut warnings: Vec<String> = certificates.iter().flat_map(|it| it.warnings()).collect();
+        warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
+        let logins = logins::load(config, &mut warnings).map_err(StartError::Sasl)?;
+        logging::warn_of_settings(&warnings);
+
+        let handshake = match config.members {
+            Some(_) => Some(PeerHandshake::load(config, peer_certificates.clone()).map_err(StartError::Sasl)?),
+            None => None,
+        };
+        Ok(Credentials { certificates, peer_certificates, logins, handshake })
+    }
+
+    /// Checks that Kerberos can write its replay cache. It can in a `dataDir` that this server is about to create.
+    fn check_replay_cache(&self, config: &Config) -> Result<(), StartError> {
+        let uses_kerberos = self.logins.as_ref().is_some_and(|logins| logins.may_block)
+            || self.handshake.as_ref().is_some_and(PeerHandshake::uses_kerberos);
+
+        if uses_kerberos && config.data_dir.is_dir() {
+            logins::try_replay_cache(config).map_err(StartError::Sasl)?;
         }
-        log_progress(progress);
-    })?;
-    let snapshot_read_ms = (snapshot_read - before).as_millis() as u64;
-    let Restored { tree, recovered, snapshot, .. } = &restored;
-    let from = snapshot
-        .as_ref()
-        .map_or("an empty tree".to_owned(), |(path, nodes)| format!("{nodes} nodes of {}", path.display()));
-    let ms = before.elapsed().as_millis() as u64;
-    tracing::info!("restored in {ms} ms: {from}, then {} transactions of the log", recovered.records);
-    if let Some((file, offset)) = &recovered.torn {
-        tracing::info!(
-            "the log ends at offset {offset} of {}; the bytes after it are an incomplete write, or left over from an \
-             earlier use of the file",
-            file.display()
-        );
+        Ok(())
     }
-    if config.snapshots.retain.is_some() {
-        volume_size::check(store.history.layout(), store.segment_bytes);
+}
+
+/// The ports without which a server does not start.
+struct Sockets {
+    /// Only for a member of an ensemble.
+    peers: Option<Ports>,
+    clients: Listeners,
+}
+
+impl Sockets {
+    fn open(config: &Config) -> Result<Sockets, StartError> {
+        let open_ports = |members| Ports::open(members, config.quorum_listen_on_all, config.port_retries);
+        let peers = config.members.as_ref().map(open_ports).transpose().map_err(StartError::Ports)?;
+
+        let client_cores = config.host.core_threads - usize::from(config.host.replica_own_core);
+        let clients = Listeners::open(config, client_cores).map_err(StartError::System)?;
+        Ok(Sockets { peers, clients })
     }
-    if config.members.is_none()
-        && Epochs::are_in(&config.data_dir)?
-        && let Err(error) =
-            store.history.epochs(recovered.last).and_then(|mut epochs| epochs.mark_standalone(recovered.last))
+}
+
+/// The first phase that changes the data.
+fn apply_plan(config: &Config, prepared: Prepared, sockets: Sockets) -> Result<(Data, Sockets), StartError> {
+    if !prepared.reloads_tree() {
+        return Ok((Data::open(config, prepared)?, sockets));
+    }
+
+    // The ports have proved to be available, and nobody should wait on them during the load.
+    drop(sockets);
+    let data = Data::open(config, prepared)?;
+    Ok((data, Sockets::open(config)?))
+}
+
+/// The data with which the threads start.
+struct Data {
+    store: Store,
+    restored: Restored,
+    /// Only for a member of an ensemble.
+    epochs: Option<Epochs>,
+    times: RecoveryTimes,
+}
+
+impl Data {
+    fn open(config: &Config, prepared: Prepared) -> Result<Data, StorageError> {
+        let Applied { history, locks, restored, times } = prepared.apply(config)?;
+        let epochs = open_epochs(config, &history, restored.recovered.last)?;
+        Ok(Data { store: Store::new(config, history, locks)?, restored, epochs, times })
+    }
+
+    /// Logs what was recovered, and the risks of the storage.
+    fn report(&self, config: &Config) {
+        let Restored { recovered, snapshot, .. } = &self.restored;
+        let from = match snapshot {
+            Some((path, nodes)) => format!("{nodes} nodes of {}", path.display()),
+            None => "an empty tree".to_owned(),
+        };
+        let ms = self.times.total.as_millis();
+        tracing::info!("restored in {ms} ms: {from}, then {} transactions of the log", recovered.records);
+
+        if let Some((file, offset)) = &recovered.torn {
+            tracing::info!(
+                "the log ends at offset {offset} of {}; the bytes after it are an incomplete write, or left over from \
+                 an earlier use of the file",
+                file.display()
+            );
+        }
+
+        risks::log(config, &self.store.mode);
+        if config.snapshots.retain.is_some() {
+            volume_size::check(self.store.history.layout(), self.store.segment_bytes);
+        }
+    }
+}
+
+/// Opens a member's epochs. A standalone server only records in those of a former member where it began to diverge.
+fn open_epochs(config: &Config, history: &History, last: Zxid) -> Result<Option<Epochs>, StorageError> {
+    if config.members.is_some() {
+        return history.epochs(last).map(Some);
+    }
+
+    if Epochs::are_in(&config.data_dir)?
+        && let Err(error) = history.epochs(last).and_then(|mut epochs| epochs.mark_standalone(last))
     {
         tracing::warn!("cannot record that this member's data runs standalone: {error}");
     }
-    let described = Described::new(&config, &store);
-    let size = TreeSize::new(tree, recovered);
-    let members = config.members.as_ref();
-    let own = members.zip(handshake).map(|(members, handshake)| {
-        let dir = &config.data_dir;
-        let was_member = Epochs::are_in(dir)? && from_backup::read(dir).is_none();
-        let epochs = store.history.epochs(recovered.last)?;
-        if was_member && epochs.current() > 0 {
-            membership
-                .check_voters(epochs.credentials(), tree.config().0)
-                .or_else(|why| dropped_voters.apply(dir, &why.to_string()))?;
-        }
-        let ports = Ports::open(members, config.quorum_listen_on_all, config.port_retries);
-        ports.map(|ports| (epochs, ports, handshake)).map_err(StartError::Ports)
-    });
-    let own = own.transpose()?;
-    let unclean_ends = unclean_shutdowns::begin(&config.data_dir);
-    let (restored_ms, replayed) = (ms, recovered.records);
-    let info = ServerInfo { restored_ms, snapshot_read_ms, replayed, unclean_ends, ..info(&config, &store) };
+    Ok(None)
+}
+
+/// Starts the threads, and returns the server with its banner.
+fn serve(
+    config: &Config,
+    credentials: Credentials,
+    data: Data,
+    sockets: Sockets,
+    seed: u64,
+) -> Result<(Server, String), StartError> {
+    let Credentials { certificates, peer_certificates, logins, handshake } = credentials;
+    let Data { store, restored, epochs, times } = data;
+
+    let described = Described::new(config, &store);
+    let size = TreeSize::new(&restored.tree, &restored.recovered);
+    let info = ServerInfo {
+        restored_ms: times.total.as_millis() as u64,
+        snapshot_read_ms: times.snapshot.as_millis() as u64,
+        replayed: restored.recovered.records,
+        unclean_ends: unclean_shutdowns::begin(&config.data_dir),
+        ..info(config, &store)
+    };
+
+    let own = epochs.zip(sockets.peers).zip(handshake).map(|((epochs, ports), handshake)| (epochs, ports, handshake));
+    let opened = Opened { store, restored, listeners: sockets.clients, own, certificates, peer_certificates, logins };
     let pinning = Pinning::new(&config.host.processors, sched_getaffinity(None).unwrap_or_default());
-    let opened = Opened { store, restored, own, certificates, peer_certificates, logins };
     let server = pinning
         .starting_threads(|| Server::start(config.clone(), pinning.clone(), opened, info, seed))
         .inspect_err(|_| unclean_shutdowns::end(&config.data_dir))
         .map_err(StartError::System)?;
-    logging::warn_of_settings(
-        security::open_snapshots(&config).filter(|_| banner::is_root_open(&config, &server)).as_slice(),
-    );
-    let banner = banner::banner(&config, &server, &described, &size);
+
+    if banner::is_root_open(config, &server)
+        && let Some(warning) = security::open_snapshots(config)
+    {
+        logging::warn_of_settings(&[warning]);
+    }
+
+    let banner = banner::banner(config, &server, &described, &size);
     Ok((server, banner))
 }
 

@@ -24,7 +24,8 @@ pub enum Origin {
     File {
         /// The path, as given on the command line.
         path: PathBuf,
-        /// The first line of the setting, counted from 1.
+        /// The first line of the setting, counted from 1. It is 0 if a container has generated the setting, and `path`
+        /// is then the variable that it comes from.
         line: usize,
     },
     /// An argument `-o key=value`.
@@ -46,6 +47,7 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Origin::File { path, line: 0 } => f.write_str(&one_line(&path.to_string_lossy())),
             Origin::File { path, line } => write!(f, "{}:{line}", one_line(&path.to_string_lossy())),
             Origin::CommandLine => f.write_str("-o"),
             Origin::Java(location) => f.write_str(&one_line(location)),

@@ -4,25 +4,24 @@
 //! **Not here**: the effect on its vote ([`corral_zab::election`]).
 
 use crate::config::Config;
+use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
 use corral_zab::election::BootstrapPolicy;
 
 /// Reads the settings, and the file `initialize`, which is deleted when a leader synchronizes this member.
-pub(crate) fn bootstrap_policy(config: &Config, epochs: &Epochs) -> BootstrapPolicy {
-    // Apache's servers look for the file in `dataLogDir`.
-    let files = [&config.data_dir, &config.log_dir].map(|dir| dir.join("initialize"));
+pub(crate) fn bootstrap_policy(config: &Config, history: &History, epochs: &Epochs) -> BootstrapPolicy {
     if epochs.current() > 0 {
         return BootstrapPolicy::Unknown;
     }
     match config.db_autocreate {
-        _ if files.iter().any(|file| file.exists()) => BootstrapPolicy::IsNew,
+        _ if history.initialize_files().next().is_some() => BootstrapPolicy::IsNew,
         Some(true) => BootstrapPolicy::IsNew,
         None => BootstrapPolicy::Unknown,
         Some(false) => {
             tracing::warn!(
                 "this server has no data, and db.autocreate is false: it does not vote until a leader has \
                  synchronized it. If the whole ensemble is new, create {} and start the server again",
-                files[0].display()
+                config.data_dir.join("initialize").display()
             );
             BootstrapPolicy::MayHaveLostData
         }

@@ -1,9 +1,18 @@
 //! A server's data directories: opening and locking them, their capacity, and the markers that a start finds in them.
 //!
+//! A start locks its `directories`, makes a `plan` by the rules in [`policy`], and recovers the tree (`prepared`). Only
+//! then does it change anything. [`preview()`] makes the same plan without the locks.
+//!
 //! **Not here**: the log and the snapshots themselves ([`corral_engine::history`]), and the threads that work on them ([`crate::process`]).
 
 pub(crate) mod bootstrap_policy;
+pub(crate) mod directories;
 pub(crate) mod forecast;
+mod plan;
+pub mod policy;
+pub(crate) mod prepared;
+mod preview;
+pub mod refusal;
 pub(crate) mod restore_progress;
 mod revert;
 pub mod risks;
@@ -11,4 +20,5 @@ pub mod store;
 pub(crate) mod unclean_shutdowns;
 pub(crate) mod volume_size;
 
+pub use preview::preview;
 pub use revert::revert;

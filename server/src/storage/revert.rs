@@ -2,11 +2,14 @@
 //!
 //! **Not here**: the conversion itself (`conversion::in_place`).
 
+use super::directories::{DirectoryLock, layout, volumes};
+use super::policy::{self, Conversion};
 use super::restore_progress;
-use super::store::{layout, lock, refusal, volumes};
 use crate::config::Config;
+use crate::conversion::error::ConversionError;
 use crate::conversion::in_place;
 use corral_engine::StorageError;
+use corral_engine::history::Inventory;
 
 /// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this again, also
 /// after a crash.
@@ -16,7 +19,28 @@ use corral_engine::StorageError;
 pub fn revert(config: &Config) -> Result<String, StorageError> {
     let layout = layout(config);
     let volumes = volumes(&layout);
-    let _locks = volumes.each().map(|dir| lock(dir, &layout.log_home)).collect::<Result<Vec<_>, _>>()?;
-    in_place::give_back(volumes, config, restore_progress::logger(layout.log_dir()))
-        .map_err(|error| refusal(error, &config.data_dir))
+    let _locks = volumes.each().map(DirectoryLock::acquire).collect::<Result<Vec<_>, _>>()?;
+
+    let (inventory, conversion) = loop {
+        let inventory = Inventory::read(&layout)?;
+        match policy::conversion(&inventory)? {
+            Conversion::Finish(interrupted) => interrupted.finish(volumes)?,
+            conversion => break (inventory, conversion),
+        }
+    };
+    in_place::discard_staged(volumes)?;
+
+    let data_dir = &layout.data_dir;
+    let refused = |why: String| StorageError::Refused { path: data_dir.clone(), why };
+    if conversion == Conversion::Import {
+        return Ok(format!("{}: the data is in ZooKeeper's format, and ZooKeeper can start here", data_dir.display()));
+    }
+    if !inventory.has_data() {
+        return Err(refused("there is no data to convert here; check dataDir".to_owned()));
+    }
+
+    in_place::revert::run(volumes, config, restore_progress::logger(layout.log_dir())).map_err(|error| match error {
+        ConversionError::Storage(error) => error,
+        error => refused(format!("cannot convert the data: {error}")),
+    })
 }

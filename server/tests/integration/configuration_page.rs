@@ -21,7 +21,7 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
   gets a warning, as does a misspelt key [in a container](../containers.md#variables-and-keys-without-effect) unless it concerns security.
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
-  source. It starts nothing.
+  source. It starts nothing, and reports [what a start would do with the data](../troubleshooting.md#check-before-a-start).
 
 ";
 

@@ -32,6 +32,7 @@ mod read_only;
 mod realtime;
 mod reaping;
 mod reconfig;
+mod refused_starts;
 mod released;
 mod rust_client;
 mod sasl;

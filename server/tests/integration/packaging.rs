@@ -3,6 +3,7 @@
 //! **Not here**: installing them. That needs systemd, a container runtime or a cluster. The image's entry point and the Helm
 //! chart are tested in `interop`.
 
+use crate::refused_starts::without_data_report;
 use corral_testkit::{Server, free_address, http, temp_dir};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +18,7 @@ fn assert_valid(config: &Path, settings: &[String]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
     command.arg("--check-config").arg("--config").arg(config);
     settings.iter().for_each(|setting| _ = command.arg("-o").arg(setting));
-    assert_eq!(String::from_utf8(command.output().unwrap().stdout).unwrap(), "ok\n");
+    assert_eq!(without_data_report(&command.output().unwrap().stdout), "ok\n");
 }
 
 #[test]

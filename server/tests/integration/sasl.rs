@@ -1,5 +1,6 @@
 //! Logins with SASL at a real server: what they give, where the users come from, and that bad input harms nobody.
 
+use crate::refused_starts::without_data_report;
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::response::Response;
@@ -55,7 +56,7 @@ fn the_users_of_a_java_server_are_taken_over() {
     let expected = "security: sessionRequireClientSASLAuth=true ($SERVER_JVMFLAGS)\n\
                     security: sasl.jaasFile=DIR/jaas.conf (DIR/java.env:1)\n\
                     access: clients: with a SASL login; snapshots: nobody\nsasl: DIGEST-MD5, 2 users\nok\n";
-    assert_eq!(String::from_utf8_lossy(&checked.stdout), expected.replace("DIR", dir.path().to_str().unwrap()));
+    assert_eq!(without_data_report(&checked.stdout), expected.replace("DIR", dir.path().to_str().unwrap()));
     let server = Server::run(program());
     assert!(server.banner.contains("  access    clients: with a SASL login; snapshots: nobody"), "{}", server.banner);
     assert_eq!(get(&mut log_in(server.address, "bob", "bobsecret").unwrap(), "/none"), None);

@@ -3,6 +3,7 @@
 //! **Not here**: invalid settings and directories (`start.rs`), the packages (`packaging.rs`), hosts that refuse
 //! system calls (`system/service.rs`).
 
+use crate::refused_starts::without_data_report;
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::three_members;
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, signal, temp_dir, wait};
@@ -114,7 +115,7 @@ fn the_configuration_can_be_checked_without_a_start() {
             .arg("--check-config")
             .output()
             .unwrap();
-        (server.status.code(), String::from_utf8(server.stdout).unwrap())
+        (server.status.code(), without_data_report(&server.stdout))
     };
     assert_eq!(check("dataDir=/absent\nclientPort=2181\n"), (Some(0), "ok\n".to_owned()));
     let (code, output) = check("dataDir=\nclientPrt=2181\ntickTime=soon\nskipACL=yes\nclientPort=1\n");

@@ -1,6 +1,7 @@
 //! Start and stop, as an operator sees them, also when something is wrong. Every refusal to start is one line
 //! and has its own exit code.
 
+use crate::refused_starts::without_data_report;
 use corral_engine::disk::{LogIo, WriteMode, trial};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
@@ -43,7 +44,7 @@ fn the_configuration_file_may_stand_without_its_option() {
     let run = |arguments: &[&str]| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"));
         let output = command.arg("--check-config").args(arguments).output().unwrap();
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        (output.status.code(), without_data_report(&[output.stdout, output.stderr].concat()))
     };
     for arguments in [&[config][..], &["-c", config], &["-o", "tickTime=1000", config]] {
         assert_eq!(run(arguments), (Some(0), "ok\n".to_owned()), "{arguments:?}");

@@ -1,5 +1,6 @@
 //! TLS for clients, with a real server: who is served, who is not and why, and that nobody suffers from others.
 
+use crate::refused_starts::without_data_report;
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_net::tls::{ClientConfig, ServerName, Stream};
@@ -339,7 +340,7 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         let code = corral_testkit::wait(&mut child).code();
         let mut output = String::new();
         child.stdout.take().unwrap().read_to_string(&mut output).unwrap();
-        (code, output)
+        (code, without_data_report(output.as_bytes()))
     };
     let (code, output) = check(&ca.issue("server"));
     assert!(

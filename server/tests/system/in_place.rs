@@ -14,7 +14,7 @@ const STEPS: [&str; 8] = ["rename", "renameat", "renameat2", "mkdir", "mkdirat",
 fn kill_at(volumes: &Volumes, step: &str, nth: usize, can_exchange: bool, arguments: &[&str]) -> bool {
     let (server, mut strace) = (command(&volumes.data, &volumes.settings()), external("strace"));
     strace.args(["-o", "/dev/null", "-e", &format!("inject=?{step}:signal=KILL:when={nth}")]);
-    strace.args(["-e", "inject=io_uring_setup:error=ENOSYS"]);
+    strace.args(["-e", "inject=epoll_create1:error=EMFILE"]);
     if !can_exchange {
         strace.args(["-e", "inject=renameat2:error=EINVAL"]);
     }
@@ -38,8 +38,8 @@ fn at_each_step(attempt: impl Fn(Volumes, &str, usize, bool) -> bool) {
 fn an_import_that_is_killed_at_any_step_loses_nothing() {
     let tree = Volumes::of_zookeeper(false).tree();
     at_each_step(|volumes, step, nth, can_exchange| {
-        // The server exits after the import, because it gets no io_uring.
-        let is_killed = kill_at(&volumes, step, nth, can_exchange, &["-o", "log.io=uring-direct"]);
+        // The server exits after the import, because it gets no epoll instance.
+        let is_killed = kill_at(&volumes, step, nth, can_exchange, &[]);
         let is_untouched = volumes.has_zookeepers_files("version-2");
         let is_between_renames = !can_exchange && !volumes.data.join("version-2").exists();
         assert!(is_untouched || volumes.is_fenced() || is_between_renames, "{step} {nth}");

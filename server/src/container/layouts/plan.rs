@@ -3,6 +3,7 @@
 //! **Invariant**: a generated file reads back as the keys and values that were put in, whatever characters they have.
 
 use crate::config::Environment;
+use crate::config::generated::source_comment;
 use crate::container::volumes::Container;
 use crate::conversion::apache::directory::log_zxid;
 use std::path::{Path, PathBuf};
@@ -147,16 +148,15 @@ impl Properties {
             };
             text.chars().map(escaped).collect()
         };
-        self.0.iter().map(|line| format!("{}={}\n", escape(&line.key, " =:#!"), escape(&line.value, ""))).collect()
-    }
 
-    /// Replaces each reference in `message` to a line of the file at `path` by the variable that the line comes from.
-    pub(crate) fn attribute(&self, path: &Path, message: &str) -> String {
-        // Backwards, because the number of line 1 is a prefix of that of line 10.
-        let lines = self.0.iter().enumerate().rev();
-        lines.fold(message.to_owned(), |message, (index, line)| {
-            message.replace(&format!("{}:{}", path.display(), index + 1), &line.variable)
-        })
+        let mut text = String::new();
+        for Line { key, value, variable } in &self.0 {
+            if !variable.is_empty() {
+                text.push_str(&source_comment(variable));
+            }
+            text.push_str(&format!("{}={}\n", escape(key, " =:#!"), escape(value, "")));
+        }
+        text
     }
 }
 

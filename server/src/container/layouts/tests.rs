@@ -108,7 +108,10 @@ fn errors_name_the_variable() {
         assert!(error.starts_with(name), "{error}");
     }
     let Source::Generated(properties) = plan("ZOO_TICK_TIME=x", &[]).unwrap().source else { panic!() };
-    assert_eq!(properties.attribute(Path::new("/z"), "/z:3: tickTime: wrong"), "ZOO_TICK_TIME: tickTime: wrong");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, properties.text()).unwrap();
+    let error = config::load(Some(file.path()), &[], &config::Defaults { cores: 1 }).unwrap_err().to_string();
+    assert!(error.starts_with("ZOO_TICK_TIME: tickTime: "), "{error}");
 }
 
 #[test]

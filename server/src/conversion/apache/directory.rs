@@ -130,6 +130,11 @@ fn hex(digits: &str) -> Option<Zxid> {
     i64::from_str_radix(digits, 16).ok().filter(|number| *number >= 0).map(Zxid)
 }
 
+/// Returns true if a file with this name in `version-2` shows that ZooKeeper has stored data there.
+pub(crate) fn is_data(name: &str) -> bool {
+    snapshot_zxid(name).or(log_zxid(name)).is_some()
+}
+
 /// The transaction in the name of a log.
 pub fn log_zxid(name: &str) -> Option<Zxid> {
     hex(name.strip_prefix("log.")?)

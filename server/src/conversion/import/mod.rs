@@ -16,7 +16,7 @@ use super::apache;
 use super::apache::directory::Directory;
 use super::apache::log::{self, Progress};
 use super::apache::snapshot::{self, Image};
-use super::error::ConversionError;
+use super::error::{ConversionError, ImportError};
 use super::new_dir::NewServer;
 use super::summary;
 use corral_engine::history::restore::is_before;
@@ -66,10 +66,24 @@ pub fn run(from: Source<'_>, to: Target<'_>, notes: &mut dyn FnMut(&str)) -> Res
         if from.without_log || !has_log {
             alone::import_newest(&source, from.without_log, to, notes)?
         } else {
-            import_with_log(&source, to, notes)?
+            import_with_log(&source, to, notes).map_err(with_tool_remedy)?
         }
     };
     Ok(format!("{}; {evidence}", summary(&tree)))
+}
+
+/// Adds the remedy for the options of `corral-tool import`.
+fn with_tool_remedy(error: ImportError) -> ConversionError {
+    match error {
+        ImportError::NoBeginning { .. } => {
+            ConversionError::Usage(format!("{error}; specify the server's dataDir, and its dataLogDir with --log-dir"))
+        }
+        ImportError::Incomplete { snapshot: Some(start), .. } => {
+            ConversionError::Failed(format!("{error}, or with --without-log only the newest snapshot, up to {start}"))
+        }
+        ImportError::Incomplete { snapshot: None, .. } => ConversionError::Failed(error.to_string()),
+        ImportError::Other(error) => error,
+    }
 }
 
 /// Imports a snapshot and the log after it, or the whole log if there is no snapshot. Also returns what shows that the tree
@@ -78,8 +92,7 @@ pub(super) fn import_with_log(
     source: &Directory,
     to: Target<'_>,
     notes: &mut dyn FnMut(&str),
-) -> Result<(Tree, String), ConversionError> {
-    let source_path = source.path.display();
+) -> Result<(Tree, String), ImportError> {
     let (start, image) = match source.snapshots.is_empty() {
         true => (Zxid::ZERO, Image { tree: Tree::new(0), digest: None }),
         false => newest(source, notes, snapshot::read)?,
@@ -104,10 +117,7 @@ pub(super) fn import_with_log(
         Ok(())
     })?;
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
-        return Err(ConversionError::Usage(format!(
-            "{source_path}: there is no snapshot here, and the log does not begin with the server's first transaction; \
-             specify the server's dataDir, and its dataLogDir with --log-dir"
-        )));
+        return Err(ImportError::NoBeginning { dir: source.path.clone() });
     }
     if let Some((newest, path)) = source.snapshots.first().filter(|(newest, _)| is_before(progress.last, *newest)) {
         return Err(ConversionError::Failed(format!(
@@ -115,16 +125,12 @@ pub(super) fn import_with_log(
              imported: import the data of another member",
             path.display(),
             progress.last
-        )));
+        ))
+        .into());
     }
     check(&server.tree, &progress, walked).map_err(|why| {
-        let other = match source.snapshots.is_empty() || server.tree.is_partial() {
-            true => String::new(),
-            false => format!(", or with --without-log only the newest snapshot, up to {start}"),
-        };
-        ConversionError::Failed(format!(
-            "{source_path}: {why}. Nothing was imported: import the data of another member{other}"
-        ))
+        let has_usable_snapshot = !source.snapshots.is_empty() && !server.tree.is_partial();
+        ImportError::Incomplete { dir: source.path.clone(), why, snapshot: has_usable_snapshot.then_some(start) }
     })?;
     let tree = finish(server, source, notes)?;
     let digest = match progress.digest {

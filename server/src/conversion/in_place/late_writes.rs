@@ -7,13 +7,12 @@
 use super::volumes::{IMPORTED, Volumes, is_dir, metadata, path_of};
 use crate::conversion::apache::directory::logs_in;
 use crate::conversion::apache::log::{Progress, replay};
-use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::replace_file;
 use corral_proto::Zxid;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The name of the record in `dataDir`.
 pub(super) const FILE: &str = "corral-imported";
@@ -28,32 +27,34 @@ fn parse(text: &str) -> Option<(u32, Zxid)> {
     Some((number.parse().ok()?, Zxid(i64::from_str_radix(last, 16).ok()?)))
 }
 
-/// Fails if ZooKeeper's log has transactions that were not imported. Files that cannot be read do not stop the server, which does
-/// not need them.
-pub(super) fn check(volumes: Volumes<'_>) -> Result<(), ConversionError> {
+/// Transactions that ZooKeeper has logged after an import.
+#[derive(Clone, Debug)]
+pub(crate) struct LateWrites {
+    /// The directory of its log.
+    pub(crate) dir: PathBuf,
+    /// The last transaction that was imported.
+    pub(crate) imported: Zxid,
+    /// The last transaction in its log.
+    pub(crate) last: Zxid,
+}
+
+/// Looks for late writes. Files that cannot be read do not stop the server, which does not need them.
+pub(super) fn find(volumes: Volumes<'_>) -> Option<LateWrites> {
     let path = volumes.data.join(FILE);
-    let Some((number, imported)) = fs::read_to_string(&path).ok().as_deref().and_then(parse) else { return Ok(()) };
+    let (number, imported) = parse(&fs::read_to_string(&path).ok()?)?;
+
     let dir = path_of(volumes.log_home(), IMPORTED, number);
     let modified = |path: &Path| metadata(path).ok().flatten().and_then(|file| file.modified().ok());
     let logs = if matches!(is_dir(&dir), Ok(true)) { logs_in(&dir).unwrap_or_default() } else { Vec::new() };
     if logs.iter().all(|(_, log)| modified(log) < modified(&path)) {
-        return Ok(());
+        return None;
     }
+
     let mut progress = Progress { last: imported, digest: None, gap: None };
     if let Err(error) = replay(&logs, &mut progress, &mut |_| (), |_| Ok(())) {
         tracing::warn!("cannot check whether ZooKeeper has written since the import: {error}");
     }
-    if progress.last == imported {
-        // The files were only copied or touched.
-        return Ok(());
-    }
-    Err(ConversionError::Failed(format!(
-        "{}: ZooKeeper was still running, and has logged transactions up to {} in {} after the import of those up to \
-         {imported}. Nothing was changed. Stop it. To continue with Corral's data and lose these writes, delete {FILE}. \
-         To continue with ZooKeeper's, replace version-2 by {IMPORTED}{number}, and move corral-* and epochs* away, in \
-         dataDir and dataLogDir",
-        volumes.data.display(),
-        progress.last,
-        dir.display()
-    )))
+
+    // The files may only have been copied or touched.
+    (progress.last != imported).then_some(LateWrites { dir, imported, last: progress.last })
 }

@@ -13,38 +13,45 @@
 //! acknowledged write. Corral does not start while `version-2` has data beside its own, because each may have writes that the
 //! other lacks.
 //!
-//! **Not here**: the locks on the directories, which the caller holds.
+//! **Not here**: the locks on the directories, which the caller holds; whether to convert ([`crate::storage::policy`]).
 
-mod import;
+pub(crate) mod import;
 mod late_writes;
-mod revert;
+pub(crate) mod revert;
+mod state;
 mod volumes;
 
+pub(crate) use late_writes::LateWrites;
+pub(crate) use state::ConversionState;
 pub(crate) use volumes::Volumes;
 
 use super::apache::directory::LEVEL;
-use super::error::ConversionError;
 use crate::config::Config;
-use corral_engine::history::restore::Progress;
+use corral_engine::StorageError;
 
-/// Makes the directories ready for a Corral server: imports ZooKeeper's data if they have any.
-///
-/// # Errors
-/// The data cannot be imported, or both servers have data here. ZooKeeper's files are unchanged then.
-pub(crate) fn take_over(volumes: Volumes<'_>, config: &Config) -> Result<(), ConversionError> {
-    recover(volumes)?;
-    if volumes.has_apache_data()? {
-        return import::run(volumes, config);
+/// A conversion that was interrupted after its commit point, with the number of its directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interrupted {
+    /// An import of ZooKeeper's data.
+    Import(u32),
+    /// A conversion back into ZooKeeper's format.
+    Revert(u32),
+}
+
+impl Interrupted {
+    /// Completes the conversion. Until then, neither server can run.
+    pub(crate) fn finish(self, volumes: Volumes<'_>) -> Result<(), StorageError> {
+        match self {
+            Interrupted::Import(number) => import::publish(volumes, number),
+            Interrupted::Revert(number) => revert::publish(volumes, number),
+        }
     }
-    match volumes.imported()? {
-        Some(imported) if !volumes.has_corral_data()? => Err(ConversionError::Failed(format!(
-            "{}: the data that Corral imported here is missing. To import ZooKeeper's files again, without any later \
-             write, replace version-2 by {} in dataDir and dataLogDir. To start empty, move that directory away",
-            volumes.data.display(),
-            imported.file_name().unwrap_or_default().display()
-        ))),
-        _ => Ok(()),
-    }
+}
+
+/// Deletes the staged data of conversions that were interrupted before their commit points.
+pub(crate) fn discard_staged(volumes: Volumes<'_>) -> Result<(), StorageError> {
+    revert::discard(volumes)?;
+    import::discard(volumes)
 }
 
 /// Puts up the fences that an operator has removed, or that the configuration asks for. Corral has opened its data.
@@ -63,35 +70,4 @@ pub(crate) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
     if is_wanted && let Err(error) = volumes.fence() {
         tracing::warn!("{error}; nothing keeps ZooKeeper from starting here without Corral's data");
     }
-}
-
-/// Gives the directories back to ZooKeeper, with all data. Returns a line for the operator.
-///
-/// # Errors
-/// Corral's data is incomplete or cannot be converted, or both servers have data here.
-pub(crate) fn give_back(
-    volumes: Volumes<'_>,
-    config: &Config,
-    progress: impl FnMut(Progress<'_>),
-) -> Result<String, ConversionError> {
-    recover(volumes)?;
-    let data = volumes.data.display();
-    if volumes.has_corral_data()? {
-        revert::run(volumes, config, progress)
-    } else if volumes.has_apache_data()? {
-        Ok(format!("{data}: the data is in ZooKeeper's format, and ZooKeeper can start here"))
-    } else {
-        Err(ConversionError::Usage(format!("{data}: there is no data to convert here; check dataDir")))
-    }
-}
-
-/// Completes or discards an interrupted conversion, and checks that only one of the servers has data.
-fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
-    revert::recover(volumes)?;
-    import::recover(volumes)?;
-    if volumes.has_corral_data()? {
-        volumes.refuse_apache_data()?;
-        late_writes::check(volumes)?;
-    }
-    Ok(())
 }

@@ -11,8 +11,7 @@
 
 use super::late_writes;
 use super::volumes::{
-    self, IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename,
-    unfence,
+    IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
 };
 use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
@@ -32,12 +31,12 @@ use std::path::Path;
 /// The name of the exported directories.
 const STAGED: &str = "version-2.export";
 /// The name of the one in `dataDir` from the commit point on, before the number.
-const COMMITTED: &str = "version-2.export-";
+pub(super) const COMMITTED: &str = "version-2.export-";
 /// The name of the directories that keep Corral's files, before the number.
-const REVERTED: &str = "corral.reverted-";
+pub(super) const REVERTED: &str = "corral.reverted-";
 
 /// What belongs to Corral's history. The stored members stay, because the operator may need them for ZooKeeper's configuration. Without
-/// the history they are not used any more ([`crate::config::retire_foreign_members`]).
+/// the history they are not used any more ([`crate::membership_store::MembershipPlan`]).
 const HISTORY: [&str; 8] = [
     LOG_DIR,
     SNAPSHOT_DIR,
@@ -50,7 +49,7 @@ const HISTORY: [&str; 8] = [
 ];
 
 /// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
-pub(super) fn run(
+pub(crate) fn run(
     volumes: Volumes<'_>,
     config: &Config,
     progress: impl FnMut(Progress<'_>),
@@ -70,7 +69,7 @@ pub(super) fn run(
 
     volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
     rename(&staged, &path_of(volumes.data, COMMITTED, number))?;
-    recover(volumes)?;
+    publish(volumes, number)?;
     let reminder = members_reminder(volumes.data).map_or(String::new(), |reminder| format!(". {reminder}"));
     Ok(format!(
         "{}: converted {converted}, and ZooKeeper can start here. Corral's files are kept in {REVERTED}{number}{reminder}",
@@ -78,29 +77,22 @@ pub(super) fn run(
     ))
 }
 
-/// Completes a committed revert, and discards the staged data of any other.
-pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
-    let Some(number) = numbered(volumes.data, COMMITTED)? else { return Ok(discard(volumes)?) };
+/// Completes a committed revert.
+pub(super) fn publish(volumes: Volumes<'_>, number: u32) -> Result<(), StorageError> {
     sync_dir(&RealFiles, volumes.data)?;
-    if volumes::has_apache_data(volumes.data)? {
-        volumes.refuse_apache_data()?;
-    }
+
     for dir in volumes.each() {
-        let aside = path_of(dir, REVERTED, number);
-        if !is_dir(&aside)? {
-            let why = "this directory of an interrupted revert is missing; is its disk mounted?";
-            return Err(ConversionError::Failed(format!("{}: {why}", aside.display())));
-        }
         let mut ours = names(dir)?;
         ours.retain(|name| HISTORY.contains(&name.as_str()));
-        move_entries(&ours, dir, &aside)?;
+        move_entries(&ours, dir, &path_of(dir, REVERTED, number))?;
     }
+
     if let Some(log) = volumes.log
         && is_dir(&log.join(STAGED))?
     {
         unfence(log, &log.join(STAGED))?;
     }
-    Ok(unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))?)
+    unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))
 }
 
 /// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the result.
@@ -109,7 +101,8 @@ fn prepare(home: &Path) -> Result<(), StorageError> {
     inherit_ownership(home)
 }
 
-fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
+/// Deletes the staged data of a revert that has not reached its commit point.
+pub(super) fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
     // A `dataDir` that is not mounted hides the commit point, and the staged log may be the only one.
     let has_original = |dir: &Path| [LOG_DIR, SNAPSHOT_DIR, LEVEL].iter().any(|name| dir.join(name).is_dir());
     match has_original(volumes.data) {

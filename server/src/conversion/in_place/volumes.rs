@@ -2,13 +2,11 @@
 //!
 //! **Invariant**: each step is durable when it returns, and can be repeated after a crash.
 
-use crate::conversion::apache::directory::{LEVEL, log_zxid, snapshot_zxid};
+use crate::conversion::apache::directory::{LEVEL, is_data};
 use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
-use corral_engine::history::identity;
-use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::io::Errno;
 use std::fs::{self, Metadata};
@@ -35,6 +33,10 @@ pub(crate) struct Volumes<'a> {
 }
 
 impl<'a> Volumes<'a> {
+    pub(crate) fn new(data: &'a Path, log_home: &'a Path) -> Volumes<'a> {
+        Volumes { data, log: (log_home != data).then_some(log_home) }
+    }
+
     /// Each directory once, `dataDir` first.
     pub(crate) fn each(self) -> impl DoubleEndedIterator<Item = &'a Path> {
         [self.data].into_iter().chain(self.log)
@@ -45,18 +47,6 @@ impl<'a> Volumes<'a> {
         self.log.unwrap_or(self.data)
     }
 
-    /// Returns true if a Corral server has stored anything here.
-    pub(crate) fn has_corral_data(self) -> Result<bool, StorageError> {
-        for dir in self.each() {
-            for name in [identity::FILE, LOG_DIR, SNAPSHOT_DIR] {
-                if metadata(&dir.join(name))?.is_some() {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
     /// Returns true if ZooKeeper would find a snapshot or a log here.
     pub(super) fn has_apache_data(self) -> Result<bool, StorageError> {
         self.each().try_fold(false, |found, dir| Ok(found || has_apache_data(dir)?))
@@ -65,20 +55,6 @@ impl<'a> Volumes<'a> {
     /// ZooKeeper's directory from before the latest import, if it is still here.
     pub(super) fn imported(self) -> Result<Option<PathBuf>, StorageError> {
         Ok(numbered(self.data, IMPORTED)?.map(|number| path_of(self.data, IMPORTED, number)))
-    }
-
-    /// Fails if ZooKeeper has data here. The caller knows that Corral has some, too.
-    pub(super) fn refuse_apache_data(self) -> Result<(), ConversionError> {
-        if !self.has_apache_data()? {
-            return Ok(());
-        }
-        let also = self.log.map_or(String::new(), |log| format!(". Do the same in {}", log.display()));
-        Err(ConversionError::Failed(format!(
-            "{}: Apache ZooKeeper has data in {LEVEL} beside Corral's, so each may have writes that the other lacks. \
-             Nothing was changed. To continue with Corral's data, move {LEVEL} away. To continue with ZooKeeper's, \
-             move corral-* and epochs* away{also}",
-            self.data.display()
-        )))
     }
 
     /// Puts up the fences that are missing. ZooKeeper has no data here.
@@ -120,7 +96,7 @@ impl<'a> Volumes<'a> {
 
 /// Returns true if `version-2` in `dir` has a snapshot or a log.
 pub(super) fn has_apache_data(dir: &Path) -> Result<bool, StorageError> {
-    Ok(names(&dir.join(LEVEL))?.iter().any(|name| snapshot_zxid(name).or(log_zxid(name)).is_some()))
+    Ok(names(&dir.join(LEVEL))?.iter().any(|name| is_data(name)))
 }
 
 /// Makes `version-2` in `dir` a fence. If it is a directory, that becomes `version-2.imported-N`, which must be no directory yet.

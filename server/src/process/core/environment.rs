@@ -26,8 +26,9 @@ use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use crate::requests::session;
 use crate::stages::background_work::BackgroundWork;
 use crate::storage::bootstrap_policy::bootstrap_policy;
+use crate::storage::directories::DirectoryLock;
 use crate::storage::restore_progress;
-use crate::storage::store::{DirectoryLock, Store};
+use crate::storage::store::Store;
 use crate::storage::unclean_shutdowns;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::device::Device;
@@ -121,7 +122,8 @@ impl CoreZeroIo {
         if let Some(MemberStartup { mut members, epochs: own, newest, ports, handshake }) = membership {
             newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
             (member_epochs.accepted, member_epochs.current) = (own.accepted(), own.current());
-            (replica.peer.is_lost, replica.peer.newcomer) = (own.is_lost(), bootstrap_policy(config, &own));
+            replica.peer.is_lost = own.is_lost();
+            replica.peer.newcomer = bootstrap_policy(config, &history, &own);
             if config.reconfig.is_some() && !history.is_from_backup() {
                 replica.membership =
                     with_logged_change(replica.membership, &shared.exchange.tree.read(), own.current());

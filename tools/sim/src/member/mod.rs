@@ -33,7 +33,7 @@ use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::Restored;
-use corral_engine::history::{DataLayout, History};
+use corral_engine::history::{DataLayout, History, Inventory, StartPlan};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::tree::CONFIG;
@@ -290,9 +290,13 @@ impl SimulatedMember {
         let is_alone = layout.member.is_none();
         let log_dir = layout.log_dir();
         let new = Identity((self.id.0 as u64) << 32 | self.lives);
-        let mut history = History::open(files.clone(), layout, new)?;
+
+        let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
+        let seed = self.random.random();
+        let recovery = plan.recover(seed, |_| ())?;
+        let (mut history, mut restored) = recovery.apply(files.clone(), new, seed)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
-        let mut restored = history.restore(self.random.random(), |_| ())?;
+
         let epochs = (!is_alone).then(|| history.epochs(restored.recovered.last)).transpose()?;
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];

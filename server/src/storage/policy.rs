@@ -1,0 +1,221 @@
+//! The server's rules for a start, in addition to those of the engine: ZooKeeper's data, a member's data, and the
+//! volumes of a container.
+//!
+//! **Invariant**: the rules do no I/O. They judge an [`Inventory`], and facts that were read with it. Only
+//! [`conversion`] reads those facts itself, for tools.
+//!
+//! **Not here**: the order of the checks (`plan`, `prepared`); the messages ([`super::refusal`]).
+
+use super::refusal::{ImportRefusal, MemberData, Reason, Refusal};
+use crate::config::Config;
+use crate::conversion::apache::directory::LEVEL;
+use crate::conversion::in_place::import::Source;
+use crate::conversion::in_place::{ConversionState, LateWrites};
+use corral_engine::history::{Inventory, epochs};
+use corral_proto::Zxid;
+use std::path::{Path, PathBuf};
+
+pub use crate::conversion::in_place::Interrupted;
+
+/// What a start does about ZooKeeper's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conversion {
+    /// The directories are empty, or Corral's.
+    Nothing,
+    /// They hold only ZooKeeper's data, which is imported.
+    Import,
+    /// A conversion has passed its commit point. It is completed, and then the directories are judged again.
+    Finish(Interrupted),
+}
+
+/// Determines what a start would do about ZooKeeper's data in these directories. Changes nothing.
+///
+/// # Errors
+/// Both servers have data here, a part of a conversion is missing, or a directory cannot be read.
+pub fn conversion(inventory: &Inventory) -> Result<Conversion, Refusal> {
+    decide_conversion(inventory, &ConversionState::read(inventory)?)
+}
+
+pub(super) fn decide_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Conversion, Refusal> {
+    let data_dir = &inventory.data_dir.path;
+
+    if let Some(interrupted) = committed_conversion(inventory, state)? {
+        return Ok(Conversion::Finish(interrupted));
+    }
+
+    if state.has_apache_data() {
+        return if inventory.has_data() { Err(both_have_data(state)) } else { Ok(Conversion::Import) };
+    }
+
+    if inventory.has_data() {
+        if let Some(LateWrites { dir, imported, last }) = state.late_writes.clone() {
+            return Err(Reason::LateWrites { dir, imported, last }.at(data_dir));
+        }
+    } else if let Some(original) = state.imported.clone() {
+        return Err(Reason::ImportedDataMissing { original }.at(data_dir));
+    }
+    Ok(Conversion::Nothing)
+}
+
+/// Checks that an interrupted conversion can be completed or discarded, and returns it in the first case.
+fn committed_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Option<Interrupted>, Refusal> {
+    // After a commit point, `dataLogDir` may hold ZooKeeper's data, because it is fenced last and unfenced first.
+    let is_committed = state.revert.is_some() || state.import.as_ref().is_some_and(|import| import.is_committed);
+    if is_committed && state.data.has_data {
+        return Err(both_have_data(state));
+    }
+
+    if let Some(revert) = &state.revert {
+        return match &revert.missing {
+            Some(dir) => Err(Reason::RevertDirMissing.at(dir)),
+            None => Ok(Some(Interrupted::Revert(revert.number))),
+        };
+    }
+
+    let Some(import) = &state.import else { return Ok(None) };
+    if !import.is_committed {
+        // A young server has only a log, and no snapshot yet.
+        let has_original = state.data.exists && state.has_apache_data();
+        return if has_original { Ok(None) } else { Err(Reason::OriginalMissing.at(&import.staged)) };
+    }
+    if !import.has_log {
+        return Err(Reason::StagedLogMissing.at(&inventory.log_home.path));
+    }
+    Ok(Some(Interrupted::Import(import.number)))
+}
+
+fn both_have_data(state: &ConversionState) -> Refusal {
+    Reason::BothHaveData { log_home: state.log.as_ref().map(|log| log.home.clone()) }.at(&state.data.home)
+}
+
+/// Checks that ZooKeeper has used the directories that are configured here, and that they can be fenced.
+pub(super) fn check_import_layout(state: &ConversionState) -> Result<(), ImportRefusal> {
+    for dir in state.apache_dirs() {
+        // ZooKeeper creates both directories at every start.
+        if !dir.exists {
+            return Err(ImportRefusal::VolumeMissing { home: dir.home.clone() });
+        }
+
+        // The target of a symbolic link would stay in use.
+        if dir.is_link_or_mount {
+            return Err(ImportRefusal::CannotFence { dir: dir.home.join(LEVEL) });
+        }
+    }
+
+    if state.log.is_some() && state.data.has_logs {
+        return Err(ImportRefusal::LogsInDataDir);
+    }
+    Ok(())
+}
+
+/// Checks that ZooKeeper's files fit the role of this server, and include their log. May return a warning.
+pub(super) fn check_import(source: &Source, config: &Config) -> Result<Option<String>, ImportRefusal> {
+    let is_member = source.files.epochs.accepted.is_some();
+    if is_member && !config.may_use_member_data() {
+        return Err(MemberData.into());
+    }
+
+    let Some(snapshot) = source.snapshot_without_log else { return Ok(None) };
+
+    // A server has no log before its first transaction, and after a snapshot from its leader. Or its log is elsewhere.
+    if snapshot > Zxid::ZERO && !is_member {
+        return Err(ImportRefusal::LogMissing { data_dir: config.data_dir.clone(), snapshot });
+    }
+    if !config.is_log_dir_set {
+        return Err(ImportRefusal::LogDirNotSet);
+    }
+    Ok(Some(format!(
+        "{}: ZooKeeper has no log, so its data ends with the snapshot of {snapshot}. If it had another dataLogDir, the \
+         later writes are there",
+        source.files.path.display()
+    )))
+}
+
+/// Checks that the missing directories may be created.
+pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result<(), Refusal> {
+    for dir in [&inventory.data_dir, &inventory.log_home] {
+        if !dir.exists && !config.datadir_autocreate {
+            return Err(Reason::NoAutocreate.at(&dir.path));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a standalone server does not run on a member's data. Only a container enforces this, because earlier
+/// releases have allowed it.
+pub(crate) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), Refusal> {
+    if inventory.data_dir.names.contains(epochs::FILE) && !config.may_use_member_data() {
+        return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));
+    }
+    Ok(())
+}
+
+/// What a start does if the configuration lacks voters that may have the only copies of acknowledged writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum DroppedVoters {
+    /// It logs a warning. ZooKeeper starts, too.
+    #[default]
+    Warn,
+    /// It fails, and the error ends with this remedy.
+    Refuse(&'static str),
+}
+
+impl DroppedVoters {
+    /// Turns a difference between the former and the configured voters into a warning or a refusal.
+    pub(super) fn judge(self, data_dir: &Path, difference: String) -> Result<String, Refusal> {
+        match self {
+            DroppedVoters::Warn => {
+                Ok(format!("{}: {difference}; keep the dropped servers stopped", data_dir.display()))
+            }
+            DroppedVoters::Refuse(remedy) => Err(Reason::DroppedVoters { difference, remedy }.at(data_dir)),
+        }
+    }
+}
+
+/// What the volumes of a container hold, if the server's own directories are empty.
+#[derive(Debug)]
+pub(crate) struct MountedVolumes {
+    /// The anonymous volume that has `dataDir`, and a volume of the user of which it hides a part.
+    pub(crate) hidden: Option<(PathBuf, PathBuf)>,
+    /// `dataDir` is on a volume of the user.
+    pub(crate) has_data_dir: bool,
+    /// The directories with data.
+    pub(crate) data: Vec<(PathBuf, Owner)>,
+    /// Why the volumes of `dataDir` and `dataLogDir` could not be searched completely.
+    pub(crate) own_gaps: Vec<String>,
+    /// The same for the other volumes.
+    pub(crate) other_gaps: Vec<String>,
+}
+
+/// Whose data a directory holds, according to its `myid`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// Another member of this ensemble.
+    Peer,
+    /// This server, or one of another ensemble.
+    NoPeer,
+    /// It has no `myid`, like a log directory.
+    Unknown,
+}
+
+/// Checks that a container would not hide data by starting empty. Returns a warning for each unrelated volume that
+/// could not be searched.
+pub(crate) fn check_empty_start(data_dir: &Path, volumes: MountedVolumes) -> Result<Vec<String>, Refusal> {
+    let MountedVolumes { hidden, has_data_dir, data, own_gaps, other_gaps } = volumes;
+
+    if let Some((at, hidden)) = hidden {
+        return Err(Reason::HiddenVolume { at, hidden }.at(data_dir));
+    }
+
+    let is_shared = has_data_dir && data.iter().any(|(_, owner)| *owner == Owner::Peer);
+    if let Some((dir, _)) = data.into_iter().find(|(_, owner)| !is_shared || *owner == Owner::NoPeer) {
+        return Err(Reason::DataElsewhere { dir }.at(data_dir));
+    }
+
+    if let Some(why) = own_gaps.into_iter().next() {
+        return Err(Reason::UnsearchedVolume { why }.at(data_dir));
+    }
+
+    let remedy = "if this server's data is there, correct dataDir or the mount";
+    Ok(other_gaps.iter().map(|why| format!("{}: dataDir is empty, and {why}; {remedy}", data_dir.display())).collect())
+}
