@@ -144,7 +144,7 @@ fn a_log_moves_to_a_disk_of_its_own() {
             assert!(stderr.contains("is still in") && !stderr.contains("acceptLoss"), "{stderr}");
         }
         let stderr = dirs.refused_with(&settings);
-        let command = &stderr[stderr.find("mv ").expect("the message has a command")..];
+        let command = &stderr[stderr.find("mkdir ").expect("the message has a command")..];
         assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success(), "{command}");
         for _ in 0..2 {
             let server = dirs.start_with(&settings);

@@ -59,7 +59,9 @@ fn zookeeper_member() -> Volumes {
 fn a_wrong_log_directory_is_neither_created_nor_recorded() {
     let root = temp_dir();
     let data = root.path().join("data");
-    Server::start(&data, &[]).kill();
+    let server = Server::start(&data, &[]);
+    create(&mut server.client(), "/a", b"").unwrap();
+    server.kill();
 
     let wrong = format!("dataLogDir={}", root.path().join("disk/log").display());
     assert_unchanged(root.path(), || {
