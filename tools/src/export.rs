@@ -5,11 +5,12 @@
 use crate::backup::base::Base;
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
+use crate::prediction::{Depth, Server};
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
-use corral_engine::history::History;
 use corral_server::conversion::apache::directory::LEVEL;
+use corral_server::conversion::error::ConversionError;
 use corral_server::conversion::export::{Export, members_reminder};
 use corral_server::conversion::new_dir::NewDir;
 use corral_server::conversion::summary;
@@ -43,15 +44,17 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         let why = format!("{from}: this is a backup; run `corral-tool restore {from} COPY` first, and export the copy");
         return Err(Failure::Usage(why));
     }
-    let files = History::read(from, logs.as_deref()).map_err(Failure::of_argument)?;
-    let Some(_hold) = files.hold()? else {
+
+    let server = Server::locate(from, logs.as_deref())?;
+    let Some(_hold) = server.files.hold()? else {
         let (from, to) = (from.display(), to.display());
         return Err(Failure::Failed(format!(
             "{from}: a server is running here; stop it, or export a copy: `corral-tool backup {from} BACKUP`, `corral-tool \
              restore BACKUP COPY`, `corral-tool export COPY {to}`"
         )));
     };
-    let export = Export::read(from, &files, |_| (), notes)?;
+    let export = read(&server, notes)?;
+
     let target = NewDir::create(to)?;
     let unfinished = to.join("version-2.new");
     let (exported, is_member) = (summary(&export.tree), export.is_member());
@@ -77,4 +80,21 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         writeln!(out, "{reminder}")?;
     }
     Ok(())
+}
+
+/// Recovers the server's state. A failure says what the server itself would do.
+fn read(server: &Server, notes: &mut dyn FnMut(&str)) -> Result<Export, Failure> {
+    server.predict(Depth::Metadata)?.check()?;
+
+    let error = match Export::read(&server.files, server.member, |_| (), notes) {
+        Ok(export) => return Ok(export),
+        Err(error) => error,
+    };
+
+    let prediction = server.predict(Depth::Tree)?;
+    if let ConversionError::Storage(_) = error {
+        // The prediction reports the same refusal.
+        prediction.check()?;
+    }
+    Err(prediction.annotate(error.into()))
 }

@@ -16,6 +16,7 @@
 pub mod failure;
 mod http;
 pub mod notation;
+mod prediction;
 pub mod time;
 
 pub mod backup;

@@ -52,6 +52,18 @@ impl Snapshots {
         self.files.first().map(|(start, _)| *start)
     }
 
+    /// The snapshots that remain when the files in `removed` are moved away.
+    pub fn without(&self, removed: &[PathBuf]) -> Snapshots {
+        let mut remaining = self.clone();
+        remaining.files.retain(|(_, path)| !removed.contains(path));
+        remaining
+    }
+
+    /// Shares the results of [`Snapshots::verify`] with another listing.
+    pub fn share_cache(&mut self, other: &Snapshots) {
+        self.footers = other.footers.clone();
+    }
+
     /// Verifies a whole snapshot without building its tree, and returns its footer. Each file is read only once.
     ///
     /// # Errors
@@ -89,6 +101,19 @@ impl Snapshots {
         }
         Ok(selection)
     }
+
+    /// Like [`Snapshots::select`], but returns the oldest such snapshot.
+    ///
+    /// # Errors
+    /// As for [`Snapshots::select`].
+    pub fn select_oldest(
+        &self,
+        read: impl FnMut(Zxid, &Path) -> Result<Option<Footer>, StorageError>,
+    ) -> Result<Option<(PathBuf, Footer)>, StorageError> {
+        let mut reversed = self.clone();
+        reversed.files.reverse();
+        Ok(reversed.select(read)?.base)
+    }
 }
 
 impl Selection {
@@ -115,8 +140,7 @@ impl Selection {
             return Err(Corruption { file: path.clone(), offset: 0, why });
         }
 
-        // The log is empty after a leader's snapshot. Any other log must reach its snapshot.
-        if log.log_last > Zxid::ZERO && is_before(log.log_last, start) {
+        if log_ends_before(start, log.log_last, start) {
             let why = format!(
                 "the log ends with transaction {}, but a snapshot covers transactions up to {start}: the end of the log \
                  is missing, including all writes acknowledged after that snapshot",
@@ -127,7 +151,7 @@ impl Selection {
 
         // A snapshot starts only when the log is durable up to the zxid in its name.
         for corrupt in &self.corrupt {
-            if snapshot::start(&corrupt.file).is_some_and(|named| is_before(last, named)) {
+            if snapshot::start(&corrupt.file).is_some_and(|named| log_ends_before(start, log.log_last, named)) {
                 let why = format!("{}, and without this snapshot the data ends with transaction {last}", corrupt.why);
                 return Err(Corruption { why, ..corrupt.clone() });
             }
@@ -150,6 +174,13 @@ impl Selection {
             format!("{}. This is {which}, and the log alone is not enough ({}: {why})", newest.why, file.display());
         Corruption { why, ..newest.clone() }.into()
     }
+}
+
+/// Returns true if a log that is replayed after `start` and ends with `log_last` does not reach the snapshot of
+/// `snapshot`. The log is empty after a leader's snapshot; `log_last` is then zero, and the log ends where it starts.
+pub fn log_ends_before(start: Zxid, log_last: Zxid, snapshot: Zxid) -> bool {
+    let end = if log_last == Zxid::ZERO { start } else { log_last };
+    is_before(end, snapshot)
 }
 
 /// Returns true if a history that ends with `last` is too short for a server that took a snapshot at `start`. A

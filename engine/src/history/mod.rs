@@ -59,7 +59,7 @@ pub use recovery::Recovery;
 pub use refusal::Refusal;
 pub use snapshot_dir::SnapshotDir;
 pub use start_plan::StartPlan;
-pub use stored::{Hold, StoredHistory, find_log};
+pub use stored::{Hold, LocateError, StoredHistory, find_log};
 
 /// The former name of [`DataLayout`].
 #[deprecated(note = "renamed to `DataLayout`")]

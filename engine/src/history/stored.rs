@@ -1,29 +1,28 @@
-//! Read-only access to a server's log and snapshots for other programs, even while the server runs: locates the files
-//! and checks that they are complete.
+//! Locates a server's log and snapshots for other programs, even while the server runs.
 //!
-//! An older copy of the log, or the log of another server, looks like the right one. What tells them apart:
-//!
-//! - the identity of the history, which is read as at startup (`start_plan`);
-//! - the log location that the server has recorded ([`super::log_location`]);
-//! - a transaction that the log had reached before ([`super::high_water_mark`]), and the names of the snapshots.
+//! An older copy of the log, or the log of another server, looks like the right one. The identity of the history and
+//! the log location that the server has recorded ([`super::log_location`]) tell them apart.
 //!
 //! **Invariant**: the server's files are only read.
 //!
-//! **Not here**: reading the log and the snapshots themselves.
+//! **Not here**: the rules that decide whether the files are complete (`start_plan`, `base_snapshot`).
 
+use super::base_snapshot::log_ends_before;
 use super::cluster_id::Origin;
 use super::epochs::{Epochs, Promised};
-use super::high_water_mark::HighWaterMark;
+use super::high_water_mark::{self, HighWaterMark};
 use super::identity::Identity;
 use super::inventory::Inventory;
 use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
-use super::{History, adoption, log_location, restore, start_plan};
+use super::refusal::Refusal;
+use super::start_plan::{self, StartPlan};
+use super::{History, adoption, from_backup, log_location};
 use crate::error::StorageError;
-use crate::snapshot;
 use crate::txnlog::segment;
 use corral_proto::Zxid;
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 
 /// The lock of a stopped server's directory, if it has a lock file.
@@ -33,74 +32,162 @@ pub struct Hold(#[expect(dead_code, reason = "the lock ends with the file")] Opt
 /// The directories of one server.
 #[derive(Debug)]
 pub struct StoredHistory {
-    data: PathBuf,
+    layout: DataLayout,
     /// The directory of the snapshots.
     pub snapshots: PathBuf,
     /// The directory of the log's segments.
     pub log: PathBuf,
     /// The history that they belong to. `None` if the server is from a version without identities.
     pub identity: Option<Identity>,
-    /// What the log had reached when this was created.
-    known: Option<HighWaterMark>,
-    newest_snapshot: Option<Zxid>,
+    /// What the directories held when they were located. A panic cannot leave its cache inconsistent.
+    inventory: AssertUnwindSafe<Inventory>,
+}
+
+/// Why a server's files were not found. It displays the problem, and each program adds the remedy for its own options.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum LocateError {
+    #[error("{}: this is not the dataDir of a Corral server", dir.display())]
+    NotDataDir { dir: PathBuf },
+    #[error("{}: the log of this server is not here", searched.display())]
+    LogNotFound { searched: PathBuf },
+    #[error("{}: this log does not belong to {}", log.display(), data_dir.display())]
+    ForeignLog { log: PathBuf, data_dir: PathBuf },
+    #[error("{}: this log is not marked as belonging to {}", log.display(), data_dir.display())]
+    UnmarkedLog { log: PathBuf, data_dir: PathBuf },
+    #[error("{}: this is a copy of the log; the server writes to {}", log.display(), current.display())]
+    CopyOfLog { log: PathBuf, current: PathBuf },
+    /// A file is unreadable, or the identity files contradict each other. This includes its remedy.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl LocateError {
+    /// Returns true if the remedy is to name the right `dataLogDir`.
+    pub fn needs_log_dir(&self) -> bool {
+        !matches!(self, LocateError::NotDataDir { .. } | LocateError::Storage(_))
+    }
 }
 
 impl History {
-    /// Finds the files of the server with this `dataDir`. `named` is its `dataLogDir`, if the user has named one.
+    /// [`StoredHistory::locate`], with the remedies of `corral-tool backup`.
     ///
     /// # Errors
     /// [`StorageError::Refused`] when the directory is not a server's, or the log is not there or not its own.
     pub fn read(data: &Path, named: Option<&Path>) -> Result<StoredHistory, StorageError> {
-        let snapshots = data.join(SNAPSHOT_DIR);
-        if !snapshots.is_dir() {
-            return refuse(data, "this is not the dataDir of a Corral server");
+        match StoredHistory::locate(data, named) {
+            Ok(history) => Ok(history),
+            Err(LocateError::Storage(error)) => Err(error),
+            Err(LocateError::NotDataDir { dir }) => refuse(&dir, "this is not the dataDir of a Corral server"),
+            Err(error) => refuse(data, &format!("{error}; specify the server's dataLogDir with --log-dir")),
         }
-        let recorded = log_location::read(data)?;
-        let home = named.or(recorded.as_deref()).unwrap_or(data);
-        let log = match log_in(home) {
-            Err(StorageError::Refused { .. }) if named.is_none() => {
-                return refuse(home, "the log of this server is not here; specify its dataLogDir with --log-dir");
-            }
-            found => found?,
-        };
-        let (identity, theirs) = identities(data, &log)?;
-        if identity.is_some() {
-            if theirs != identity {
-                let why = if theirs.is_some() { "does not belong to" } else { "is not marked as belonging to" };
-                let data = data.display();
-                return refuse(&log, &format!("this log {why} {data}; specify the server's dataLogDir with --log-dir"));
-            }
-            // The recorded location may be that of another server if the directory was copied or is mounted elsewhere.
-            let right = recorded.and_then(|recorded| log_in(&recorded).ok());
-            if let Some(right) = right.filter(|right| right.canonicalize().ok() != log.canonicalize().ok())
-                && identities(data, &right)?.1 == identity
-            {
-                let right = right.display();
-                let why = format!(
-                    "this is a copy of the log; the server writes to {right}, so specify that directory with \
-                         --log-dir"
-                );
-                return refuse(&log, &why);
-            }
-        }
-        Ok(StoredHistory {
-            known: HighWaterMark::read(data)?.filter(|known| Some(known.history) == identity),
-            newest_snapshot: snapshot::list(&snapshots)?.first().map(|(start, _)| *start),
-            data: data.to_owned(),
-            snapshots,
-            log,
-            identity,
-        })
     }
 }
 
 impl StoredHistory {
+    /// Finds the files of the server with this `dataDir`. `named` is its `dataLogDir`, if the user has named one.
+    ///
+    /// # Errors
+    /// The directory is not a server's, or the log is not there or not its own.
+    pub fn locate(data: &Path, named: Option<&Path>) -> Result<StoredHistory, LocateError> {
+        let history = StoredHistory::locate_unchecked(data, named)?;
+        history.check_location()?;
+        Ok(history)
+    }
+
+    /// Like [`StoredHistory::locate`], but the log may be missing or belong to another server.
+    ///
+    /// # Errors
+    /// The directory is not a server's, or cannot be read.
+    pub fn locate_unchecked(data: &Path, named: Option<&Path>) -> Result<StoredHistory, LocateError> {
+        if !StoredHistory::is_data_dir(data) {
+            return Err(LocateError::NotDataDir { dir: data.to_owned() });
+        }
+
+        let recorded = log_location::read(data)?;
+        let home = named.or(recorded.as_deref()).unwrap_or(data);
+        let log = match log_in(home) {
+            Err(StorageError::Refused { .. }) if !home.is_file() => home.join(LOG_DIR),
+            found => found?,
+        };
+        Ok(StoredHistory::with_log(data, log)?)
+    }
+
+    /// Returns true if `dir` holds something that a server keeps only in its `dataDir`, never in a `dataLogDir`.
+    pub fn is_data_dir(dir: &Path) -> bool {
+        [SNAPSHOT_DIR, high_water_mark::FILE, from_backup::FILE].iter().any(|name| dir.join(name).exists())
+            || matches!(log_location::read(dir), Ok(Some(_)))
+    }
+
+    fn with_log(data: &Path, log: PathBuf) -> Result<StoredHistory, StorageError> {
+        let absolute = std::path::absolute(&log).map_err(StorageError::io("find", &log))?;
+        let parent = absolute.parent().unwrap_or(&absolute);
+        let log_home = if is_same_dir(parent, data) { data } else { parent }.to_owned();
+        let layout =
+            DataLayout { data_dir: data.to_owned(), log_home, member: None, has_others: false, accept_loss: None };
+
+        let inventory = Inventory::read_with_log(&layout, &log)?;
+        let (data_identity, log_identity) = start_plan::identities(&inventory).unwrap_or_default();
+
+        Ok(StoredHistory {
+            snapshots: layout.snapshot_dir(),
+            log,
+            identity: data_identity.or(log_identity),
+            layout,
+            inventory: AssertUnwindSafe(inventory),
+        })
+    }
+
+    /// Checks that the log is the one that the server writes to.
+    ///
+    /// # Errors
+    /// The log is missing, is a copy, or belongs to another server.
+    pub fn check_location(&self) -> Result<(), LocateError> {
+        if !self.inventory.log_dir.exists {
+            return Err(LocateError::LogNotFound { searched: self.layout.log_home.clone() });
+        }
+
+        let log = self.log.clone();
+        let data_dir = self.layout.data_dir.clone();
+        match self.log_identity()? {
+            _ if self.identity.is_none() => return Ok(()),
+            None => return Err(LocateError::UnmarkedLog { log, data_dir }),
+            other if other != self.identity => return Err(LocateError::ForeignLog { log, data_dir }),
+            Some(_) => {}
+        }
+
+        // The recorded location may be that of another server if the directory was copied or is mounted elsewhere.
+        if let Some(recorded) = log_location::read(&data_dir)?
+            && let Ok(current) = log_in(&recorded)
+            && !is_same_dir(&current, &log)
+            && StoredHistory::with_log(&data_dir, current.clone())?.log_identity()? == self.identity
+        {
+            return Err(LocateError::CopyOfLog { log, current });
+        }
+        Ok(())
+    }
+
+    fn log_identity(&self) -> Result<Option<Identity>, StorageError> {
+        Ok(start_plan::identities(&self.inventory)?.1)
+    }
+
+    /// The directories, for a standalone server that accepts no loss.
+    pub fn layout(&self) -> &DataLayout {
+        &self.layout
+    }
+
+    /// What the directories held when they were located.
+    pub fn inventory(&self) -> &Inventory {
+        &self.inventory
+    }
+
     /// Keeps servers from starting as long as the result exists. `None` if a server is running.
     ///
     /// # Errors
     /// When the lock file cannot be opened or locked.
     pub fn hold(&self) -> Result<Option<Hold>, StorageError> {
-        let path = self.data.join(log_location::FILE);
+        let path = self.layout.data_dir.join(log_location::FILE);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(Hold(None))),
@@ -118,7 +205,7 @@ impl StoredHistory {
     /// # Errors
     /// As for [`Epochs::peek`].
     pub fn origin(&self) -> Result<Origin, StorageError> {
-        Epochs::peek_origin(&self.data, self.log.parent().unwrap_or(&self.data))
+        Epochs::peek_origin(&self.layout.data_dir, &self.layout.log_home)
     }
 
     /// What the server has promised, if it is a member of an ensemble.
@@ -126,40 +213,36 @@ impl StoredHistory {
     /// # Errors
     /// As for [`Epochs::peek`].
     pub fn promised(&self) -> Result<Option<Promised>, StorageError> {
-        Epochs::peek(&self.data, self.log.parent().unwrap_or(&self.data))
+        Epochs::peek(&self.layout.data_dir, &self.layout.log_home)
     }
 
-    /// Returns true if this member has set its history aside and has none yet, or is replacing it by that of its leader. A
-    /// damaged file with the epochs is no reason against a copy.
+    /// Returns true if this member has quarantined its history and has none yet, or is replacing it by that of its
+    /// leader. A corrupt file with the epochs is no reason against a copy.
     pub fn is_given_up(&self) -> bool {
         matches!(self.promised(), Ok(Some(promised)) if promised.is_lost || promised.is_incomplete)
             || adoption::is_unfinished(&self.snapshots)
     }
 
-    /// Checks that a log which ends with `last` (zero if it is empty), after a snapshot of `start`, has everything that
-    /// the server is known to have logged. Returns what is missing, in one sentence.
+    /// Applies the start plan to a log that the caller has read after `start`, and that ends with `last` (zero if it
+    /// is empty). Returns what it lacks of the writes that were logged when the files were located.
     ///
     /// # Errors
     /// When a file cannot be read.
     pub fn missing(&self, start: Zxid, last: Zxid) -> Result<Option<String>, StorageError> {
-        // A server keeps at least one segment beside its snapshots.
-        if let Some(newest) = self.newest_snapshot.filter(|_| self.identity.is_some())
-            && segment::list(&self.log)?.is_empty()
-        {
-            return Ok(Some(format!(
-                "the log in {} has no segments, so all writes after {newest} are missing",
-                self.log.display()
-            )));
+        let plan = match StartPlan::new(self.inventory().clone(), self.layout.clone()) {
+            Ok(plan) => plan,
+            Err(Refusal::Storage(error)) => return Err(error),
+            Err(refusal) => return Ok(Some(refusal.to_string())),
+        };
+
+        let mut reached = plan.snapshots().newest().filter(|newest| log_ends_before(start, last, *newest));
+
+        // A running member deletes the mark before it truncates its log.
+        if plan.missing_end(last.max(start)).is_some() && HighWaterMark::read(&self.layout.data_dir)?.is_some() {
+            reached = reached.max(plan.high_water_mark());
         }
-        let known = self.known.map(|known| known.logged).filter(|known| restore::is_before(last.max(start), *known));
-        // An empty log is complete after a snapshot, but not by itself.
-        let is_comparable = last > Zxid::ZERO || start == Zxid::ZERO;
-        let named = self.newest_snapshot.filter(|newest| is_comparable && restore::is_before(last, *newest));
-        let Some(reached) = known.max(named) else { return Ok(None) };
-        // The mark is deleted before a member drops a part of its history.
-        if named.is_none() && HighWaterMark::read(&self.data)?.is_none() {
-            return Ok(None);
-        }
+
+        let Some(reached) = reached else { return Ok(None) };
         Ok(Some(format!(
             "the log in {} ends with transaction {last}, but the server has logged {reached}: this is an older copy \
              of the log, or its end is corrupt",
@@ -175,7 +258,7 @@ impl StoredHistory {
 pub fn find_log(path: &Path) -> Result<PathBuf, StorageError> {
     // A copy that stayed behind when the log was moved has lost its identity.
     if matches!(Identity::read(&path.join(LOG_DIR)), Ok(None))
-        && let Ok(history) = History::read(path, None)
+        && let Ok(history) = StoredHistory::locate(path, None)
     {
         return Ok(history.log);
     }
@@ -208,14 +291,8 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
     )
 }
 
-/// The histories that a data directory and a directory of segments belong to.
-fn identities(data: &Path, log: &Path) -> Result<(Option<Identity>, Option<Identity>), StorageError> {
-    let log = std::path::absolute(log).map_err(StorageError::io("find", log))?;
-    let parent = log.parent().unwrap_or(&log);
-    let log_home = if parent.canonicalize().ok() == data.canonicalize().ok() { data } else { parent }.to_owned();
-
-    let layout = DataLayout { data_dir: data.to_owned(), log_home, member: None, has_others: false, accept_loss: None };
-    Ok(start_plan::identities(&Inventory::read_with_log(&layout, &log)?)?)
+fn is_same_dir(one: &Path, other: &Path) -> bool {
+    one.canonicalize().ok() == other.canonicalize().ok()
 }
 
 fn refuse<T>(path: &Path, why: &str) -> Result<T, StorageError> {

@@ -11,13 +11,14 @@ use super::apache::snapshot;
 use super::error::ConversionError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
-use corral_engine::history::StoredHistory;
 use corral_engine::history::epochs::Promised;
-use corral_engine::history::restore::{self, Progress};
+use corral_engine::history::restore::Progress;
+use corral_engine::history::start_plan::Step;
+use corral_engine::history::{DataLayout, Inventory, StartPlan, StoredHistory};
 use corral_engine::snapshot::reader;
 use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
-use corral_proto::{ErrorCode, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::path::{Path, PathBuf};
 
 /// The complete state of a stopped server.
@@ -34,34 +35,47 @@ pub struct Export {
 }
 
 impl Export {
-    /// Restores the state from the files of the server in `data_dir`, and checks that nothing is missing.
+    /// Recovers the state as a start of the server would, but accepts no loss. `member` is the server's id, unless it
+    /// is a standalone server.
     ///
     /// # Errors
-    /// When a file is corrupt or missing, or the server is a member in the middle of a synchronization.
+    /// The server would refuse or quarantine its data, or is a member in the middle of a synchronization.
     pub fn read(
-        data_dir: &Path,
         files: &StoredHistory,
+        member: Option<ServerId>,
         progress: impl FnMut(Progress<'_>),
         notes: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
-        let restored = restore::restore(&files.snapshots, &files.log, 0, progress)?;
-        restored.unusable.iter().for_each(|damage| notes(&format!("{damage}; falling back to the previous snapshot")));
-        if let Some(why) = files.missing(restored.recovered.last, restored.recovered.log_last)? {
-            let why = format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir");
-            return Err(ConversionError::Failed(why));
-        }
-        let (promised, last) = (files.promised()?, restored.tree.last_applied());
-        if files.is_given_up() || promised.is_some_and(|promised| promised.current < last.epoch()) {
-            return Err(ConversionError::Failed(format!(
+        let data_dir = &files.layout().data_dir;
+        let unsynchronized = || {
+            ConversionError::Failed(format!(
                 "{}: this member has not finished synchronizing with its leader; start it until it has, export \
                  another member, or start ZooKeeper with empty directories, so that its leader sends it the data",
                 data_dir.display()
-            )));
+            ))
+        };
+        if files.is_given_up() {
+            return Err(unsynchronized());
         }
-        restored
-            .tree
-            .is_whole()
-            .map_err(|why| ConversionError::Failed(format!("{}: {why}; export another member", data_dir.display())))?;
+
+        let layout = DataLayout { member, ..files.layout().clone() };
+        let inventory = Inventory::read_with_log(&layout, &files.log)?;
+        let promised = inventory.epochs.as_ref().ok().and_then(|epochs| epochs.promised());
+
+        let plan = StartPlan::new(inventory, layout).map_err(StorageError::from)?;
+        let recovery = plan.recover(0, progress).map_err(StorageError::from)?;
+        if recovery.steps().any(|step| matches!(step, Step::Resynchronize(..) | Step::RenounceVote)) {
+            return Err(unsynchronized());
+        }
+
+        let restored = recovery.into_data().ok_or_else(unsynchronized)?;
+        if promised.is_some_and(|promised| promised.current < restored.tree.last_applied().epoch()) {
+            return Err(unsynchronized());
+        }
+        for corruption in &restored.unusable {
+            notes(&format!("{corruption}; falling back to the previous snapshot, as when the server starts"));
+        }
+
         Ok(Export {
             tree: restored.tree,
             lists_ephemerals: true,

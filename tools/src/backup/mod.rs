@@ -3,7 +3,7 @@
 //! The first run copies the newest snapshot and the log after it: a [base]. Later runs are incremental and append the new
 //! part of the log. If the server has already deleted that part, or has truncated the transactions that the backup ends with, a
 //! new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has copied everything
-//! that was durable on the server when the run began.
+//! that was durable on the server when the run began, and if a stopped server could start with its data.
 //!
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
@@ -23,15 +23,17 @@ use crate::failure::Failure;
 use crate::log::counted;
 use crate::log::repair::refuse_inside;
 use crate::log::writer;
+use crate::prediction::{Depth, Server};
 use base::Base;
 use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
-use corral_engine::history::History;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use source::{End, Extended, Source};
 use std::fs::{File, TryLockError};
 use std::io::Write;
@@ -58,18 +60,44 @@ pub struct Options {
 pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir: logs } = options;
     [from].into_iter().chain(logs).try_for_each(|old| refuse_inside(to, old))?;
-    let files = History::read(from, logs.as_deref()).map_err(Failure::of_argument)?;
-    let Some(identity) = files.identity else {
-        let why = "this data was written by an earlier version; start the current version of the server on it first";
-        return Err(Failure::Usage(format!("{}: {why}", from.display())));
-    };
-    refuse_inside(to, &files.log)?;
-    let source = Source { files };
+    let server = Server::locate(from, logs.as_deref())?;
+    refuse_inside(to, &server.files.log)?;
+
+    // Such data gets a new identity at its next start, so no later backup could continue this one.
+    let identity = server.files.identity.unwrap_or_else(|| {
+        notes(&format!("{}: this data has no identity, so the next backup needs a new directory", from.display()));
+        Identity(SmallRng::from_os_rng().random())
+    });
     let _lock = claim(to, identity)?;
+
+    let copied = copy(&Source { files: &server.files }, to, notes);
+
+    // A running server has its data in memory, and its frequent incremental backups must read only the new log.
+    if server.files.hold()?.is_none() {
+        return Ok(writeln!(out, "{}", copied?)?);
+    }
+
+    let prediction = server.predict(Depth::Checksums)?;
+    let summary = copied.map_err(|failure| prediction.annotate(failure))?;
+    if !prediction.keeps_data() {
+        return Err(Failure::Failed(format!("{}: the readable data was copied, but {prediction}", to.display())));
+    }
+
+    for warning in prediction.warnings() {
+        writeln!(out, "warning: {warning}")?;
+    }
+    Ok(writeln!(out, "{summary}")?)
+}
+
+/// Extends the newest base, or starts a new one. Returns a line that says where the copy ends.
+fn copy(source: &Source<'_>, to: &Path, notes: &mut dyn FnMut(&str)) -> Result<String, Failure> {
     // The cluster id is only a safeguard, so a corrupt file must not prevent the backup.
     match source.files.origin() {
         Ok(origin) if Origin::read(to).is_ok_and(|copied| copied == origin) => {}
         Ok(origin) => origin.write(&RealFiles, to)?,
+        Err(StorageError::Corrupt { file, offset, why }) => {
+            notes(&format!("{}; the cluster id is not copied", Corruption { file, offset, why }));
+        }
         Err(error) => notes(&format!("{error}; the cluster id is not copied")),
     }
 
@@ -87,8 +115,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
                 match end {
                     End::Complete => {
                         let added = counted(added, "transaction");
-                        writeln!(out, "{}: {added} added, up to {last}", base.dir.display())?;
-                        return Ok(());
+                        return Ok(format!("{}: {added} added, up to {last}", base.dir.display()));
                     }
                     End::Gone => {
                         notes(
@@ -111,10 +138,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     let copied = source.copy(to, notes)?;
     match copied.lacks {
         Some(why) => Err(incomplete(&copied.dir, copied.last, &why)),
-        None => {
-            writeln!(out, "{}: a complete copy, up to transaction {}", copied.dir.display(), copied.last)?;
-            Ok(())
-        }
+        None => Ok(format!("{}: a complete copy, up to transaction {}", copied.dir.display(), copied.last)),
     }
 }
 

@@ -16,6 +16,7 @@ use crate::new_dir::NewDir;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::StoredHistory;
+use corral_engine::history::base_snapshot::Snapshots;
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{LiveLogReader, LogRecord, Stop};
 use corral_engine::{Corruption, StorageError, snapshot};
@@ -36,8 +37,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 const FOOTER: u64 = 4096;
 
 /// The history of a server.
-pub(super) struct Source {
-    pub(super) files: StoredHistory,
+pub(super) struct Source<'a> {
+    pub(super) files: &'a StoredHistory,
 }
 
 /// How a reading of the log has ended.
@@ -75,7 +76,7 @@ fn is_gone(error: &StorageError) -> bool {
     }
 }
 
-impl Source {
+impl Source<'_> {
     /// Adds the transactions after its end to `log`, which is that of `base`. It ends where the server's log cannot be read
     /// on.
     pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog) -> Result<Extended, Failure> {
@@ -120,7 +121,15 @@ impl Source {
 
     /// Returns true if the server has a snapshot that was begun after `last`.
     pub(super) fn has_snapshot_after(&self, last: Zxid) -> Result<bool, StorageError> {
-        Ok(snapshot::list(&self.files.snapshots)?.first().is_some_and(|(start, _)| *start > last))
+        Ok(self.snapshots()?.newest() > Some(last))
+    }
+
+    /// The snapshots that the server has now. It can do without their directory if it has the whole log.
+    fn snapshots(&self) -> Result<Snapshots, StorageError> {
+        match Snapshots::list(&self.files.snapshots) {
+            Err(error) if is_gone(&error) => Ok(Snapshots::default()),
+            listed => listed,
+        }
     }
 
     /// Copies the newest whole snapshot and the log after it into a new base.
@@ -160,22 +169,25 @@ impl Source {
             Err(error) if !is_gone(&error) => return Err(error.into()),
             _ => {}
         }
-        let (mut start, mut end) = (Zxid::ZERO, Zxid::ZERO);
-        for (zxid, path) in snapshot::list(&self.files.snapshots)? {
+
+        let selected = self.snapshots()?.select(|zxid, path| {
             let copy = base.snapshots().join(snapshot::file_name(zxid));
-            match copy_file(&path, &copy).and_then(|()| base::check(&copy)) {
-                Ok(footer) => {
-                    (start, end) = (footer.start, footer.end);
-                    break;
-                }
-                Err(error) if is_gone(&error) => return Ok(None),
-                Err(StorageError::Corrupt { offset, why, .. }) => {
-                    notes(&format!("{} is corrupt at offset {offset}: {why}; skipping it", path.display()));
-                    fs::remove_file(&copy).map_err(StorageError::io("delete", &copy))?;
-                }
-                Err(error) => return Err(error.into()),
+            copy_file(path, &copy)?;
+
+            let footer = base::check(&copy);
+            if let Err(StorageError::Corrupt { offset, why, .. }) = &footer {
+                notes(&format!("{} is corrupt at offset {offset}: {why}; skipping it", path.display()));
+                fs::remove_file(&copy).map_err(StorageError::io("delete", &copy))?;
             }
-        }
+            footer.map(Some)
+        });
+        let selection = match selected {
+            Err(error) if is_gone(&error) => return Ok(None),
+            selected => selected?,
+        };
+        let start = selection.start();
+        let end = selection.base.map_or(Zxid::ZERO, |(_, footer)| footer.end);
+
         let mut log = CopiedLog::open(&base.log(), start)?;
         let lacks = match self.read(base, start, |record| log.append(record))? {
             End::Complete => None,
@@ -244,6 +256,12 @@ impl Source {
             )));
         }
         reader.batch_position().into_iter().for_each(|position| base.save_log_position(position));
+
+        // The log is empty because a leader's snapshot has replaced the history that the base continues.
+        if reader.last() == Zxid::ZERO && from > base.start()? && self.has_snapshot_after(from)? {
+            return Ok(End::Gone);
+        }
+
         let missing = self.files.missing(from, reader.last())?;
         Ok(missing.map_or(End::Complete, |why| {
             End::Lacks(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir"))

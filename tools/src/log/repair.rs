@@ -6,7 +6,7 @@
 //! ignores them as well.
 //!
 //! **Invariants**: the original is only opened for reading; every dropped transaction is reported; the new
-//! log has been read back.
+//! log has been read back; each snapshot is read at most once.
 
 use super::analysis::Analysis;
 use super::extent::Extent;
@@ -17,6 +17,8 @@ use super::walk::{Walk, find_batch};
 use super::writer::{self, SEGMENT_BYTES, Writer};
 use super::{counted, range, server};
 use crate::failure::Failure;
+use crate::prediction::{Depth, Outcome, Server};
+use corral_engine::disk::files::RealFiles;
 use corral_proto::{Jute, Zxid};
 use std::fs;
 use std::io::Write;
@@ -80,17 +82,27 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     refuse_inside(&options.to, &dir)?;
     let (segments, analysis, after) = server::analysis(&dir, options.after, server.as_ref(), out)?;
     let mut plan = Plan::new(segments, analysis, after)?;
-    let (mut is_corrupt, mut missing_end) = (!plan.analysis.faults.is_empty(), None);
+    let mut is_corrupt = !plan.analysis.faults.is_empty();
+    let mut missing_end = None;
+
     if let Some(server) = &server {
-        if server::adopted_snapshot(server)?.is_some() {
-            return Err(Failure::Failed(format!("the leader's snapshot replaces {}; start the server", dir.display())));
+        let prediction = server.predict(Depth::Checksums)?;
+        if server.files.inventory().adopted.is_some() || prediction.outcome == Outcome::Converts {
+            prediction.check()?;
+            return Err(Failure::Failed(format!(
+                "the leader's snapshot replaces {} when the server starts, so there is nothing to repair; start the server",
+                dir.display()
+            )));
         }
-        missing_end = server::missing_end(server, plan.analysis.end().1)?;
-        is_corrupt = is_corrupt || missing_end.is_some() || plan.misses_snapshot(server)?;
+
+        missing_end = server.loss_after(plan.analysis.end().1)?;
+        is_corrupt |= !prediction.keeps_data();
         if is_corrupt {
+            writeln!(out, "with the old log, {prediction}")?;
             plan = plan.or_after_snapshot(server, options.salvage)?;
         }
     }
+
     let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
     let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
@@ -110,6 +122,11 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     repair.copy(&analysis, options.salvage, is_empty)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
+
+    // The old log directory may hold the only copy of the identity on its volume.
+    if let Some(identity) = server.as_ref().and_then(|server| server.files.identity) {
+        identity.write(&RealFiles, &options.to)?;
+    }
 
     analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
     for fault in &analysis.faults {
@@ -138,25 +155,18 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     if !is_corrupt && analysis.covered.is_empty() {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
-    let (from, last) = (analysis.begin.after, written.last.max(analysis.begin.after));
-    match server.filter(|_| is_corrupt).map(|server| snapshots_ahead(&server, from, last)).transpose()? {
-        Some(Some(ahead)) => {
-            for path in ahead {
-                writeln!(out, "move away: {}, which needs transactions after {last}", path.display())?;
-            }
-        }
-        Some(None) => {
-            let to = options.to.display();
-            return Err(Failure::Failed(format!(
-                "no snapshot fits the new log in {to}; keep all files, and restore a backup"
-            )));
-        }
-        None if is_corrupt => {
+
+    let from = analysis.begin.after;
+    let last = written.last.max(from);
+    if is_corrupt {
+        if let Some(server) = &server {
+            report_next_start(server, &options.to, from, last, out)?;
+        } else {
             writeln!(out, "snapshots that hold transactions after {last} do not match the new log")?;
             writeln!(out, "{}", server::NOT_FOUND)?;
         }
-        None => {}
     }
+
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
     let (count, to) = (counted(written.records, "transaction"), options.to.display());
     writeln!(
@@ -166,6 +176,24 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         dir.display()
     )?;
     Ok(())
+}
+
+/// Prints what else the server needs to start with the new `log`, which begins after `from` and ends with `last`.
+fn report_next_start(server: &Server, log: &Path, from: Zxid, last: Zxid, out: &mut dyn Write) -> Result<(), Failure> {
+    let Some(ahead) = snapshots_ahead(&server.snapshots, from, last)? else {
+        let why = format!("no snapshot fits the new log in {}; keep all files, and restore a backup", log.display());
+        return Err(Failure::Failed(why));
+    };
+    for path in &ahead {
+        writeln!(out, "move away: {}, which needs transactions after {last}", path.display())?;
+    }
+
+    let prediction = server.predict_with(Depth::Checksums, log, &ahead)?;
+    let next_start = prediction.hypothetical();
+    if let Outcome::Refuses { can_accept_loss: false, .. } = prediction.outcome {
+        return Err(Failure::Failed(format!("even with the new log in {}, {next_start}", log.display())));
+    }
+    Ok(writeln!(out, "with the new log, {next_start}")?)
 }
 
 /// Refuses a target inside the original directory, because the original must not change.

@@ -6,16 +6,13 @@
 //! **Not here**: copying the transactions ([`super::repair`]).
 
 use super::analysis::Analysis;
-use super::server::StartSnapshot;
 use super::source::{Segment, open_all};
 use super::walk::{LogStart, find_batch};
-use crate::backup::base;
 use crate::failure::Failure;
-use corral_engine::history::StoredHistory;
-use corral_engine::history::restore::is_before;
-use corral_engine::{StorageError, snapshot};
+use crate::prediction::Server;
+use corral_engine::history::base_snapshot::{Snapshots, is_before};
 use corral_proto::Zxid;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The part of a log that a repair copies.
 pub(super) struct Plan {
@@ -43,40 +40,42 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Returns true if the log, although it may be intact, does not fit the snapshot that `server` would start from.
-    ///
-    /// # Errors
-    /// When a snapshot cannot be read.
-    pub(super) fn misses_snapshot(&self, server: &StoredHistory) -> Result<bool, Failure> {
-        let (snapshot, (_, last)) = (StartSnapshot::of(server)?, self.analysis.end());
-        let ends_before = last > Zxid::ZERO && is_before(last, snapshot.start);
-        Ok(ends_before || snapshot.shortfall(self.analysis.begin.after, last).is_some())
-    }
-
     /// Begins at the newest usable snapshot of `server` instead, if that recovers more. A `salvage` also counts the batches after corruption.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub(super) fn or_after_snapshot(self, server: &StoredHistory, salvage: bool) -> Result<Plan, Failure> {
+    pub(super) fn or_after_snapshot(self, server: &Server, salvage: bool) -> Result<Plan, Failure> {
         let last_intact = self.analysis.history.iter().rfind(|extent| salvage && extent.broken.is_none());
         let whole = self.last_before_corruption()?.max(last_intact.map_or(Zxid::ZERO, |extent| extent.last));
-        for (start, path) in snapshot::list(&server.snapshots)?.into_iter().take_while(|(start, _)| *start > whole) {
-            let Some(end) = fuzzy_end(&path)? else { continue };
-            // The corruption may be in the first batch of a segment, which says where the segment begins. So all are analyzed.
-            let analysis = Analysis::take(&self.segments, start)?;
-            let mut plan = Plan::new(open_all(&server.log)?, analysis, Some(start))?;
-            let last = plan.last_before_corruption()?;
-            if last < start {
-                // A server refuses a log that ends before its snapshot, but accepts an empty one.
-                plan.is_empty = true;
-                plan.analysis.history.retain(|extent| extent.last > start);
-                plan.analysis.begin = LogStart { after: start, ..LogStart::default() };
+
+        // The last candidate, or the failure that has ended the search.
+        let mut chosen = Ok(None);
+        server.snapshots.select(|start, path| {
+            if start <= whole || chosen.is_err() {
+                return Ok(None);
             }
-            if !is_before(last.max(start), end) {
-                return Ok(plan);
-            }
+            let footer = server.snapshots.verify(path)?;
+            chosen = self.after_snapshot(server, start, footer.end);
+            Ok(matches!(chosen, Ok(Some(_))).then_some(footer))
+        })?;
+
+        Ok(chosen?.unwrap_or(self))
+    }
+
+    /// The plan that begins at a snapshot of `start`, if the readable log reaches the `end` of its fuzzy range.
+    fn after_snapshot(&self, server: &Server, start: Zxid, end: Zxid) -> Result<Option<Plan>, Failure> {
+        // The corruption may be in the first batch of a segment, which says where it begins. So all are analyzed.
+        let analysis = Analysis::take(&self.segments, start)?;
+        let mut plan = Plan::new(open_all(&server.files.log)?, analysis, Some(start))?;
+
+        let last = plan.last_before_corruption()?;
+        if last < start {
+            // A server refuses a log that ends before its snapshot, but accepts an empty one.
+            plan.is_empty = true;
+            plan.analysis.history.retain(|extent| extent.last > start);
+            plan.analysis.begin = LogStart { after: start, ..LogStart::default() };
         }
-        Ok(self)
+        Ok((!is_before(last.max(start), end)).then_some(plan))
     }
 
     fn last_before_corruption(&self) -> Result<Zxid, Failure> {
@@ -96,29 +95,24 @@ impl Plan {
     }
 }
 
-/// The snapshots that keep `server` from starting with a log that begins after `from` and ends with `last`. `None` if it could not
-/// start without them either.
+/// The snapshots that need more than a log that begins after `from` and ends with `last`. `None` if the remaining ones
+/// do not reach back to that log, or if no data would remain at all.
 ///
 /// # Errors
 /// When a snapshot cannot be read.
-pub(super) fn snapshots_ahead(server: &StoredHistory, from: Zxid, last: Zxid) -> Result<Option<Vec<PathBuf>>, Failure> {
-    let mut ahead = Vec::new();
-    for (start, path) in snapshot::list(&server.snapshots)? {
-        let end = fuzzy_end(&path)?;
-        if is_before(last, end.unwrap_or(start).max(start)) {
-            ahead.push(path);
-        } else if end.is_some() {
-            return Ok((start >= from).then_some(ahead));
+pub(super) fn snapshots_ahead(snapshots: &Snapshots, from: Zxid, last: Zxid) -> Result<Option<Vec<PathBuf>>, Failure> {
+    let selection = snapshots.select(|start, path| {
+        if is_before(last, start) {
+            return Ok(None);
         }
-    }
-    Ok((from == Zxid::ZERO && (last > from || ahead.is_empty())).then_some(ahead))
-}
+        let footer = snapshots.verify(path)?;
+        Ok((!is_before(last, footer.end)).then_some(footer))
+    })?;
 
-/// The last transaction of which a snapshot may have parts. `None` if it is corrupt.
-fn fuzzy_end(snapshot: &Path) -> Result<Option<Zxid>, Failure> {
-    match base::check(snapshot) {
-        Ok(footer) => Ok(Some(footer.end)),
-        Err(StorageError::Corrupt { .. }) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    // The server skips a corrupt snapshot by itself if the log reaches it.
+    let mut ahead = selection.skipped.clone();
+    ahead.retain(|path| selection.corrupt.iter().all(|corruption| corruption.file != *path));
+
+    let drops_everything = selection.base.is_none() && last == Zxid::ZERO && !ahead.is_empty();
+    Ok((selection.start() >= from && !drops_everything).then_some(ahead))
 }

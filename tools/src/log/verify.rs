@@ -5,13 +5,12 @@
 
 use super::analysis::Analysis;
 use super::extent::Extent;
-use super::server::StartSnapshot;
 use super::source::{Segment, file_name};
 use super::{counted, range, server};
 use crate::failure::Failure;
+use crate::prediction::{Depth, Prediction, Server};
 use corral_engine::StorageError;
-use corral_engine::history::StoredHistory;
-use corral_engine::history::restore::is_before;
+use corral_engine::history::base_snapshot::log_ends_before;
 use corral_engine::txnlog::reader::TailKind;
 use corral_engine::txnlog::{Recovered, recover_after};
 use corral_proto::Zxid;
@@ -35,65 +34,85 @@ pub struct Options {
 /// Checks a log.
 ///
 /// # Errors
-/// [`Failure::Failed`] when the log is damaged; see [`Failure`] for the others.
+/// [`Failure::Failed`] when the log is corrupt, or its server would not serve it; see [`Failure`] for the others.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let (dir, server) = server::find(&options.dir)?;
-    if let Some(server) = server.as_ref().filter(|_| options.after.is_none())
-        && let Some(zxid) = server::adopted_snapshot(server)?
-    {
-        return Ok(writeln!(out, "ok: a server replaces this log with its leader's snapshot, up to {zxid}")?);
+    let Some(server) = server else { return verify(&dir, options.after, None, None, out) };
+
+    // With `--after`, the user vouches for a snapshot that need not be in the directory.
+    if options.after.is_some() {
+        server.predict(Depth::Metadata)?.check()?;
+        return verify(&dir, options.after, Some(&server), None, out);
     }
-    let (mut after, mut last_refusal) = (options.after, None);
-    let start_snapshot = || server.as_ref().filter(|_| options.after.is_none()).map(StartSnapshot::of).transpose();
+
+    let prediction = server.predict(Depth::Checksums)?;
+    if let Some(start) = prediction.start().filter(|start| start.is_adopted) {
+        return Ok(writeln!(out, "ok: a server replaces this log with its leader's snapshot, up to {}", start.base)?);
+    }
+
+    // The details are printed in any case, but a refusal takes precedence over the verdict on the log alone.
+    let verdict = verify(&dir, None, Some(&server), Some(&prediction), out);
+    prediction.check()?;
+    verdict
+}
+
+/// Checks the whole log, or its part `after` a snapshot.
+fn verify(
+    dir: &Path,
+    mut after: Option<Zxid>,
+    server: Option<&Server>,
+    prediction: Option<&Prediction>,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let base = prediction.and_then(Prediction::start).map(|start| start.base);
+    let mut last_refusal = None;
+
     for _ in 0..ATTEMPTS_MAX {
-        let snapshot = start_snapshot()?;
-        let (segments, analysis, analyzed_after) = server::analysis(&dir, after, server.as_ref(), out)?;
+        let (segments, analysis, analyzed_after) = server::analysis(dir, after, server, out)?;
         after = analyzed_after;
         let from = after.unwrap_or(analysis.begin.after);
-        let verdict = recover_after(&dir, from, |_| ());
-        match (verdict, analysis.faults.is_empty()) {
+
+        match (recover_after(dir, from, |_| ()), analysis.faults.is_empty()) {
             (Ok(recovered), true) => {
-                check_end(&dir, recovered.log_last, from, server.as_ref())?;
-                let Some((server, shortfall)) =
-                    server.as_ref().zip(snapshot.and_then(|it| it.shortfall(from, recovered.last)))
-                else {
-                    head(&dir, &segments, &analysis, server.as_ref(), out)?;
-                    // A server also refuses to start if its epochs are corrupt.
-                    server.as_ref().map(StoredHistory::promised).transpose()?;
-                    return fine(&segments, &analysis, &recovered, snapshot.map_or(from, |it| it.start), out);
-                };
-                if start_snapshot()? == snapshot {
-                    let dir = server.snapshots.display();
-                    return Err(Failure::Failed(format!("the log is intact, but {dir} {shortfall}; restore a backup")));
+                head(dir, &segments, &analysis, server, out)?;
+                if let Some(prediction) = prediction {
+                    prediction.check()?;
+                    for warning in prediction.warnings() {
+                        writeln!(out, "warning: {warning}")?;
+                    }
+                } else {
+                    check_after(dir, from, recovered.log_last, server)?;
                 }
+                return fine(&segments, &analysis, &recovered, base.unwrap_or(from), out);
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
-                head(&dir, &segments, &analysis, server.as_ref(), out)?;
-                analysis.faults.iter().try_for_each(|fault| writeln!(out, "{fault}"))?;
+                head(dir, &segments, &analysis, server, out)?;
+                for fault in &analysis.faults {
+                    writeln!(out, "{fault}")?;
+                }
                 leftovers(&analysis, out)?;
-                let covered = snapshot.and_then(|it| Some((it, recover_after(&dir, it.start, |_| ()).ok()?)));
-                let remedy = match covered.filter(|(it, log)| it.shortfall(it.start, log.last).is_none()) {
-                    Some((it, log)) => {
-                        check_end(&dir, log.log_last, it.start, server.as_ref())?;
-                        format!("this server starts from its snapshot of {}, so do not repair it", it.start)
-                    }
-                    None => "`corral-tool log repair` writes the readable transactions into a new log".to_owned(),
-                };
-                return Err(Failure::Failed(format!(
-                    "{} is corrupt, and a server that needs this part of it will refuse to start: {} offset \
-                     {offset}: {why}; {remedy}",
-                    dir.display(),
-                    file_name(&file)
-                )));
+
+                let dir = dir.display();
+                let fault = format!("{} offset {offset}: {why}", file_name(&file));
+                return Err(Failure::Failed(match prediction {
+                    Some(prediction) => format!("{dir} is corrupt: {fault}; do not repair it, because {prediction}"),
+                    None => format!(
+                        "{dir} is corrupt, and a server that needs this part of it will refuse to start: {fault}; \
+                         `corral-tool log repair` writes the readable transactions into a new log"
+                    ),
+                }));
             }
             // Every batch is intact, but a server has continued the log after a newer snapshot.
             (Err(StorageError::Corrupt { file, offset, why }), true) => {
-                let refusal = (analysis.end(), format!("{} offset {offset}: {why}", file.display()));
-                if last_refusal.replace(refusal.clone()).as_ref() == Some(&refusal) {
-                    return Err(Failure::Failed(format!(
-                        "{}; if a snapshot covers this, pass its zxid with --after",
-                        refusal.1
-                    )));
+                let fault = format!("{} offset {offset}: {why}", file.display());
+                let refusal = Some((analysis.end(), file, offset));
+                if last_refusal != refusal {
+                    last_refusal = refusal;
+                } else if base > after {
+                    after = base;
+                } else {
+                    let remedy = "if a snapshot covers this, pass its zxid with --after";
+                    return Err(Failure::Failed(format!("{fault}; {remedy}")));
                 }
             }
             (Ok(_), false) => {}
@@ -103,22 +122,27 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
             },
         }
     }
+
     Err(Failure::Failed(format!(
         "{} changed during every check: a server is writing to it; stop the server, or try again",
         dir.display()
     )))
 }
 
-/// Fails if a log without corruption is too short: it ends with `last`, and a snapshot holds everything up to `from`.
-fn check_end(dir: &Path, last: Zxid, from: Zxid, server: Option<&StoredHistory>) -> Result<(), Failure> {
-    let missing = match server {
-        _ if last > Zxid::ZERO && is_before(last, from) => {
-            Some(format!("the log in {} ends with transaction {last}, before the snapshot of {from}", dir.display()))
-        }
-        Some(server) => server::missing_end(server, last)?,
-        None => None,
-    };
-    missing.map_or(Ok(()), |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup"))))
+/// Fails if an intact log that ends with `last` is too short for the snapshot that `--after` stands for.
+fn check_after(dir: &Path, after: Zxid, last: Zxid, server: Option<&Server>) -> Result<(), Failure> {
+    let too_short = |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup")));
+
+    if log_ends_before(after, last, after) {
+        let dir = dir.display();
+        return too_short(format!("the log in {dir} ends with transaction {last}, before the snapshot of {after}"));
+    }
+    if let Some(server) = server
+        && let Some(loss) = server.loss_after(last)?
+    {
+        return too_short(loss);
+    }
+    Ok(())
 }
 
 fn fine(
@@ -151,7 +175,7 @@ fn head(
     dir: &Path,
     segments: &[Segment],
     analysis: &Analysis,
-    server: Option<&StoredHistory>,
+    server: Option<&Server>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let records = counted(analysis.records(), "transaction");

@@ -443,7 +443,7 @@ fn only_the_log_that_the_server_writes_is_copied() {
     fs::write(data.join("corral.lock"), "").unwrap();
     for what in ["backup", "export"] {
         let run = named(what, &data);
-        assert!(run.expect_exit(1).contains("this is an older copy of the log"), "{run:?}");
+        assert!(run.expect_exit(1).contains("this is an older copy"), "{run:?}");
         let _ = fs::remove_dir_all(&new);
         named(what, &fast).expect_success();
         fs::remove_dir_all(&new).unwrap();

@@ -5,6 +5,7 @@
 use crate::common::*;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
+use corral_engine::history::epochs::Epochs;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::restore;
@@ -15,7 +16,9 @@ use corral_proto::{TxnEntry, Zxid};
 use corral_testkit::output::{Run, run};
 use corral_testkit::temp_dir;
 use parking_lot::RwLock;
+use rustix::fs::inotify;
 use std::fs;
+use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
@@ -82,6 +85,29 @@ impl Rig {
         take(&self.snapshots, &tree(zxid), EPOCH_MS, &AtomicBool::new(false)).unwrap().unwrap().path
     }
 
+    /// A server with the whole log of 40 transactions, and a snapshot of the first 20.
+    fn with_history() -> Rig {
+        let rig = Rig::new();
+        rig.write_log();
+        rig.take_snapshot(20);
+        rig.mark(40);
+        rig
+    }
+
+    fn make_member(&self) {
+        Epochs::open(real(), &self.data, Zxid(40)).unwrap();
+    }
+
+    /// Runs every command that gives a verdict on the `dataDir`.
+    fn verdicts(&self) -> [Run; 4] {
+        [
+            run_on_dir("verify", &self.data, &[]),
+            corral_tool(&["snapshot", "verify", "--log"], &[&self.data, &self.data]),
+            self.back_up(),
+            corral_tool(&["export"], &[&self.data, &self.new]),
+        ]
+    }
+
     fn back_up(&self) -> Run {
         corral_tool(&["backup"], &[&self.data, &self.backup])
     }
@@ -139,7 +165,7 @@ fn a_snapshot_whose_log_was_deleted_is_not_complete() {
     rig.adopt(5);
     segment::list(&rig.log).unwrap().into_iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
     for run in [rig.back_up(), run_on_dir("verify", &rig.data, &[]), corral_tool(&["export"], &[&rig.data, &rig.new])] {
-        assert!(run.expect_exit(1).contains("has no segments"), "{run:?}");
+        assert!(run.expect_exit(1).contains("the log is missing from this directory"), "{run:?}");
     }
 }
 
@@ -257,10 +283,13 @@ fn data_that_a_server_refuses_does_not_verify() {
         let run = run_on_dir("verify", &rig.data, &[]);
         assert!(run.expect_exit(1).contains(expected), "{run:?}");
     };
-    fails("corral-snapshots is missing", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
+    fails("the log begins after", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
     fails("belongs to other data", &|rig| Identity(8).write(&*real(), &rig.log).unwrap());
-    fails("epochs", &|rig| fs::write(rig.data.join("epochs"), "corrupt").unwrap());
-    fails("has logged 0x29", &|rig| {
+    fails("epochs", &|rig| {
+        rig.make_member();
+        fs::write(rig.data.join("epochs"), "corrupt").unwrap();
+    });
+    fails("previously reached 0x29", &|rig| {
         rig.corrupt(18, 200);
         rig.mark(41);
     });
@@ -288,4 +317,131 @@ fn restored_data_that_has_lost_its_snapshot_is_refused() {
     run_on_dir("verify", &rig.new, &[]).expect_exit(1);
     let server = run(&mut corral_testkit::command(&rig.new, &[]));
     assert!(server.err.contains("previously reached 0x9"), "{server:?}");
+}
+
+#[test]
+fn every_tool_accepts_damage_that_the_server_survives() {
+    let faults: [fn(&Rig); 4] = [
+        |rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap(),
+        |rig| fs::remove_file(rig.data.join("corral-identity")).unwrap(),
+        |rig| fs::write(rig.log.join("corral-identity"), "corrupt").unwrap(),
+        |rig| fs::write(rig.data.join("epochs"), "corrupt").unwrap(),
+    ];
+
+    for fault in faults {
+        let rig = Rig::with_history();
+        fault(&rig);
+
+        let runs = rig.verdicts();
+        for run in &runs {
+            assert_eq!(run.code, Some(0), "{run:?}");
+        }
+
+        let [log, snapshot, backup, export] = runs;
+        assert!(log.out.contains("the server starts"), "{log:?}");
+        assert!(snapshot.out.contains("the server starts"), "{snapshot:?}");
+        assert!(backup.out.contains("up to transaction 0x28"), "{backup:?}");
+        assert!(export.out.contains("up to transaction 0x28"), "{export:?}");
+    }
+}
+
+#[test]
+fn every_tool_reports_a_refusal_with_its_remedy() {
+    let fails = |remedy: &str, fault: fn(&Rig)| {
+        let rig = Rig::with_history();
+        fault(&rig);
+
+        for run in rig.verdicts() {
+            assert_ne!(run.code, Some(0), "{run:?}");
+            assert!(run.err.contains("the server refuses"), "{run:?}");
+            assert!(run.err.contains(remedy), "{run:?}");
+        }
+    };
+
+    fails("log.acceptLoss=0000000000000007", |rig| rig.mark(41));
+    fails("log.acceptLoss=0000000000000007", |rig| fs::remove_dir_all(&rig.log).unwrap());
+    fails("log repair", |rig| rig.corrupt(25, 200));
+    fails("ZooKeeper", |rig| {
+        fs::create_dir(rig.data.join("version-2")).unwrap();
+        fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../golden/log.100000001")).unwrap();
+    });
+}
+
+#[test]
+fn every_tool_fails_on_data_that_a_member_quarantines() {
+    let rig = Rig::with_history();
+    rig.make_member();
+    rig.mark(41);
+
+    for run in rig.verdicts() {
+        let error = run.expect_exit(1);
+        assert!(error.contains("The member quarantines"), "{error}");
+        assert!(error.contains("a standalone server or a sole voter, it would refuse"), "{error}");
+    }
+}
+
+#[test]
+fn a_leaders_snapshot_of_the_last_copied_transaction_starts_a_new_base() {
+    let rig = Rig::with_history();
+    rig.back_up().expect_success();
+    rig.adopt(40);
+
+    let run = rig.back_up();
+    assert!(run.out.contains("a complete copy, up to transaction 0x28"), "{run:?}");
+}
+
+#[test]
+fn a_repair_prints_the_setting_with_which_the_server_starts() {
+    let rig = Rig::with_history();
+    rig.corrupt(25, 200);
+
+    let into = temp_dir();
+    let (new, out) = repair(&rig.data, &into, &[]);
+    let setting = out.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).expect(&out);
+
+    fs::remove_dir_all(&rig.log).unwrap();
+    fs::rename(new, &rig.log).unwrap();
+    corral_testkit::Server::start(&rig.data, &[setting]).kill();
+}
+
+#[test]
+fn a_repair_reads_each_snapshot_once() {
+    let rig = Rig::new();
+    rig.write_log();
+    rig.take_snapshot(30);
+    flip(&rig.take_snapshot(38), 20);
+    fs::remove_file(file(&rig.log, 2)).unwrap();
+    rig.corrupt(35, 200);
+
+    // The kernel merges identical consecutive events, so the events for closing must separate them.
+    let watcher = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC).unwrap();
+    let mask = inotify::WatchFlags::OPEN | inotify::WatchFlags::CLOSE_NOWRITE;
+    inotify::add_watch(&watcher, &rig.snapshots.dir, mask).unwrap();
+
+    repair(&rig.data, &temp_dir(), &[]);
+
+    let mut buffer = [MaybeUninit::uninit(); 4096];
+    let mut events = inotify::Reader::new(&watcher, &mut buffer);
+    let mut opened = Vec::new();
+    while let Ok(event) = events.next() {
+        if event.events() == inotify::ReadFlags::OPEN {
+            opened.extend(event.file_name().and_then(|name| snapshot::start(Path::new(name.to_str().unwrap()))));
+        }
+    }
+    opened.sort();
+    assert_eq!(opened, [Zxid(30), Zxid(38)]);
+}
+
+#[test]
+fn restored_and_imported_data_has_a_high_water_mark_before_its_first_start() {
+    let rig = Rig::with_history();
+    let [exported, imported] = ["exported", "imported"].map(|name| rig.data.with_file_name(name));
+    rig.back_up().expect_success();
+    rig.restore().expect_success();
+    corral_tool(&["export"], &[&rig.data, &exported]).expect_success();
+    corral_tool(&["import"], &[&exported.join("version-2/snapshot.28"), &imported]);
+
+    for dir in [&rig.new, &imported] {
+        assert_eq!(HighWaterMark::read(dir).unwrap().unwrap().logged, Zxid(40));
+    }
 }

@@ -281,5 +281,6 @@ fn the_verdict_on_a_data_directory_includes_its_snapshot() {
     write(&data, "/b");
     snapshot::list(&data.join("corral-snapshots")).unwrap().iter().for_each(|(_, file)| flip(file, 40));
     let error = run_on_dir("verify", &data, &[]).err;
-    assert!(error.contains("has no intact snapshot"), "{error}");
+    assert!(error.contains("the server refuses"), "{error}");
+    assert!(error.contains("the log alone is not enough"), "{error}");
 }

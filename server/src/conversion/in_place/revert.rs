@@ -23,7 +23,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::history::restore::Progress;
-use corral_engine::history::{History, from_backup, high_water_mark, identity};
+use corral_engine::history::{LocateError, StoredHistory, from_backup, high_water_mark, identity};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
@@ -54,11 +54,11 @@ pub(crate) fn run(
     config: &Config,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<String, ConversionError> {
-    let files = History::read(volumes.data, Some(volumes.log_home())).map_err(|error| explain(error.into()))?;
+    let files = StoredHistory::locate(volumes.data, Some(volumes.log_home())).map_err(explain)?;
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
-    let mut export =
-        Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
+    let member = config.members.as_ref().map(|members| members.me);
+    let mut export = Export::read(&files, member, progress, &mut |note| tracing::warn!("{note}"))?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
     export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
@@ -135,7 +135,8 @@ fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The exporter's messages name the option of `corral-tool export`, which is a key here.
-fn explain(error: ConversionError) -> ConversionError {
-    ConversionError::Failed(error.to_string().replace(" with --log-dir", " in the configuration"))
+/// Adds the server's remedy for a log that was not found.
+fn explain(error: LocateError) -> ConversionError {
+    let remedy = if error.needs_log_dir() { "; specify the server's dataLogDir in the configuration" } else { "" };
+    ConversionError::Failed(format!("{error}{remedy}"))
 }
