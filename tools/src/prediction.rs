@@ -9,12 +9,14 @@
 //! **Not here**: the rules ([`corral_engine::history::start_plan`], [`corral_server::storage::policy`]).
 
 use crate::failure::Failure;
-use corral_engine::StorageError;
 use corral_engine::history::base_snapshot::Snapshots;
 use corral_engine::history::refusal::Reason;
 use corral_engine::history::start_plan::Step;
 use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, Refusal, StartPlan, StoredHistory, epochs};
+use corral_engine::txnlog::segment;
+use corral_engine::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
+use corral_server::storage::policy::{self, Conversion};
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, mem};
 
@@ -214,16 +216,30 @@ fn was_member(inventory: &Inventory) -> bool {
 
 impl Outcome {
     fn of(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Failure> {
-        match Outcome::plan(inventory, layout, depth) {
-            Ok(outcome) => Ok(outcome),
-            // The server may have permissions that the tool lacks.
-            Err(Refusal::Storage(error @ StorageError::Io { .. })) => Err(error.into()),
-            Err(refusal) => {
-                let can_accept_loss =
-                    matches!(refusal, Refusal::Inconsistent { reason: Reason::Loss { accepted_by: Some(_), .. }, .. });
-                Ok(Outcome::Refuses { message: StorageError::from(refusal).to_string(), can_accept_loss })
-            }
+        match policy::conversion(inventory) {
+            Ok(Conversion::Nothing) => {}
+            Ok(Conversion::Import | Conversion::Finish(_)) => return Ok(Outcome::Converts),
+            Err(refusal) => return Outcome::of_refusal(Refusal::Storage(refusal.into())),
         }
+
+        Outcome::plan(inventory, layout, depth).or_else(Outcome::of_refusal)
+    }
+
+    fn of_refusal(refusal: Refusal) -> Result<Outcome, Failure> {
+        let can_accept_loss =
+            matches!(refusal, Refusal::Inconsistent { reason: Reason::Loss { accepted_by: Some(_), .. }, .. });
+
+        let message = match StorageError::from(refusal) {
+            // The server may have permissions that the tool lacks.
+            error @ StorageError::Io { .. } => return Err(error.into()),
+            // Unlike the server, a tool does not suggest discarding a log that can be salvaged.
+            StorageError::Corrupt { file, offset, why } if segment::parse_name(&file).is_some() => format!(
+                "{}. Restore a backup, or salvage the readable transactions with `corral-tool log repair`",
+                Corruption { file, offset, why }
+            ),
+            error => error.to_string(),
+        };
+        Ok(Outcome::Refuses { message, can_accept_loss })
     }
 
     fn plan(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Refusal> {

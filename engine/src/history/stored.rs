@@ -116,8 +116,14 @@ impl StoredHistory {
 
     /// Returns true if `dir` holds something that a server keeps only in its `dataDir`, never in a `dataLogDir`.
     pub fn is_data_dir(dir: &Path) -> bool {
-        [SNAPSHOT_DIR, high_water_mark::FILE, from_backup::FILE].iter().any(|name| dir.join(name).exists())
-            || matches!(log_location::read(dir), Ok(Some(_)))
+        let has = |name: &str| dir.join(name).exists();
+
+        // The lock file of a `dataLogDir` names that directory itself.
+        let has_log_elsewhere = matches!(log_location::read(dir), Ok(Some(log_home)) if log_home != dir);
+
+        [SNAPSHOT_DIR, high_water_mark::FILE, from_backup::FILE].into_iter().any(has)
+            || (has("myid") && has(LOG_DIR))
+            || has_log_elsewhere
     }
 
     fn with_log(data: &Path, log: PathBuf) -> Result<StoredHistory, StorageError> {

@@ -283,7 +283,7 @@ fn data_that_a_server_refuses_does_not_verify() {
         let run = run_on_dir("verify", &rig.data, &[]);
         assert!(run.expect_exit(1).contains(expected), "{run:?}");
     };
-    fails("the log begins after", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
+    fails("the beginning of the log is missing", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
     fails("belongs to other data", &|rig| Identity(8).write(&*real(), &rig.log).unwrap());
     fails("epochs", &|rig| {
         rig.make_member();
