@@ -39,7 +39,7 @@ fn assert_predicted(dir: &Path, settings: &[&str], expected: &str) {
     assert!(stdout.contains(expected), "{stdout}");
 }
 
-/// The output of `--check-config` without the lines that depend on this machine's data and disks.
+/// The server's output without the lines that depend on this machine's data and disks.
 pub(crate) fn without_data_report(output: &[u8]) -> String {
     let is_about_data = |line: &str| line.starts_with("data: ") || line.contains("/corral-log: ");
     String::from_utf8_lossy(output).split_inclusive('\n').filter(|line| !is_about_data(line)).collect()

@@ -1,6 +1,7 @@
 //! A bit flips on the disk of a running server. The server finds it, replaces the damaged file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
+use crate::refused_starts::without_data_report;
 use corral_engine::snapshot;
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::{Ensemble, Implementation};
@@ -92,7 +93,8 @@ fn a_standalone_server_replaces_damaged_files() {
     server.kill();
     server = Server::start(dir.path(), &SETTINGS);
     promised.check(&dump(server.address));
-    assert!(!server.log_text().contains("corrupt"), "{}", server.log_text());
+    let log = without_data_report(server.log_text().as_bytes());
+    assert!(!log.contains("corrupt"), "{log}");
 }
 
 /// The leader, a follower and the observer are damaged at the same time.

@@ -86,6 +86,7 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     assert_eq!(wait(&mut child).code(), Some(0));
     let mut stderr = String::new();
     std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut stderr).unwrap();
+    let stderr = without_data_report(stderr.as_bytes());
     let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
     assert_eq!(warnings.len(), 1, "{stderr}");
     assert!(["ensembleAuthName", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");

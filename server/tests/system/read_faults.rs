@@ -76,6 +76,10 @@ fn start(mut command: Command) -> Start {
     let status = wait(&mut child);
     let mut stderr = String::new();
     child.stderr.take().expect("piped").read_to_string(&mut stderr).expect("the log is UTF-8");
+
+    // A warning about this machine's own storage may mention corruption.
+    let is_storage_risk = |line: &str| line.contains(" WARN ") && line.contains("/corral-log: ");
+    let stderr = stderr.split_inclusive('\n').filter(|line| !is_storage_risk(line)).collect();
     if serves { Start::Serves(stderr) } else { Start::Refused(status.code(), stderr) }
 }
 

@@ -16,8 +16,9 @@ use corral_proto::ErrorCode;
 use corral_proto::request::{PathWatch, ReconfigRequest, Request};
 use corral_proto::response::Response;
 use corral_zab::Configuration;
+use dns_lookup::LookupErrorKind;
 use pod::{Pod, Promotion, merged_config};
-use std::net::ToSocketAddrs;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -65,11 +66,10 @@ pub(super) fn prepare() -> Result<&'static str, String> {
 
 /// A DNS outage is an error: a first pod that has lost its volume must not take it for the absence of an ensemble, and elect itself.
 fn resolves(name: &str) -> Result<bool, String> {
-    match (name, 0).to_socket_addrs() {
+    match dns_lookup::getaddrinfo(Some(name), None, None) {
         Ok(_) => Ok(true),
-        // The standard library has only the C library's text for EAI_NONAME and EAI_NODATA.
-        Err(error) if ["not known", "No address"].iter().any(|text| error.to_string().contains(text)) => Ok(false),
-        Err(error) => Err(format!("{name}: cannot tell whether the ensemble exists: {error}")),
+        Err(error) if matches!(error.kind(), LookupErrorKind::NoName | LookupErrorKind::NoData) => Ok(false),
+        Err(error) => Err(format!("{name}: cannot tell whether the ensemble exists: {}", io::Error::from(error))),
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn run(
     config: &Config,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<String, ConversionError> {
-    let files = StoredHistory::locate(volumes.data, Some(volumes.log_home())).map_err(explain)?;
+    let files = locate(volumes).map_err(explain)?;
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
     let member = config.members.as_ref().map(|members| members.me);
@@ -133,6 +133,16 @@ fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
         }
     }
     Ok(())
+}
+
+/// Finds Corral's files. As at a start, the configuration outranks the recorded location of the log, which in a copy of
+/// the directories is that of the original.
+fn locate(volumes: Volumes<'_>) -> Result<StoredHistory, LocateError> {
+    let files = StoredHistory::locate_unchecked(volumes.data, Some(volumes.log_home()))?;
+    match files.check_location() {
+        Ok(()) | Err(LocateError::CopyOfLog { .. }) => Ok(files),
+        Err(error) => Err(error),
+    }
 }
 
 /// Adds the server's remedy for a log that was not found.
