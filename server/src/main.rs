@@ -15,6 +15,7 @@ use corral_server::container::{self, Launch};
 use corral_server::os::host_defaults;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
+use corral_server::storage::{self, risks};
 use crossbeam::channel::{Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
@@ -44,7 +45,8 @@ struct Options {
     /// Set one configuration key, overriding the file. May be repeated.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
-    /// Check the configuration, print each security setting with its source, and exit: 0 if it is valid, 2 if not.
+    /// Check the configuration, print each security setting with its source and what a start would do with the data, and
+    /// exit: 0 if the configuration is valid, 2 if not.
     #[arg(long)]
     check_config: bool,
     /// Convert the data of this stopped server back into Apache ZooKeeper's format, in place, and exit.
@@ -86,10 +88,10 @@ fn main() -> ExitCode {
     warn_of_settings(&launch.warnings);
     let mut config = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok((config, warnings)) => {
-            warn_of_settings(&warnings.iter().map(|warning| launch.attribute(warning)).collect::<Vec<_>>());
+            warn_of_settings(&warnings);
             config
         }
-        Err(error) => return fail(2, &launch.attribute(&error.to_string())),
+        Err(error) => return fail(2, &error.to_string()),
     };
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
@@ -102,7 +104,7 @@ fn main() -> ExitCode {
         return fail(1, &format!("cannot install the signal handlers: {error}"));
     }
     if reverts {
-        let report = match corral_server::storage::revert(&config) {
+        let report = match storage::revert(&config) {
             Ok(report) => report,
             Err(error) => return fail(3, &error.to_string()),
         };
@@ -187,11 +189,10 @@ fn package_warnings(config: &config::Config) -> Vec<String> {
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
     let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
-    for warning in launch.warnings.iter().chain(&warnings) {
-        print_line(&format!("warning: {}", launch.attribute(warning)));
-    }
+    print_warnings(&launch.warnings);
+    print_warnings(&warnings);
     for error in &errors {
-        print_line(&format!("error: {}", launch.attribute(&error.to_string())));
+        print_line(&format!("error: {error}"));
     }
 
     // An error here is among those that were just printed.
@@ -203,6 +204,7 @@ fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &D
         return ExitCode::from(2);
     }
 
+    report_data(&config);
     print_line("ok");
     ExitCode::SUCCESS
 }
@@ -215,9 +217,24 @@ fn check_files(launch: &Launch, config: &config::Config) -> Result<(), String> {
     let summary = security::check(config).map_err(|error| error.to_string())?;
     print_warnings(&summary.warnings);
     for line in &summary.lines {
-        print_line(&launch.attribute(line));
+        print_line(line);
     }
     Ok(())
+}
+
+/// Prints what a start would do with the data. This does not affect the exit code, because a configuration is often
+/// checked before its data is in place.
+fn report_data(config: &config::Config) {
+    print_warnings(&risks::storage_warnings(config));
+
+    match storage::preview(config) {
+        Ok(lines) => {
+            for line in lines {
+                print_line(&format!("data: {line}"));
+            }
+        }
+        Err(refusal) => print_line(&format!("warning: a start would be refused: {refusal}")),
+    }
 }
 
 fn print_warnings(warnings: &[String]) {

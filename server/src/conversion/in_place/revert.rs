@@ -11,8 +11,7 @@
 
 use super::late_writes;
 use super::volumes::{
-    self, IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename,
-    unfence,
+    IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
 };
 use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
@@ -24,7 +23,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::history::restore::Progress;
-use corral_engine::history::{History, from_backup, high_water_mark, identity};
+use corral_engine::history::{LocateError, StoredHistory, from_backup, high_water_mark, identity};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
@@ -32,12 +31,12 @@ use std::path::Path;
 /// The name of the exported directories.
 const STAGED: &str = "version-2.export";
 /// The name of the one in `dataDir` from the commit point on, before the number.
-const COMMITTED: &str = "version-2.export-";
+pub(super) const COMMITTED: &str = "version-2.export-";
 /// The name of the directories that keep Corral's files, before the number.
-const REVERTED: &str = "corral.reverted-";
+pub(super) const REVERTED: &str = "corral.reverted-";
 
 /// What belongs to Corral's history. The stored members stay, because the operator may need them for ZooKeeper's configuration. Without
-/// the history they are not used any more ([`crate::config::retire_foreign_members`]).
+/// the history they are not used any more ([`crate::membership_store::MembershipPlan`]).
 const HISTORY: [&str; 8] = [
     LOG_DIR,
     SNAPSHOT_DIR,
@@ -50,16 +49,16 @@ const HISTORY: [&str; 8] = [
 ];
 
 /// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
-pub(super) fn run(
+pub(crate) fn run(
     volumes: Volumes<'_>,
     config: &Config,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<String, ConversionError> {
-    let files = History::read(volumes.data, Some(volumes.log_home())).map_err(|error| explain(error.into()))?;
+    let files = locate(volumes).map_err(explain)?;
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
-    let mut export =
-        Export::read(volumes.data, &files, progress, &mut |note| tracing::warn!("{note}")).map_err(explain)?;
+    let member = config.members.as_ref().map(|members| members.me);
+    let mut export = Export::read(&files, member, progress, &mut |note| tracing::warn!("{note}"))?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
     export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
@@ -70,7 +69,7 @@ pub(super) fn run(
 
     volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
     rename(&staged, &path_of(volumes.data, COMMITTED, number))?;
-    recover(volumes)?;
+    publish(volumes, number)?;
     let reminder = members_reminder(volumes.data).map_or(String::new(), |reminder| format!(". {reminder}"));
     Ok(format!(
         "{}: converted {converted}, and ZooKeeper can start here. Corral's files are kept in {REVERTED}{number}{reminder}",
@@ -78,29 +77,22 @@ pub(super) fn run(
     ))
 }
 
-/// Completes a committed revert, and discards the staged data of any other.
-pub(super) fn recover(volumes: Volumes<'_>) -> Result<(), ConversionError> {
-    let Some(number) = numbered(volumes.data, COMMITTED)? else { return Ok(discard(volumes)?) };
+/// Completes a committed revert.
+pub(super) fn publish(volumes: Volumes<'_>, number: u32) -> Result<(), StorageError> {
     sync_dir(&RealFiles, volumes.data)?;
-    if volumes::has_apache_data(volumes.data)? {
-        volumes.refuse_apache_data()?;
-    }
+
     for dir in volumes.each() {
-        let aside = path_of(dir, REVERTED, number);
-        if !is_dir(&aside)? {
-            let why = "this directory of an interrupted revert is missing; is its disk mounted?";
-            return Err(ConversionError::Failed(format!("{}: {why}", aside.display())));
-        }
         let mut ours = names(dir)?;
         ours.retain(|name| HISTORY.contains(&name.as_str()));
-        move_entries(&ours, dir, &aside)?;
+        move_entries(&ours, dir, &path_of(dir, REVERTED, number))?;
     }
+
     if let Some(log) = volumes.log
         && is_dir(&log.join(STAGED))?
     {
         unfence(log, &log.join(STAGED))?;
     }
-    Ok(unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))?)
+    unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))
 }
 
 /// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the result.
@@ -109,7 +101,8 @@ fn prepare(home: &Path) -> Result<(), StorageError> {
     inherit_ownership(home)
 }
 
-fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
+/// Deletes the staged data of a revert that has not reached its commit point.
+pub(super) fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
     // A `dataDir` that is not mounted hides the commit point, and the staged log may be the only one.
     let has_original = |dir: &Path| [LOG_DIR, SNAPSHOT_DIR, LEVEL].iter().any(|name| dir.join(name).is_dir());
     match has_original(volumes.data) {
@@ -142,7 +135,18 @@ fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The exporter's messages name the option of `corral-tool export`, which is a key here.
-fn explain(error: ConversionError) -> ConversionError {
-    ConversionError::Failed(error.to_string().replace(" with --log-dir", " in the configuration"))
+/// Finds Corral's files. As at a start, the configuration outranks the recorded location of the log, which in a copy of
+/// the directories is that of the original.
+fn locate(volumes: Volumes<'_>) -> Result<StoredHistory, LocateError> {
+    let files = StoredHistory::locate_unchecked(volumes.data, Some(volumes.log_home()))?;
+    match files.check_location() {
+        Ok(()) | Err(LocateError::CopyOfLog { .. }) => Ok(files),
+        Err(error) => Err(error),
+    }
+}
+
+/// Adds the server's remedy for a log that was not found.
+fn explain(error: LocateError) -> ConversionError {
+    let remedy = if error.needs_log_dir() { "; specify the server's dataLogDir in the configuration" } else { "" };
+    ConversionError::Failed(format!("{error}{remedy}"))
 }
