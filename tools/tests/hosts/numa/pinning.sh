@@ -6,6 +6,16 @@ affinities() {
   awk '$1 == "Name:" { name = $2 } $1 == "Cpus_allowed_list:" { print name, $2 }' "/proc/${server_pid:?}"/task/*/status
 }
 
+# exec_on_cpu_0 COMMAND...: confines a command with a cpuset, as systemd's AllowedCPUs=0 does.
+exec_on_cpu_0() {
+  mount -t cgroup2 none /sys/fs/cgroup
+  echo +cpuset >/sys/fs/cgroup/cgroup.subtree_control
+  mkdir /sys/fs/cgroup/confined
+  echo 0 >/sys/fs/cgroup/confined/cpuset.cpus
+  echo "$BASHPID" >/sys/fs/cgroup/confined/cgroup.procs
+  exec "$@"
+}
+
 main() {
   local directory=/mnt/part-ext4/pinning
   mount_stacks part-ext4
@@ -27,8 +37,9 @@ main() {
   check "the server recommends the disk's node" grep 'from 4-7' server.log
 
   configure "$directory" cpu.pin=4
-  launch taskset --cpu-list 0
+  launch exec_on_cpu_0
   stop_server
   cat server.log
+  check "the server warns that it cannot pin" grep -q 'WARN.*pin' server.log
   check "the server recommends no CPU that it may not use" lacks server.log 'from 4-7'
 }

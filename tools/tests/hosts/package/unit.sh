@@ -62,7 +62,7 @@ check_btrfs() {
   check "the service has the data on btrfs" has_node /n1
   capture server.log service_log
   check "it does not repeat the benchmark" lacks server.log 'measured the'
-  check "it sees the large blocks of the second disk" grep -qE 'WARN.*(16384|16 KiB)' server.log
+  check "it sees the large blocks of the second disk" contains server.log 'physical blocks of 16384 B'
 }
 
 main() {

@@ -12,7 +12,7 @@ main() {
 
     check "$stack counts as durable" lacks server.log 'not durable|write-through'
     if [ "$stack" = 16k ]; then
-      check "the server warns of the large physical blocks" grep -qE 'WARN.*(16384|16 KiB)' server.log
+      check "the server warns of the large physical blocks" grep -q 'WARN.*physical blocks of 16384 B' server.log
     fi
 
     serve "/mnt/$stack/restart"
