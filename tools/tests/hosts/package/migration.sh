@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Debian's ZooKeeper requires SASL through its `environment` file. The guide's commands replace it with Corral, and the
-# data and the authentication outlive an upgrade and a purge of the old package.
+# data and the authentication outlive a rollback, and an upgrade and a purge of the old package.
 
 old_config=/etc/zookeeper/conf
 login_module=org.apache.zookeeper.server.auth.DigestLoginModule
@@ -13,6 +13,11 @@ with_password() {
 
 # is_refused COMMAND...
 is_refused() { ! capture refusal.txt "$@" && contains refusal.txt 'RequireSaslAuth|rejected the login'; }
+
+await_zookeeper() {
+  eventually is_listening 2181
+  eventually with_password example cli ls /
+}
 
 install_zookeeper() {
   dpkg --install /opt/zookeeper_*.deb
@@ -31,8 +36,7 @@ install_zookeeper() {
   sed -i "s,^JAVA_OPTS=.*,JAVA_OPTS=\"${flags[*]}\"," "$old_config/environment"
 
   dpkg --install /opt/zookeeperd_*.deb
-  eventually is_listening 2181
-  eventually with_password example cli ls /
+  await_zookeeper
 }
 
 # check_service STAGE
@@ -42,6 +46,13 @@ check_service() {
   check "$1: a client without a login is refused" is_refused cli create /anonymous x
   check "$1: a wrong password is refused" is_refused with_password wrong cli create /impostor x
   check "$1: a client with a login can write" with_password example cli create "/$1" x
+}
+
+migrate() {
+  guide_commands migration.md 'Migration in place' >migrate.sh
+  check "the guide's commands succeed" sh -e migrate.sh
+  service_log
+  check "ZooKeeper has stopped" exits_with 1 pgrep --exact java
 }
 
 main() {
@@ -57,12 +68,15 @@ main() {
     corral-tool migrate --check 127.0.0.1:2181 --config "$old_config/zoo.cfg"
   check "the check sees the flags of the process" contains check.txt sessionRequireClientSASLAuth
 
-  guide_commands migration.md 'Migration in place' >migrate.sh
-  sh -e migrate.sh
-  service_log
-  check "ZooKeeper has stopped" exits_with 1 pgrep --exact java
+  migrate
   check_service migrated
 
+  guide_commands migration.md Rollback >rollback.sh
+  sh -e rollback.sh
+  await_zookeeper
+  check_service reverted
+
+  migrate
   dpkg --install /opt/zookeeper*.deb
   systemctl restart corral
   check_service upgraded
@@ -76,7 +90,7 @@ main() {
   systemctl restart corral
   service_log
   check_service purged
-  for stage in original migrated upgraded; do
+  for stage in original migrated reverted upgraded; do
     check "the write of the stage '$stage' has survived" with_password example has_node "/$stage"
   done
 }

@@ -34,9 +34,9 @@ prints 'belongs to the zookeeper package' on zk1 corral-server --config /etc/zoo
 # Without admin servers, only the flags of the local member can be read.
 prints '^change +zk2:2181 zk3:2181 +its Java flags could not be read' run zk1 migration 'migrate --check' 's/$/ --admin-port 1 || [ $? = 1 ]/'
 # The block can be repeated if it stopped after moving the data.
-run zk1 migration 'disable --now zookeeper' 's/^install -D.*/exit/'
+run zk1 migration 'disable zookeeper' 's/^install -D.*/exit/'
 for host in zk1 zk2 zk3; do
-  run $host migration 'disable --now zookeeper'
+  run $host migration 'disable zookeeper'
   serves zk1 zk2 zk3
 done
 prints corral on zk1 sh -c 'echo srvr | nc zk3 2181'
