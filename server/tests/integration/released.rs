@@ -127,7 +127,14 @@ fn a_member_brings_its_history_into_an_ensemble() {
         fs::create_dir(&old).unwrap();
         let nodes = unpack(&version, "member", &old);
         ensemble.set_for_member(1, &format!("dataDir={0}/data\ndataLogDir={0}/log", old.display()));
-        ensemble.start_all(&Implementation::Corral);
+
+        // Two empty members could form a new ensemble by themselves, so the third waits for the first election.
+        ensemble.start(1, &Implementation::Corral);
+        ensemble.start(2, &Implementation::Corral);
+        ensemble.await_serving(2);
+        ensemble.start(3, &Implementation::Corral);
+        ensemble.await_all();
+
         for id in 1..=3 {
             let mut client = connect(&[ensemble.address(id)]);
             client.request(&Request::Sync(Some("/"))).unwrap();
