@@ -43,7 +43,7 @@ impl StartPlan {
 
         self.conclude(restored, |restored| {
             let partial_tree = restored.snapshot.as_ref().and_then(|(file, _)| {
-                let why = restored.tree.is_whole().err()?;
+                let why = restored.tree.check_whole().err()?.to_string();
                 Some(Corruption { file: file.clone(), offset: 0, why })
             });
             Contents { log: &restored.recovered, unneeded: restored.damage(), partial_tree }

@@ -146,7 +146,7 @@ fn check_write_mode(config: &Config, layout: &DataLayout) -> Result<(), Refusal>
     }
 
     let log_dir = layout.log_dir();
-    match WriteMode::choose(nearest_existing(&log_dir), log.io.only(), log.sync.only(), log.block) {
+    match WriteMode::select(nearest_existing(&log_dir), log.io.only(), log.sync.only(), log.block, || None) {
         Ok(_) => Ok(()),
         Err(why) => Err(Reason::WriteMode(why).at(&log_dir)),
     }

@@ -3,6 +3,7 @@
 //! **Not here**: when they apply ([`super::policy`]).
 
 use crate::conversion::error::ImportError;
+use corral_engine::disk::mode_error::ModeError;
 use corral_engine::{StorageError, history};
 use corral_proto::Zxid;
 use std::io;
@@ -38,7 +39,7 @@ pub enum Reason {
     #[error("cannot create the directory: {0}")]
     CannotCreate(io::Error),
     #[error("{0}")]
-    WriteMode(String),
+    WriteMode(ModeError),
 
     #[error(
         "Apache ZooKeeper has data in version-2 beside Corral's, so each may have writes that the other lacks. Nothing \

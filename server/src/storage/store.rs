@@ -11,6 +11,7 @@ use crate::config::{Choice, Config};
 use crate::os::spawn;
 use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
+use corral_engine::disk::mode_error::ModeError;
 use corral_engine::disk::removal;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{LogIo, WriteMode};
@@ -48,7 +49,8 @@ impl Store {
 
         let log_home = &history.layout().log_home;
         let log_dir = history.layout().log_dir();
-        let chosen = ChosenMode::new(config, log_home, &log_dir).map_err(|why| Reason::WriteMode(why).at(&log_dir))?;
+        let chosen =
+            ChosenMode::select(config, log_home, &log_dir).map_err(|why| Reason::WriteMode(why).at(&log_dir))?;
         chosen.report(config, log_home);
 
         let volume = volume_size::for_defaults(history.layout());
@@ -91,6 +93,10 @@ impl ChosenMode {
     /// # Errors
     /// When a configured setting does not work there ([`WriteMode::choose`]).
     pub fn new(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, String> {
+        ChosenMode::select(config, log_home, dir).map_err(|error| error.to_string())
+    }
+
+    fn select(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, ModeError> {
         let log = &config.log;
         let (mut used, mut is_new, mut failed) = (None, false, None);
         let trial = || {
@@ -103,7 +109,7 @@ impl ChosenMode {
             }
             used.clone()
         };
-        let mode = WriteMode::choose_fastest(dir, log.io.only(), log.sync.only(), log.block, trial)?;
+        let mode = WriteMode::select(dir, log.io.only(), log.sync.only(), log.block, trial)?;
         Ok(ChosenMode { mode, trial: used, is_new, failed })
     }
 
