@@ -83,11 +83,11 @@ mount_xfs() {
   mount --mkdir "$2" "/mnt/$1"
 }
 
-# mount_btrfs_mirror NAME DEVICE DEVICE
-mount_btrfs_mirror() {
+# mount_btrfs NAME PROFILE DEVICE DEVICE
+mount_btrfs() {
   modprobe btrfs
-  mkfs.btrfs --data raid1 --metadata raid1 "$2" "$3" >/dev/null
-  mount --mkdir "$2" "/mnt/$1"
+  mkfs.btrfs --data "$2" --metadata "$2" "$3" "$4" >/dev/null
+  mount --mkdir "$3" "/mnt/$1"
 }
 
 # mount_stacks NAME...: mounts each stack at /mnt/NAME, and creates it on first use.
@@ -107,7 +107,8 @@ mount_stack() {
   part-xfs) mount_xfs "$1" "$(partition "$(nvme nvme-512)" 2)" ;;
   ns1 | ns2) mount_ext4 "$1" "$(nvme multipath "${1#ns}")" ;;
   16k) mount_ext4 "$1" "$(partition "$(scsi scsi-16k)" 2)" ;;
-  btrfs) mount_btrfs_mirror "$1" "$(partition "$(scsi btrfs)" 1)" "$(partition "$(scsi scsi-16k)" 1)" ;;
+  btrfs) mount_btrfs "$1" raid1 "$(partition "$(scsi btrfs)" 1)" "$(partition "$(scsi scsi-16k)" 1)" ;;
+  btrfs-single) mount_btrfs "$1" single "$(partition "$(scsi btrfs)" 3)" "$(partition "$(scsi scsi-16k)" 3)" ;;
   md)
     md_mirror /dev/md0 "$(scsi md-a)" "$(scsi md-b)" --bitmap=internal
     mount_ext4 "$1" /dev/md0

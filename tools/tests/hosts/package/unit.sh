@@ -49,8 +49,8 @@ check_late_mount() {
 
 # PrivateDevices=yes hides the device nodes, and a btrfs mount has no device number that leads to them.
 check_btrfs() {
-  install -d -o corral -g corral /mnt/btrfs/corral
-  configure /mnt/btrfs/corral
+  install -d -o corral -g corral /mnt/btrfs-single/corral
+  configure /mnt/btrfs-single/corral
   cp server.cfg /etc/corral/zoo.cfg
 
   launch setpriv --reuid corral --regid corral --clear-groups
@@ -67,7 +67,7 @@ check_btrfs() {
 
 main() {
   chmod 755 .
-  mount_stacks part-xfs btrfs
+  mount_stacks part-xfs btrfs-single
   install_package
 
   check_first_start

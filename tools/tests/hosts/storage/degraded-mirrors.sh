@@ -13,7 +13,7 @@ create_mirrors() {
   lvcreate -qq --yes --type raid1 --mirrors 1 --nosync --size 1500M --name data mirror
   mount_ext4 mirror-lvm /dev/mirror/data
 
-  mount_btrfs_mirror mirror-btrfs "${1}3" "${2}3"
+  mount_btrfs mirror-btrfs raid1 "${1}3" "${2}3"
 }
 
 # remove_second_disk DISK DISK: LVM and btrfs are activated without it, as after a reboot.
