@@ -67,7 +67,7 @@ impl Directories {
         let mut missing = Vec::new();
 
         for dir in volumes(&layout).each() {
-            if dir.is_dir() {
+            if dir.try_exists().map_err(StorageError::io("check for", dir))? {
                 check_usable(&RealFiles, dir)?;
                 locks.push(DirectoryLock::acquire(dir)?);
             } else {
@@ -158,7 +158,7 @@ impl DirectoryLock {
 
         // A refused server may have deleted the file since it was opened here. Its lock would exclude nobody.
         let locked = file.metadata().map_err(io)?;
-        if !path.metadata().is_ok_and(|named| named.ino() == locked.ino()) {
+        if path.metadata().map_err(io)?.ino() != locked.ino() {
             return Err(Reason::InUse.at(dir));
         }
         Ok(DirectoryLock { file, dir: dir.to_owned(), is_temporary })
