@@ -43,6 +43,8 @@ pub enum Reason {
     ForeignVolume { data_dir: PathBuf },
     #[error("this log belongs to other data than {}", data_dir.display())]
     ForeignLog { data_dir: PathBuf },
+    #[error("this file was written for another log, so either it or the log comes from another server")]
+    ForeignMark,
     #[error("{why}, and there is no copy of it. The file only records which data and log directories belong together")]
     CorruptIdentity { why: String, data_dir: PathBuf, log_dir: PathBuf },
     #[error(
@@ -148,6 +150,10 @@ impl Reason {
                 "Put the right log back; if you have copied this one here together with its snapshots, delete its file {}",
                 identity::FILE
             ),
+            Reason::ForeignMark => {
+                "Put this server's own files back; if the log and the snapshots belong together, delete the file"
+                    .to_owned()
+            }
             Reason::CorruptIdentity { data_dir, log_dir, .. } => format!(
                 "If {} and {} belong together, delete the file and restart the server",
                 data_dir.display(),

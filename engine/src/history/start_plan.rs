@@ -10,6 +10,7 @@
 //! **Not here**: reading snapshots and log for the second phase (`recovery`); carrying out the steps (`apply`).
 
 use super::epochs::Promised;
+use super::high_water_mark;
 use super::identity::{self, Identity};
 use super::inventory::{Directory, Inventory};
 use super::layout::DataLayout;
@@ -55,7 +56,7 @@ pub enum Step {
     ClaimLog(PathBuf),
     /// Completes the installation of the leader's snapshot of this zxid.
     FinishAdoption(Zxid),
-    /// Preserves a corrupt file that recovery does not need.
+    /// Quarantines a corrupt file that recovery does not need.
     KeepCorruptFile(Corruption),
     /// Quarantines the log and the snapshots, so that a leader replaces them.
     Quarantine(Corruption),
@@ -140,6 +141,12 @@ impl StartPlan {
         self.layout.has_others && !self.inventory.has_data() && self.promised().is_none()
     }
 
+    /// A member whose history was deleted must not vote for an empty one under the epoch that it still remembers.
+    fn has_only_epochs(&self) -> bool {
+        let had_history = self.promised().is_some_and(|promised| promised.current > 0);
+        self.layout.has_others && had_history && !self.inventory.has_data()
+    }
+
     /// The log must follow when `dataLogDir` is set for the first time.
     fn check_log_was_moved(&self) -> Result<(), Refusal> {
         if self.own_old_log().is_some_and(Directory::has_segments) && self.inventory.log_dir.names.is_empty() {
@@ -164,6 +171,11 @@ impl StartPlan {
                 // A member has lost its promises too, so it must not go on with the log alone.
                 let accepted_by = if member.is_none() { log_identity } else { None };
                 return self.start_without(&data_dir, Loss::Snapshots { log_home }, accepted_by);
+            }
+            if self.has_only_epochs() {
+                let loss = Loss::Log { data_dir, after: None, reached: None };
+                self.steps.push(Step::Resynchronize(log_home, loss));
+                self.renounce_vote();
             }
             return Ok(());
         };
@@ -300,7 +312,7 @@ impl StartPlan {
         Ok(())
     }
 
-    /// A member may give up its history if the others form a quorum without it, and its promises are known.
+    /// A member may quarantine its history if the others form a quorum without it, and its promises are known.
     fn quarantine(&self, corruption: Corruption) -> Result<Vec<Step>, Refusal> {
         if self.layout.has_others && self.promised().is_some() {
             return Ok(vec![Step::Quarantine(corruption)]);
@@ -313,7 +325,7 @@ impl StartPlan {
 /// corrupt: the high-water mark for `dataDir`, and the file among the segments for `dataLogDir`.
 ///
 /// # Errors
-/// A file is corrupt and has no copy, or the segments were replaced by those of another history.
+/// A file is corrupt and has no copy, or the segments or the mark belong to another history.
 pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
     let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
     let marked = mark.map(|mark| mark.history);
@@ -335,9 +347,13 @@ pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Ide
     }
 
     // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once verified.
-    let is_verified = inventory.is_log_identity_verified && marked == data;
-    if is_verified && log == data && log_dir.identity().is_some_and(|found| Some(found) != data) {
-        return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
+    if inventory.is_log_identity_verified && log == data {
+        if log_dir.identity().is_some_and(|found| Some(found) != data) {
+            return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
+        }
+        if marked != data {
+            return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
+        }
     }
     Ok((data, log))
 }

@@ -203,6 +203,33 @@ fn a_directory_of_segments_from_another_server_is_refused() {
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
 }
 
+/// Regression: a mark of another identity was ignored, so the server replayed a foreign log onto its own snapshots.
+#[test]
+fn the_mark_reveals_a_log_that_was_swapped_together_with_all_identity_files() {
+    let home = member();
+    let layout = layout(home.path());
+    MARK.write(&*real(), &layout.data_dir).unwrap();
+    Identity(8).write_all(&*real(), &layout.data_dir, &[&layout.log_dir(), &layout.log_home]).unwrap();
+
+    let error = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(error.contains("was written for another log"), "{error}");
+
+    // Version 0.1 kept its mark for a while after it had accepted a loss.
+    fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}
+
+#[test]
+fn a_log_that_was_swapped_together_with_its_mark_is_refused() {
+    let home = member();
+    let layout = layout(home.path());
+    HighWaterMark { history: Identity(8), ..MARK }.write(&*real(), &layout.data_dir).unwrap();
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+
+    let error = start(real(), layout).unwrap_err().to_string();
+    assert!(error.contains("this log belongs to other data than"), "{error}");
+}
+
 #[test]
 fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
     let home = member();
@@ -252,6 +279,19 @@ fn a_copied_log_opens_on_a_full_disk() {
 
     MARK.write(&*real(), &layout.data_dir).unwrap();
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}
+
+/// Regression: after `rm -r corral-*`, it voted for an empty history with its old epoch.
+#[test]
+fn a_member_of_which_only_the_epochs_remain_does_not_vote() {
+    let home = memory_dir();
+    let layout = layout(home.path());
+    for dir in layout.homes() {
+        fs::create_dir(dir).unwrap();
+    }
+    layout.epochs(&real(), Zxid::new(3, 1)).unwrap();
+
+    assert_eq!(start(real(), layout).unwrap(), (Zxid::ZERO, true));
 }
 
 fn standalone(home: &Path) -> DataLayout {
