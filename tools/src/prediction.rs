@@ -16,7 +16,10 @@ use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, Refus
 use corral_engine::txnlog::segment;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
+use corral_server::config::ConfigError;
+use corral_server::membership_store::check_stored_list;
 use corral_server::storage::policy::{self, Conversion};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, mem};
 
@@ -216,6 +219,13 @@ fn was_member(inventory: &Inventory) -> bool {
 
 impl Outcome {
     fn of(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Failure> {
+        // Only corruption counts, because no tool needs the permission to read the member list.
+        if let Err(error) = check_stored_list(inventory)
+            && matches!(&error, ConfigError::Read { source, .. } if source.kind() == ErrorKind::InvalidData)
+        {
+            return Ok(Outcome::Refuses { message: error.to_string(), can_accept_loss: false });
+        }
+
         match policy::conversion(inventory) {
             Ok(Conversion::Nothing) => {}
             Ok(Conversion::Import | Conversion::Finish(_)) => return Ok(Outcome::Converts),

@@ -30,5 +30,6 @@ pub(crate) use merge::{MergedMembers, merge};
 pub use plan::{MembershipPlan, MembershipStep};
 pub use refusal::MembershipRefusal;
 pub(crate) use source::is_same_list;
+pub use stored::check_stored_list;
 pub(crate) use stored::read_inventory;
 pub use writer::MembershipStore;

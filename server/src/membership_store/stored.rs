@@ -5,9 +5,9 @@
 
 use super::foreign::Ownership;
 use super::layout::{self, read_configuration, read_optional};
-use crate::settings::ConfigError;
 use crate::settings::file::Setting;
 use crate::settings::parsed::{ParsedConfig, is_member, member_settings};
+use crate::settings::{ConfigError, text};
 use corral_engine::StorageError;
 use corral_engine::history::{DataLayout, Inventory};
 use corral_proto::{ServerId, Zxid};
@@ -49,7 +49,7 @@ impl StoredMembers {
         let mut stored = StoredMembers {
             dir: dir.clone(),
             my_id: Ok(None),
-            committed: read_configuration(&dir.join(layout::COMMITTED), read_own)?,
+            committed: read_list(&dir, layout::COMMITTED, read_own)?,
             committed_lines: Vec::new(),
             pending: None,
             own_line: None,
@@ -69,7 +69,7 @@ impl StoredMembers {
             }
             _ => None,
         };
-        let pending = read_configuration(&dir.join(layout::PENDING), read_own)?;
+        let pending = read_list(&dir, layout::PENDING, read_own)?;
         stored.pending = pending.into_iter().chain(beside).max_by_key(Configuration::version).map(Arc::new);
 
         let path = dir.join(layout::OWN_LINE);
@@ -129,4 +129,34 @@ pub(crate) fn read_inventory(data_dir: &Path, log_home: &Path) -> Result<Invento
         has_others: false,
         accept_loss: None,
     })
+}
+
+/// Checks the part of the stored members that a start reads with any configuration, for a tool that has none.
+///
+/// # Errors
+/// The committed list belongs to the data, and is corrupt or unreadable.
+pub fn check_stored_list(inventory: &Inventory) -> Result<(), ConfigError> {
+    if !Ownership::read(inventory).is_foreign() {
+        read_list(&inventory.data_dir.path.join(layout::DIR), layout::COMMITTED, text::read)?;
+    }
+    Ok(())
+}
+
+/// Reads a list that the server itself has written into `dir`, so a syntax error is corruption.
+fn read_list(
+    dir: &Path,
+    name: &str,
+    read: impl Fn(&Path) -> io::Result<String>,
+) -> Result<Option<Configuration>, ConfigError> {
+    match read_configuration(&dir.join(name), read) {
+        Err(ConfigError::Read { path, source }) if source.kind() == ErrorKind::InvalidData => {
+            let why = format!(
+                "the stored member list is corrupt ({source}). Make sure that the configuration has the ensemble's \
+                 current members, and then delete {}",
+                dir.display()
+            );
+            Err(ConfigError::Read { path, source: io::Error::new(ErrorKind::InvalidData, why) })
+        }
+        list => list,
+    }
 }

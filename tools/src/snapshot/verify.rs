@@ -50,7 +50,12 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         predictions.push(prediction);
     }
 
-    let Counts { checked, unusable } = counts?;
+    let Counts { checked, unusable } = match (counts, &predictions[..]) {
+        (Err(Failure::Usage(why)), [prediction]) => {
+            return Err(Failure::Usage(format!("{why}. With these files, {prediction}")));
+        }
+        (counts, _) => counts?,
+    };
     let paths: Vec<String> = options.paths.iter().map(|path| path.display().to_string()).collect();
     let paths = paths.join(", ");
 
