@@ -23,7 +23,7 @@ jobs:
       matrix:
         script: >-
           ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["run"]' ||
-          '["full interop", "full operations", "full tools", "full packages", "full scale", "full seeds", "full models", "full fuzz", "full api", "full upgrade", "full convert", "full timing", "full verdicts"]') }}
+          '["full interop", "full operations", "full tools", "full packages", "full scale", "full startup", "full seeds", "full models", "full fuzz", "full api", "full upgrade", "full convert", "full timing", "full verdicts"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # The tests need Debian's packages, and privileges for network namespaces, loop devices and io_uring.

@@ -47,7 +47,7 @@ macro_rules! probes {
 probes! {
     /// Startup has completed the installation of a leader's snapshot that a crash interrupted.
     SnapshotInstallResumed,
-    /// Startup has set aside a history that cannot be restored.
+    /// Startup has quarantined a history that cannot be restored.
     CorruptHistorySetAside,
     /// The log ends before its last recorded end.
     LogEndMissing,

@@ -105,7 +105,7 @@ pub enum StorageError {
         why: String,
     },
     /// A newer version of this program wrote the file. The file is not damaged, so it must not be skipped and
-    /// no history may be given up for it.
+    /// no history may be quarantined for it.
     #[error(
         "{} has format version {version}, which this release does not support; nothing was changed. Run the release \
          that wrote it, or a newer one",

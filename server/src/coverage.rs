@@ -3,7 +3,7 @@
 //! **Not here**: the report of unreached probes (the simulator).
 
 corral_engine::probes! {
-    /// A member has set its history aside for a leader's snapshot.
+    /// A member has quarantined its history for a leader's snapshot.
     HistoryGivenUp,
     /// A change of the history or the epochs has waited for free space.
     HistoryWaitsForSpace,

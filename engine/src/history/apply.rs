@@ -221,9 +221,9 @@ fn remove_unfinished(files: &dyn Files, dir: &Path) -> Result<Vec<PathBuf>, Stor
             continue;
         }
         if fs::metadata(&path).map_err(io)?.len() > removal::PIECE {
-            let aside = path.with_extension("old.new");
-            files.rename(&path, &aside).map_err(io)?;
-            large.push(aside);
+            let renamed = path.with_extension("old.new");
+            files.rename(&path, &renamed).map_err(io)?;
+            large.push(renamed);
         } else {
             files.remove(&path).map_err(io)?;
         }

@@ -9,7 +9,7 @@
 //! A member must be able to promise an epoch when its data disk is full: otherwise it could not take part in an
 //! election, although its log disk has free space. So the file has a spare ([`crate::disk::replace_file`]).
 //!
-//! The file also says whether this member has lost its history, because its log was corrupt and set aside. Such a
+//! The file also says whether this member has lost its history, because its log was corrupt and quarantined. Such a
 //! member no longer knows what it has acknowledged. It must not vote or count for a quorum until it has taken over a
 //! leader's history. And it says whether the history is a leader's snapshot that was not completed.
 //!

@@ -8,7 +8,7 @@
 //! that line when they rewrite the file, so it does not outlive a downgrade.
 //!
 //! **Invariant**: before the log is truncated or replaced, the mark is deleted ([`HighWaterMark::forget`]), or the
-//! epochs record that the history was set aside.
+//! epochs record that the history was quarantined.
 //!
 //! **Not here**: when the mark is written, and what a server does with a log that is too short.
 

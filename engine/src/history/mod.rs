@@ -8,15 +8,7 @@
 //! 3. [`StartPlan::recover`] loads the tree, and checks that no acknowledged write is missing.
 //! 4. [`Recovery::apply`] makes the planned changes, and returns the opened [`History`].
 //!
-//! | where | what |
-//! |---|---|
-//! | `dataLogDir/corral-log` | the log ([`crate::txnlog`]) |
-//! | `dataDir/corral-snapshots` | the snapshots ([`crate::snapshot`]) |
-//! | `dataDir/epochs`, with a copy in `dataLogDir` | `acceptedEpoch` and `currentEpoch` ([`epochs`]) |
-//! | `corral-identity` in all of them | the *identity*, a random ID that ties the directories together ([`identity`]) |
-//! | `dataDir/corral-log-end` | the log's high-water mark: the last zxid that it is known to have reached ([`high_water_mark`]) |
-//! | `dataDir/corral-restored` | a marker that the data was restored from a backup ([`from_backup`]) |
-//! | `dataDir/corral.lock` | the lock file, which also stores the path of the log so that tools can find it ([`log_location`]) |
+//! The [`catalog`] lists every file that the directories can hold.
 //!
 //! [`adoption`] installs a snapshot from the leader in a crash-safe way, and [`quarantine`] keeps a history that must no
 //! longer be used. A [`Hold`] is the lock that a tool holds on the directory of a stopped server.
@@ -32,6 +24,7 @@ mod stored;
 
 pub mod adoption;
 pub mod base_snapshot;
+pub mod catalog;
 pub mod cluster_id;
 pub mod compaction;
 pub mod epochs;
@@ -236,9 +229,9 @@ impl History {
     /// # Errors
     /// See [`quarantine::diverged`].
     pub fn give_up(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
-        let aside = quarantine::diverged(&*self.files, &self.layout, epochs)?;
+        let log = quarantine::diverged(&*self.files, &self.layout, epochs)?;
         self.open_again()?;
-        Ok(aside)
+        Ok(log)
     }
 
     /// Preserves a copy of the history, and returns its path ([`quarantine::copy`]).

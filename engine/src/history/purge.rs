@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_snapshots_are_given_up_than_the_space_requires() {
+    fn no_more_snapshots_are_purged_than_the_space_requires() {
         assert_eq!([u64::MAX, 120, 119, 10, 9].map(|free| kept((free, free), 10, true)), [3, 3, 2, 2, 1]);
         assert_eq!([(100, 20), (99, 20), (100, 10), (100, 0)].map(|free| kept(free, 10, false)), [3, 2, 2, 1]);
         assert_eq!(kept((100, 0), 0, false), 3, "deleting snapshots would not help the log");

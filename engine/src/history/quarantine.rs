@@ -1,7 +1,7 @@
 //! Quarantines a log and snapshots that this member must no longer use, because they are corrupt or a leader replaces
 //! them. They are kept under names that no server reads.
 //!
-//! **Invariant**: before the data is moved aside, the epochs file records that the history is lost. A crash in between
+//! **Invariant**: before the data is renamed, the epochs file records that the history is lost. A crash in between
 //! leaves a member that does not vote.
 //!
 //! **Not here**: when this is right (the callers).
@@ -17,11 +17,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Sets aside a history that cannot be restored. The epochs record that it is lost, so this member no longer votes. Returns
+/// Quarantines a history that cannot be restored. The epochs record that it is lost, so this member no longer votes. Returns
 /// the new place of the log.
 ///
 /// # Errors
-/// Any [`StorageError`]; the next start sets aside the rest. Returns `damage` if there are no epochs: then nobody knows
+/// Any [`StorageError`]; the next start quarantines the rest. Returns `damage` if there are no epochs: then nobody knows
 /// what this member has promised, and it must not go on by itself.
 pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError) -> Result<PathBuf, StorageError> {
     if !Epochs::are_in(&layout.data_dir)? {
@@ -30,21 +30,21 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError
     // This comes first. From here on the member does not vote, even if some of its history is still in place.
     let epochs = Epochs::open_with_copy(files.clone(), &layout.data_dir, &layout.log_home, Zxid::ZERO);
     epochs?.mark_history_lost()?;
-    move_aside(&**files, &layout.snapshot_dir(), "damaged")?;
-    let aside = move_aside(&**files, &layout.log_dir(), "damaged")?;
+    move_to_quarantine(&**files, &layout.snapshot_dir(), "damaged")?;
+    let quarantined = move_to_quarantine(&**files, &layout.log_dir(), "damaged")?;
     HighWaterMark::forget(&**files, &layout.data_dir)?;
-    Ok(aside)
+    Ok(quarantined)
 }
 
-/// Sets aside the whole history, because a leader that does not know it replaces it. `epochs` record that
+/// Quarantines the whole history, because a leader that does not know it replaces it. `epochs` record that
 /// this member has lost its own history. Returns the new place of the log.
 ///
 /// # Errors
 /// Any [`StorageError`]; after the next start the member does not vote.
 pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
-    move_aside(files, &layout.snapshot_dir(), "given-up")?;
-    move_aside(files, &layout.log_dir(), "given-up")
+    move_to_quarantine(files, &layout.snapshot_dir(), "given-up")?;
+    move_to_quarantine(files, &layout.log_dir(), "given-up")
 }
 
 /// Keeps a copy of the whole history, because a committed part of it is about to be removed. Returns the place of the
@@ -53,28 +53,28 @@ pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> 
 /// # Errors
 /// Any [`StorageError`]; the history is unchanged.
 pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
-    link_aside(files, &layout.snapshot_dir())?;
-    link_aside(files, &layout.log_dir())
+    link_to_quarantine(files, &layout.snapshot_dir())?;
+    link_to_quarantine(files, &layout.log_dir())
 }
 
 /// Creates a directory beside `dir` with hard links to all its files.
-fn link_aside(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageError> {
-    let aside = free_name(dir, "given-up");
+fn link_to_quarantine(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageError> {
+    let quarantined = free_name(dir, "given-up");
     let link = || {
-        files.make_dir(&aside)?;
+        files.make_dir(&quarantined)?;
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             // Directories are not part of the history: the one in which a leader's snapshot was adopted, or
             // `lost+found`.
             if entry.file_type()?.is_file() {
-                files.link(&entry.path(), &aside.join(entry.file_name()))?;
+                files.link(&entry.path(), &quarantined.join(entry.file_name()))?;
             }
         }
-        files.sync_dir(&aside)
+        files.sync_dir(&quarantined)
     };
     link().map_err(StorageError::io("keep a copy of", dir))?;
     sync_dir(files, dir.parent().unwrap_or(dir))?;
-    Ok(aside)
+    Ok(quarantined)
 }
 
 /// An unused name beside `dir` that contains the reason. No server reads such a directory.
@@ -85,14 +85,14 @@ fn free_name(dir: &Path, why: &str) -> PathBuf {
 }
 
 /// Renames a directory so that its name says why, and creates an empty one in its place.
-fn move_aside(files: &dyn Files, dir: &Path, why: &str) -> Result<PathBuf, StorageError> {
-    let aside = free_name(dir, why);
-    files.rename(dir, &aside).map_err(StorageError::io("set aside", dir))?;
+fn move_to_quarantine(files: &dyn Files, dir: &Path, why: &str) -> Result<PathBuf, StorageError> {
+    let quarantined = free_name(dir, why);
+    files.rename(dir, &quarantined).map_err(StorageError::io("quarantine", dir))?;
     files.make_dir(dir).map_err(|error| {
         // On a full disk this is tried again.
-        let _ = files.rename(&aside, dir);
+        let _ = files.rename(&quarantined, dir);
         StorageError::io("create the directory", dir)(error)
     })?;
     sync_dir(files, dir.parent().unwrap_or(dir))?;
-    Ok(aside)
+    Ok(quarantined)
 }

@@ -1,4 +1,4 @@
-//! Preserves a history that a leader's snapshot or a truncation is about to delete.
+//! Quarantines a history that a leader's snapshot or a truncation is about to delete.
 //!
 //! Its files get hard links in `corral-log.superseded-N` and `corral-snapshots.superseded-N`. Tools can read these directories, and
 //! no server does. If the original directory is a mount point, the new one is inside it.

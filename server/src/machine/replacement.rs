@@ -37,7 +37,7 @@ use std::time::Duration;
 const DISK_FULL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
 
 /// Does slow work on the history outside of this core's thread.
-fn aside<D: Disk, S, R: Send>(
+fn off_thread<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut() -> Result<R, StorageError> + Send,
 ) -> Result<R, TurnError> {
@@ -86,11 +86,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let committed = self.known_committed()?;
         if self.replica.peer().loss(committed, upto) == Loss::Committed {
             environment.observe(TurnEvent::LosesCommitted(upto));
-            let aside = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
+            let log = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
                 "the leader wants the log truncated to {upto}, but more was committed: the other members have lost \
-                 it. A copy of the log and snapshots is kept as {}; read it with `corral-tool log`",
-                aside.display()
+                 it. A copy of the log and snapshots is quarantined as {}; read it with `corral-tool log`",
+                log.display()
             );
         } else if discards {
             self.supersede(&segments, environment)?;
@@ -98,7 +98,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.history.release()?;
 
         let MemberOptions { snapshots, log, .. } = &self.options;
-        let cut = aside(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
+        let cut = off_thread(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
             Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
             cut => cut.map(Ok),
         })?;
@@ -125,7 +125,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.free_tree(environment)?;
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
         let mut observer = environment.restore_observer(&log.dir);
-        let restored = aside(environment, || {
+        let restored = off_thread(environment, || {
             // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
             sync_dir(&*snapshots.files, &snapshots.dir)?;
             restore(&snapshots.dir, &log.dir, *seed, &mut observer)
@@ -237,7 +237,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.served = Zxid::ZERO;
         let log = self.options.log.dir.clone();
         let (snapshots, tree) = (&self.options.snapshots, &self.exchange.tree);
-        let recovered = aside(environment, || {
+        let recovered = off_thread(environment, || {
             let adopted = adoption::adopt(snapshots, &log, tree, now.wall_ms);
             if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order)
                 && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
@@ -328,11 +328,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
-        let aside = retry_while_full(environment, |_| Ok(self.history.give_up(epochs)))?;
+        let log = retry_while_full(environment, |_| Ok(self.history.give_up(epochs)))?;
         tracing::error!(
-            "{why}. The local data, which ends at {last}, is replaced, and a copy is kept as {}; read it with \
+            "{why}. The local data, which ends at {last}, is replaced, and a copy is quarantined as {}; read it with \
              `corral-tool log`",
-            aside.display()
+            log.display()
         );
         Ok(())
     }
@@ -346,7 +346,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let purges = environment.retained_snapshots().is_some();
         let files = &*self.options.log.files;
         let layout = self.history.layout();
-        let copy = aside(environment, || match superseded::keep(files, layout, segments) {
+        let copy = off_thread(environment, || match superseded::keep(files, layout, segments) {
             // The next purge would delete the copy anyway.
             Err(StorageError::Full { .. }) if purges => Ok(None),
             copy => copy.map(Some),
@@ -354,7 +354,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let Some(copy) = copy else { return Ok(()) };
 
         let last = self.replica.epochs().last;
-        tracing::info!("the log so far, up to {last}, is kept as {} until it is purged", copy.display());
+        tracing::info!("the log so far, up to {last}, is quarantined as {} until it is purged", copy.display());
         if !purges {
             let kept = segment::list(&copy)?;
             self.maintenance.superseded.extend(kept.into_iter().map(|(_, path)| path));

@@ -4,7 +4,7 @@
 //! *fence*, so ZooKeeper cannot start with stale data or with none. Each direction writes the new data under a staging name, and
 //! has one rename as its commit point. After a crash, the staged data is discarded before that point and published after it.
 //!
-//! | direction | staged as | commit point | the old data is kept as |
+//! | direction | staged as | commit point | the old data is quarantined as |
 //! |---|---|---|---|
 //! | import | `corral-import-N` | `version-2` in `dataDir` is exchanged with the fence | `version-2.imported-N` |
 //! | revert | `version-2.export` | it is renamed to `version-2.export-N` | `corral.reverted-N` |

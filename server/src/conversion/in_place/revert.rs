@@ -9,7 +9,6 @@
 //! ZooKeeper's files from before the import stay in `version-2.imported-N`. Beside the new snapshot, their logs would end before a
 //! gap that ZooKeeper does not detect. It could replay an uncommitted tail from them, or send them to a follower.
 
-use super::late_writes;
 use super::volumes::{
     IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
 };
@@ -23,7 +22,7 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_engine::history::restore::Progress;
-use corral_engine::history::{LocateError, StoredHistory, from_backup, high_water_mark, identity};
+use corral_engine::history::{LocateError, StoredHistory, catalog};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
@@ -34,19 +33,6 @@ const STAGED: &str = "version-2.export";
 pub(super) const COMMITTED: &str = "version-2.export-";
 /// The name of the directories that keep Corral's files, before the number.
 pub(super) const REVERTED: &str = "corral.reverted-";
-
-/// What belongs to Corral's history. The stored members stay, because the operator may need them for ZooKeeper's configuration. Without
-/// the history they are not used any more ([`crate::membership_store::MembershipPlan`]).
-const HISTORY: [&str; 8] = [
-    LOG_DIR,
-    SNAPSHOT_DIR,
-    identity::FILE,
-    high_water_mark::FILE,
-    from_backup::FILE,
-    late_writes::FILE,
-    "epochs",
-    "epochs.spare",
-];
 
 /// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
 pub(crate) fn run(
@@ -83,7 +69,8 @@ pub(super) fn publish(volumes: Volumes<'_>, number: u32) -> Result<(), StorageEr
 
     for dir in volumes.each() {
         let mut ours = names(dir)?;
-        ours.retain(|name| HISTORY.contains(&name.as_str()));
+        // The stored members stay, because the operator may need them for ZooKeeper's configuration.
+        ours.retain(|name| catalog::history_names().any(|known| known == name));
         move_entries(&ours, dir, &path_of(dir, REVERTED, number))?;
     }
 
@@ -97,7 +84,10 @@ pub(super) fn publish(volumes: Volumes<'_>, number: u32) -> Result<(), StorageEr
 
 /// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the result.
 fn prepare(home: &Path) -> Result<(), StorageError> {
-    HISTORY.iter().chain([&LEVEL]).try_for_each(|name| check_rename(&home.join(name), &home.join(STAGED)))?;
+    for name in catalog::history_names().chain([LEVEL]) {
+        check_rename(&home.join(name), &home.join(STAGED))?;
+    }
+
     inherit_ownership(home)
 }
 

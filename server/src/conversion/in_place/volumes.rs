@@ -101,20 +101,22 @@ pub(super) fn has_apache_data(dir: &Path) -> Result<bool, StorageError> {
 
 /// Makes `version-2` in `dir` a fence. If it is a directory, that becomes `version-2.imported-N`, which must be no directory yet.
 pub(super) fn fence(dir: &Path, number: u32) -> Result<(), StorageError> {
-    let (theirs, aside) = (dir.join(LEVEL), format!("{IMPORTED}{number}"));
+    let theirs = dir.join(LEVEL);
+    let quarantined = format!("{IMPORTED}{number}");
+
     match metadata(&theirs)? {
         // The process that put it up may have died before it was durable.
         Some(found) if !found.is_dir() => sync_dir(&RealFiles, dir),
         Some(_) => {
-            replace_file(&RealFiles, dir, &aside, FENCE.as_bytes())?;
-            let aside = dir.join(aside);
-            if exchange(&theirs, &aside).inspect_err(|_| _ = RealFiles.remove(&aside))? {
+            replace_file(&RealFiles, dir, &quarantined, FENCE.as_bytes())?;
+            let quarantined = dir.join(quarantined);
+            if exchange(&theirs, &quarantined).inspect_err(|_| _ = RealFiles.remove(&quarantined))? {
                 return sync_dir(&RealFiles, dir);
             }
             // Nothing slow may happen between the last two renames, because ZooKeeper could start empty there.
             let waiting = theirs.with_extension("new");
-            rename(&aside, &waiting)?;
-            rename(&theirs, &aside)?;
+            rename(&quarantined, &waiting)?;
+            rename(&theirs, &quarantined)?;
             rename(&waiting, &theirs)?;
             sync_dir(&RealFiles, dir)
         }

@@ -162,7 +162,7 @@ impl SimulatedMember {
             if !keeps_files {
                 self.install(rules, current);
             }
-            self.retire_old_list();
+            self.quarantine_old_list();
         }
         let is_read_only = match self.config.layout {
             Layout::SometimesReadOnly => self.random.random_ratio(1, 3),
@@ -177,7 +177,7 @@ impl SimulatedMember {
     }
 
     /// Starts a server without data as far as its member list is concerned. If it refuses, the operator deletes the list.
-    fn retire_old_list(&self) {
+    fn quarantine_old_list(&self) {
         let list = self.data_dir.join(MEMBERSHIP_DIR);
         if self.read_config().is_ok_and(|config| config::retire_foreign_members(&self.sim_disk, &config).is_err()) {
             fs::remove_dir_all(&list).expect(FINE);

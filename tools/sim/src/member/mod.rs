@@ -102,7 +102,7 @@ pub(super) struct SimulatedMember {
     pub(super) epochs: (u32, u32),
     /// The truncation or snapshot installation that has begun and is not known to be complete.
     pub(super) replacement: Option<Replacement>,
-    /// It has begun to set its history aside for a snapshot, and has not adopted an epoch since.
+    /// It has begun to quarantine its history for a snapshot, and has not adopted an epoch since.
     pub(super) gives_up_history: bool,
     /// Its next start restores a tree with one wrong value.
     pub(super) wrong_tree: Option<WrongTree>,

@@ -75,7 +75,7 @@ impl SimulatedMember {
             self.complete_replacement(last);
         }
         self.replacement = None;
-        // A member that sets its history aside for a snapshot records that it has none before it installs the new one.
+        // A member that quarantines its history for a snapshot records that it has none before it installs the new one.
         self.is_lost |= std::mem::take(&mut self.gives_up_history) && started.is_lost();
         assert!(self.is_lost || !started.is_lost(), "a vote is given up, although nothing was lost");
         if started.is_lost() {

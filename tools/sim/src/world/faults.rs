@@ -92,7 +92,7 @@ impl World {
             }
             Kind::WrongDigest(member) => {
                 if self.can_lose_history(member, false) {
-                    // It will give up its history for a snapshot.
+                    // It will quarantine its history for a snapshot.
                     (self.members[member].wrong_tree, self.members[member].is_lost) = (Some(WrongTree::Noticed), true);
                     self.die(member, false, until);
                 }

@@ -1,0 +1,97 @@
+//! Decides whether the remaining files prove that a write is lost.
+//!
+//! **Invariant**: it uses no code of the server. It knows where each file came from, and reads only names and text.
+
+use super::base::{Base, Write};
+use super::host::{between, hex};
+use super::image::{Image, find, name};
+use std::path::Path;
+
+/// Why a server may start without acknowledged writes. `engine/README.md` describes these limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Excuse {
+    /// No file that knew of the writes remains.
+    NoEvidence,
+    /// The snapshots are another server's. The format has nothing that ties a snapshot to its log.
+    ForeignSnapshots,
+    /// The log is another server's, and there is no high-water mark. Version 0.1 can leave a directory like that after a
+    /// deliberate copy, so the server only warns.
+    CopiedLog,
+    /// Only the protocol's record of where its epochs began shows the loss, and startup does not interpret it.
+    OnlyLineage,
+}
+
+/// Judges a server that has started on `image` without the writes `lost`. The error is the proof that it has missed.
+pub(super) fn excuse(
+    base: &Base,
+    image: &Image,
+    lost: &[&Write],
+    last_zxid: i64,
+    output: &str,
+) -> Result<Excuse, String> {
+    let is_in = |source: &Image, path: &Path| image.file(path).is_some() && source.file(path) == image.file(path);
+    let is_own = |path: &Path| [&base.current, &base.recent, &base.old].iter().any(|own| is_in(own, path));
+    let is_foreign = |path: &Path| is_in(&base.other, path);
+
+    // A foreign snapshot excuses only the writes that it replaces.
+    let foreign = image.files("snapshot-").filter(|(path, _)| base.peers.is_empty() && is_foreign(path));
+    let replaced = foreign.filter_map(|(path, _)| snapshot_zxid(path)).max().unwrap_or(0);
+    let lost: Vec<&Write> = lost.iter().copied().filter(|write| write.zxid > replaced).collect();
+    if lost.is_empty() {
+        return Ok(Excuse::ForeignSnapshots);
+    }
+
+    let mark = Path::new("data/corral-log-end");
+    if is_own(mark) {
+        let text = str::from_utf8(image.file(mark).unwrap()).unwrap();
+        if hex(between(text, "logged=", "\n").unwrap()) > last_zxid {
+            return Err("the high-water mark is later".to_owned());
+        }
+    }
+
+    for (path, _) in image.files("snapshot-") {
+        if !is_foreign(path) && snapshot_zxid(path) > Some(last_zxid) {
+            return Err(format!("{} is later", path.display()));
+        }
+    }
+
+    let log = base.host.log_volume().join("corral-log");
+    let has_own_identity = is_own(mark) || image.files("corral-identity").any(|(path, _)| is_own(path));
+    if has_own_identity && is_foreign(&log.join("corral-identity")) {
+        if !is_own(mark) && !is_foreign(mark) && output.contains("this log was copied from another server") {
+            return Ok(Excuse::CopiedLog);
+        }
+        return Err("the log has another server's identity".to_owned());
+    }
+
+    for (path, bytes) in image.files("log-") {
+        if lost.iter().any(|write| find(bytes, &write.name).is_some()) {
+            return Err(format!("{} holds a lost write", path.display()));
+        }
+    }
+
+    // Snapshots without an identity are how an operator seeds a new server.
+    if is_own(Path::new("data/corral-identity"))
+        && image.files("log-").next().is_none()
+        && (image.files("snapshot-").next().is_some() || !image.0.contains_key(&log))
+    {
+        return Err("the server's log is missing".to_owned());
+    }
+
+    let has_later_epoch =
+        image.files("epochs").any(|(path, bytes)| is_own(path) && epoch_start(bytes) > Some(last_zxid));
+    if has_later_epoch && !image.0.contains_key(&log) && last_zxid == 0 {
+        return Err("the epochs remain without any history".to_owned());
+    }
+    Ok(if has_later_epoch { Excuse::OnlyLineage } else { Excuse::NoEvidence })
+}
+
+/// The last transaction before the newest epoch in an epochs file.
+fn epoch_start(file: &[u8]) -> Option<i64> {
+    let lineage = between(str::from_utf8(file).ok()?, "lineage=", "\n")?;
+    Some(hex(lineage.rsplit_once(':')?.1))
+}
+
+fn snapshot_zxid(path: &Path) -> Option<i64> {
+    i64::from_str_radix(name(path).strip_prefix("snapshot-")?, 16).ok()
+}
