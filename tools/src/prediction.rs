@@ -26,8 +26,8 @@ use std::{fmt, fs, mem};
 /// The most plans that are made while a running server changes its files.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The remedy for a log that was not found, in the commands that have this option.
-const USE_LOG_DIR: &str = "specify the server's dataLogDir with --log-dir";
+/// The remedy for a log that was not found.
+pub(crate) const USE_LOG_DIR: &str = "specify the server's dataLogDir with --log-dir";
 
 /// The directories of a server that may be running.
 pub(crate) struct Server {
@@ -285,13 +285,16 @@ impl Outcome {
         }
 
         let plan = recovery.plan();
+        if plan.has_lost_history() {
+            return Outcome::Resynchronizes(Step::RenounceVote);
+        }
         if plan.inventory().snapshots.is_none() {
             start.warnings.push(format!("{} is missing", plan.layout().snapshot_dir().display()));
         }
 
         match &plan.inventory().epochs {
             Err(corruption) => start.warnings.push(corruption.to_string()),
-            Ok(epochs) if plan.has_lost_history() || epochs.promised().is_some_and(|it| it.is_incomplete) => {
+            Ok(epochs) if epochs.promised().is_some_and(|it| it.is_incomplete) => {
                 start.warnings.push("this member has not finished synchronizing with a leader".to_owned());
             }
             Ok(_) => {}

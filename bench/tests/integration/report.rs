@@ -47,6 +47,10 @@ fn a_comparison_of_disks_is_a_row_of_a_table() {
     let warned = fs::read_to_string(dir.path().join("disks.json")).unwrap();
     let mut warned: serde_json::Value = serde_json::from_str(&warned).unwrap();
     warned["warnings"] = ["interrupted: some rounds are missing"].into();
+    warned["environment"]["findings"] = serde_json::json!([]);
+    for cell in warned["cells"].as_array_mut().unwrap() {
+        cell["risks"] = serde_json::json!([]);
+    }
     fs::write(dir.path().join("warned.json"), warned.to_string()).unwrap();
     let warned = run(dir.path(), "report --row warned.json");
     assert_eq!(warned.stdout, row.as_bytes());

@@ -1,7 +1,7 @@
 //! Carries out a start plan. This is the only place in which a start changes the log, the snapshots or their identity.
 //!
-//! **Invariants**: nothing is decided here. After a crash or an I/O error at any point, the next start makes a plan that
-//! completes the rest.
+//! **Invariants**: nothing is decided here. After a crash or an I/O error at any point, the next start makes a plan
+//! that completes the rest. Only an accepted loss may have to be accepted again.
 
 use super::high_water_mark::{self, HighWaterMark};
 use super::identity::{self, Identity};

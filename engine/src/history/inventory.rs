@@ -11,6 +11,7 @@ use super::epochs::StoredEpochs;
 use super::high_water_mark::HighWaterMark;
 use super::identity::{self, Identity};
 use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
+use super::log_location;
 use crate::error::{Corruption, StorageError};
 use crate::txnlog::segment;
 use std::collections::BTreeSet;
@@ -43,6 +44,10 @@ pub struct Inventory {
     pub(super) is_log_identity_verified: bool,
     /// A log in `dataDir` that is not the configured one.
     pub(super) old_log: Option<Directory>,
+    /// The `dataLogDir` of the last start.
+    pub(super) last_log_home: Option<PathBuf>,
+    /// One of the directories, if it is a symbolic link whose target is missing.
+    pub(super) dangling_link: Option<PathBuf>,
 }
 
 /// A directory that can hold an identity file.
@@ -92,6 +97,9 @@ impl Inventory {
         let snapshot_dir = layout.snapshot_dir();
         let staged = unless_missing(Snapshots::list(&adoption::staging_dir(&snapshot_dir)))?;
 
+        let dirs: [&Path; 4] = [&layout.data_dir, &layout.log_home, log_dir, &snapshot_dir];
+        let dangling_link = dirs.into_iter().find(|dir| dir.is_symlink() && !dir.exists()).map(Path::to_owned);
+
         Ok(Inventory {
             data_dir,
             log_home,
@@ -102,6 +110,8 @@ impl Inventory {
             epochs,
             is_log_identity_verified,
             old_log: old_log(&layout.data_dir, log_dir),
+            last_log_home: log_location::read(&layout.data_dir).unwrap_or_default(),
+            dangling_link,
         })
     }
 

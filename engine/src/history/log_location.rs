@@ -1,7 +1,8 @@
 //! Records the location of the log in the lock file of the data directory. Other programs that read the data use it to
 //! find the log, so they cannot mistake an older copy for it.
 //!
-//! The record is advisory: it need not survive a power loss, and servers ignore it.
+//! The record is advisory: it need not survive a power loss, and a server consults it only for a log without an
+//! identity.
 //!
 //! **Not here**: locking ([`FILE`] is locked by the server); whether a log belongs to the directory ([`crate::history::identity`]).
 

@@ -40,6 +40,12 @@ pub enum Reason {
     LogNotMoved { data_dir: PathBuf, old_log: PathBuf, log_home: PathBuf },
     #[error("the log in this directory does not belong to {}; were disks swapped?", data_dir.display())]
     ForeignVolume { data_dir: PathBuf },
+    #[error("this log is not marked as the current one, and the server last wrote its log in {}", log_home.display())]
+    StaleLog { log_home: PathBuf },
+    #[error("dataLogDir names the directory of the segments, or one that holds the snapshots")]
+    WrongDirectories,
+    #[error("this is a symbolic link whose target is missing")]
+    DanglingLink,
     #[error("this log belongs to other data than {}", data_dir.display())]
     ForeignLog { data_dir: PathBuf },
     #[error("this file was written for another log, so either it or the log comes from another server")]
@@ -56,7 +62,7 @@ pub enum Reason {
          transactions"
     )]
     IncompleteSnapshot,
-    #[error("this member has lost its history, and stopped before it had synchronized with a leader")]
+    #[error("this member has lost its history, and no leader has synchronized it since")]
     LostHistory,
 }
 
@@ -134,6 +140,10 @@ impl Reason {
                 "Restore the newest log. To start with this one and lose the later writes permanently, set \
                  log.acceptLoss={identity}"
             ),
+            Reason::Loss { loss: Loss::Snapshots { .. }, accepted_by: Some(identity) } => format!(
+                "If the disk is lost, restore a backup. If the log was never purged, it suffices: set \
+                 log.acceptLoss={identity}"
+            ),
             Reason::Loss { accepted_by: Some(identity), .. } => {
                 format!("To start anyway and lose that data permanently, set log.acceptLoss={identity}")
             }
@@ -141,10 +151,18 @@ impl Reason {
                 "To start empty, move both directories away".to_owned()
             }
             Reason::LogNotMoved { old_log, log_home, .. } => format!(
-                "Move the log and restart the server: mkdir -p {1} && mv {0} {1}",
+                "Move the log and restart the server, whose user must own the new directory: mkdir -p {1} && mv {0} {1}",
                 old_log.display(),
                 log_home.display()
             ),
+            Reason::StaleLog { log_home } => format!(
+                "Set dataLogDir={}; to continue with this log and lose any later writes, delete corral.lock in dataDir",
+                log_home.display()
+            ),
+            Reason::WrongDirectories => {
+                "Set dataDir to the parent of corral-snapshots, and dataLogDir to the parent of corral-log".to_owned()
+            }
+            Reason::DanglingLink => "Mount the disk of its target; if that is lost, delete the link".to_owned(),
             Reason::ForeignLog { .. } => format!(
                 "Put the right log back; if you have copied this one here together with its snapshots, delete its file {}",
                 identity::FILE

@@ -13,7 +13,7 @@ use super::epochs::Promised;
 use super::high_water_mark;
 use super::identity::{self, Identity};
 use super::inventory::{Directory, Inventory};
-use super::layout::DataLayout;
+use super::layout::{DataLayout, SNAPSHOT_DIR};
 use super::refusal::{Loss, Reason, Refusal};
 use crate::error::Corruption;
 use crate::txnlog::Recovered;
@@ -80,13 +80,17 @@ impl StartPlan {
     /// # Errors
     /// A part of the history is missing, or belongs to another server.
     pub fn new(inventory: Inventory, layout: DataLayout) -> Result<StartPlan, Refusal> {
+        if let Some(link) = &inventory.dangling_link {
+            return Err(Reason::DanglingLink.at(link));
+        }
+
         let mut plan = StartPlan { inventory, layout, identity: None, steps: Vec::new() };
 
         let (data_identity, log_identity) = identities(&plan.inventory)?;
         if !plan.is_wiped_member() {
             plan.identity = data_identity;
         }
-        plan.check_log_was_moved()?;
+        plan.check_log_location()?;
         plan.check_volumes(log_identity)?;
 
         if let Some(me) = plan.layout.member {
@@ -141,25 +145,54 @@ impl StartPlan {
         self.layout.has_others && !self.inventory.has_data() && self.promised().is_none()
     }
 
-    /// A member whose history was deleted must not vote for an empty one under the epoch that it still remembers.
-    fn has_only_epochs(&self) -> bool {
-        let had_history = self.promised().is_some_and(|promised| promised.current > 0);
-        self.layout.has_others && had_history && !self.inventory.has_data()
+    /// Without any identity, a member's epochs still prove that it had a log. It must not vote for what is left under
+    /// the epoch that it remembers.
+    fn check_member_without_identity(&mut self) -> Result<(), Refusal> {
+        let had_history = self.layout.member.is_some() && self.promised().is_some_and(|promised| promised.current > 0);
+        if !had_history || self.inventory.log_dir.has_segments() {
+            return Ok(());
+        }
+
+        let data_dir = self.layout.data_dir.clone();
+        if !self.layout.has_others {
+            return Err(Reason::LostHistory.at(data_dir));
+        }
+
+        let loss = Loss::Log { data_dir, after: self.newest_snapshot(), reached: None };
+        self.steps.push(Step::Resynchronize(self.layout.log_home.clone(), loss));
+        self.renounce_vote();
+        Ok(())
     }
 
-    /// The log must follow when `dataLogDir` is set for the first time.
-    fn check_log_was_moved(&self) -> Result<(), Refusal> {
+    /// The log must follow when `dataLogDir` is set or unset.
+    fn check_log_location(&self) -> Result<(), Refusal> {
         if let Some(old) = self.own_old_log()
             && old.has_segments()
             && self.inventory.log_dir.names.is_empty()
         {
             let DataLayout { data_dir, log_home, .. } = &self.layout;
+            let is_swapped = self.inventory.snapshots.is_none() && self.inventory.log_home.names.contains(SNAPSHOT_DIR);
+            if is_swapped || old.path == *log_home {
+                return Err(Reason::WrongDirectories.at(log_home));
+            }
+
             let reason = Reason::LogNotMoved {
                 data_dir: data_dir.clone(),
                 old_log: old.path.clone(),
                 log_home: log_home.clone(),
             };
             return Err(reason.at(log_home));
+        }
+
+        // The copy that stayed in `dataDir` was disowned, and must not get its identity back.
+        let log_dir = &self.inventory.log_dir;
+        if let Some(last) = &self.inventory.last_log_home
+            && *last != self.layout.log_home
+            && self.inventory.has_one_home()
+            && log_dir.has_segments()
+            && log_dir.identity == Ok(None)
+        {
+            return Err(Reason::StaleLog { log_home: last.clone() }.at(&log_dir.path));
         }
         Ok(())
     }
@@ -180,12 +213,7 @@ impl StartPlan {
                 let accepted_by = if member.is_none() { log_identity } else { None };
                 return self.start_without(&data_dir, Loss::Snapshots { log_home }, accepted_by);
             }
-            if self.has_only_epochs() {
-                let loss = Loss::Log { data_dir, after: None, reached: None };
-                self.steps.push(Step::Resynchronize(log_home, loss));
-                self.renounce_vote();
-            }
-            return Ok(());
+            return self.check_member_without_identity();
         };
 
         if log_identity.is_some_and(|other| other != own) {
@@ -203,7 +231,7 @@ impl StartPlan {
         let lacks_volume = log_identity.is_none() || !log_dir.exists;
         let loss = Loss::Log { data_dir, after: self.newest_snapshot(), reached: self.high_water_mark() };
 
-        if lacks_volume || (lacks_segments && member.is_none()) {
+        if lacks_volume || (lacks_segments && !self.layout.has_others) {
             return self.start_without(&log_home, loss, Some(own));
         }
         if lacks_segments {
@@ -228,8 +256,9 @@ impl StartPlan {
         Ok(Step::AcceptLoss(dir.to_owned(), loss))
     }
 
+    /// A sole voter keeps its vote, because no other leader could give it back.
     fn renounce_vote(&mut self) {
-        if self.layout.member.is_some() && self.promised().is_some() {
+        if self.layout.has_others && self.promised().is_some() {
             self.steps.push(Step::RenounceVote);
         }
     }
@@ -262,7 +291,7 @@ impl StartPlan {
             Err(corruption) => return self.quarantine(corruption),
         };
 
-        self.check_standalone(log.last)?;
+        self.check_standalone(log.log_last)?;
 
         // A leader can still complete the tree of a member that was in the middle of a synchronization.
         if let Some(corruption) = partial_tree
@@ -305,7 +334,7 @@ impl StartPlan {
     }
 
     /// A standalone server has no leader that could complete the data of a former member.
-    fn check_standalone(&self, last: Zxid) -> Result<(), Refusal> {
+    fn check_standalone(&self, last_logged: Zxid) -> Result<(), Refusal> {
         let (None, Some(promised)) = (self.layout.member, self.promised()) else { return Ok(()) };
 
         let has_snapshot = self.newest_snapshot().is_some() || self.inventory.adopted.is_some();
@@ -313,8 +342,8 @@ impl StartPlan {
             return Err(Reason::IncompleteSnapshot.at(&self.layout.data_dir));
         }
 
-        // A standalone server never clears this flag, so one that has written since must still start.
-        if promised.is_lost && last == Zxid::ZERO {
+        // A standalone server never clears this flag, so one that has logged anything since must still start.
+        if promised.is_lost && last_logged == Zxid::ZERO {
             return Err(Reason::LostHistory.at(&self.layout.data_dir));
         }
         Ok(())
@@ -354,6 +383,12 @@ pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Ide
         }
     }
 
+    // The mark is all that is left of another history, or the log is not this one's.
+    let is_contradicted = marked.zip(log_dir.identity()).is_some_and(|(marked, found)| marked != found);
+    if data_dir.identity == Ok(None) && is_contradicted {
+        return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
+    }
+
     // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once verified.
     if inventory.is_log_identity_verified && log == data {
         if log_dir.identity().is_some_and(|found| Some(found) != data) {
@@ -378,7 +413,7 @@ impl fmt::Display for Step {
             Step::Resynchronize(dir, loss) => {
                 write!(f, "{}: {loss}{} This server {NO_VOTE}", dir.display(), loss.full_stop())
             }
-            Step::RenounceVote => write!(f, "the member records that its history is lost, and {NO_VOTE}"),
+            Step::RenounceVote => write!(f, "the member has lost its history, and {NO_VOTE}"),
             Step::NewIdentity => write!(f, "the data gets a new identity"),
             Step::RestoreIdentity { dir, is_corrupt } => {
                 let state = if *is_corrupt { "corrupt" } else { "missing" };

@@ -334,3 +334,77 @@ fn a_log_directory_that_is_yet_to_be_created_recovers_like_an_empty_one() {
     let planned = plan.verify().unwrap().into_data().unwrap().recovered;
     assert_eq!(planned, restore(home.path(), home.path(), 1, |_| ()).unwrap().recovered);
 }
+
+/// A member that has taken over an epoch, and has a snapshot of its four transactions.
+fn member_with_snapshot() -> TempDir {
+    let home = member();
+    let layout = layout(home.path());
+    let mut epochs = layout.epochs(&real(), Zxid(4)).unwrap();
+    epochs.promise(2).unwrap();
+    epochs.take_over(2).unwrap();
+
+    let dir = layout.snapshot_dir();
+    let tree = RwLock::new(restore(&dir, &layout.log_dir(), 1, |_| ()).unwrap().tree);
+    take(&snapshots_in(&dir), &tree, 0, &AtomicBool::new(false)).unwrap();
+    home
+}
+
+/// Regression: it kept its vote, and as a leader replaced the complete data of the others.
+#[test]
+fn a_member_without_log_and_identity_neither_votes_nor_serves_standalone() {
+    let home = member_with_snapshot();
+    let layout = layout(home.path());
+    fs::remove_dir_all(layout.log_dir()).unwrap();
+    for dir in layout.homes() {
+        fs::remove_file(dir.join(identity::FILE)).unwrap();
+    }
+
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), true));
+
+    // The member prepares an empty segment while it waits for a leader.
+    write(&layout, 0);
+    assert!(start(real(), standalone(home.path())).is_err());
+}
+
+/// Regression: it waited for ever for a leader, even after its log was put back.
+#[test]
+fn a_sole_voter_without_segments_is_refused_and_keeps_its_vote() {
+    let home = member_with_snapshot();
+    let layout = DataLayout { has_others: false, ..layout(home.path()) };
+    fs::remove_dir_all(layout.log_dir()).unwrap();
+    fs::create_dir(layout.log_dir()).unwrap();
+
+    let refused = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(refused.contains("the log is missing"), "{refused}");
+
+    let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout };
+    assert_eq!(start(real(), accepting).unwrap(), (Zxid(4), false));
+}
+
+#[test]
+fn a_disowned_copy_of_the_log_is_not_taken_back() {
+    let home = member();
+    let moved = layout(home.path());
+    let rolled_back = DataLayout { log_home: moved.data_dir.clone(), ..moved.clone() };
+    fs::create_dir(rolled_back.log_dir()).unwrap();
+    write(&rolled_back, 2);
+    fs::write(moved.data_dir.join("corral.lock"), format!("log={}\n", moved.log_home.display())).unwrap();
+
+    let refused = start(real(), rolled_back).unwrap_err().to_string();
+    assert!(refused.contains("is not marked as the current one"), "{refused}");
+}
+
+#[test]
+fn swapped_settings_and_dangling_links_are_named() {
+    let home = member();
+    let layout = layout(home.path());
+
+    let swapped = DataLayout { data_dir: layout.log_home.clone(), log_home: layout.data_dir.clone(), ..layout.clone() };
+    let refused = start(real(), swapped).unwrap_err().to_string();
+    assert!(refused.contains("Set dataDir to the parent of corral-snapshots"), "{refused}");
+
+    fs::remove_dir(layout.snapshot_dir()).unwrap();
+    std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
+    let refused = start(real(), layout).unwrap_err().to_string();
+    assert!(refused.contains("symbolic link whose target is missing"), "{refused}");
+}

@@ -109,18 +109,18 @@ impl Directories {
 
     /// Creates and locks the missing directories, and records the location of the log in all lock files.
     pub(super) fn claim(&mut self) -> Result<(), Refusal> {
-        for dir in &self.missing {
+        // One directory may be inside the other, so the outer one is checked before the inner one is created.
+        self.missing.sort_by_key(|dir| real_path(dir));
+        while let Some(dir) = self.missing.first() {
             fs::create_dir_all(dir).map_err(|error| Reason::CannotCreate(error).at(dir))?;
             if let Some(parent) = real_path(dir).parent() {
                 sync_dir(&RealFiles, parent)?;
             }
             self.locks.push(DirectoryLock::acquire(dir)?);
-        }
 
-        // Another server may have come and gone since the plan was made.
-        if !self.missing.is_empty() {
+            // Another server may have come and gone since the plan was made.
             self.inventory()?;
-            self.missing.clear();
+            self.missing.remove(0);
         }
 
         for lock in &mut self.locks {
@@ -207,6 +207,18 @@ pub(super) fn is_locked(dir: &Path) -> bool {
 mod tests {
     use super::*;
     use corral_engine::history::layout::LOG_DIR;
+
+    #[test]
+    fn a_new_log_home_inside_a_new_data_dir_is_not_taken_for_data() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = root.path().join("data");
+        let log_home = data_dir.join("corral-log");
+        let layout = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
+
+        let mut directories = Directories::lock(layout).unwrap();
+        directories.claim().unwrap();
+        assert_eq!(directories.into_locks().len(), 2);
+    }
 
     #[test]
     fn a_directory_is_unlocked_although_a_child_process_has_inherited_the_file() {

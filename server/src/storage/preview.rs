@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::error::{ConversionError, ImportError};
 use corral_engine::StorageError;
+use corral_engine::history::start_plan::Step;
 use corral_engine::history::{DataLayout, Inventory, StartPlan};
 use std::collections::BTreeMap;
 use std::fs;
@@ -73,7 +74,7 @@ fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, Refusal
 
 fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, Refusal> {
     let recovery = plan.verify()?;
-    if !recovery.plan().inventory().has_data() {
+    if !recovery.plan().inventory().has_data() && !recovery.plan().has_lost_history() {
         return Ok(vec!["none; a start would begin with an empty tree".to_owned()]);
     }
 
@@ -86,6 +87,10 @@ fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, Refusal> {
         lines.push(format!("a start would recover up to transaction {} from {source}", verified.recovered.last));
     }
     lines.extend(recovery.steps().map(|step| format!("at the start: {step}")));
+
+    if recovery.plan().has_lost_history() && !recovery.steps().any(|step| *step == Step::RenounceVote) {
+        lines.push(Step::RenounceVote.to_string());
+    }
     Ok(lines)
 }
 

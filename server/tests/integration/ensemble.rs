@@ -350,7 +350,7 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
     let log_text = ensemble.log_text(damaged);
     assert!(log_text.contains("is corrupt at offset 4") && log_text.contains("receiving a snapshot of"), "{log_text}");
     let aside = ensemble.dir(damaged).join("corral-log.damaged-1");
-    assert!(log_text.contains(&format!("set aside as {}", aside.display())), "{log_text}");
+    assert!(log_text.contains(&format!("quarantined as {}", aside.display())), "{log_text}");
     assert!(aside.join(oldest).exists(), "the damaged segment must be kept");
     // It votes again: with it, the ensemble survives the loss of another member.
     ensemble.kill(damaged % 3 + 1);

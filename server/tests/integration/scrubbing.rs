@@ -117,7 +117,7 @@ fn members_in_all_roles_replace_damaged_files() {
     roles.iter().for_each(|id| ensemble.start(*id, &Implementation::Corral));
     ensemble.await_all();
     ensemble.check(&writers.finish());
-    roles.iter().for_each(|id| assert!(!ensemble.log_text(*id).contains("set aside"), "{}", ensemble.log_text(*id)));
+    roles.iter().for_each(|id| assert!(!ensemble.log_text(*id).contains("quarantined"), "{}", ensemble.log_text(*id)));
 }
 
 /// Regression test: each start reported such files as errors, and wrote a snapshot because of them.

@@ -30,6 +30,9 @@ pub struct Options {
     /// The directory with the segments, or the server's dataDir or dataLogDir
     #[arg(value_name = "DIR")]
     dir: PathBuf,
+    /// The server's dataLogDir, if it is not that of its last start; DIR is then its dataDir
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
     /// The directory for the new log, which must be empty or not exist yet
     #[arg(long, value_name = "NEWDIR")]
     to: PathBuf,
@@ -78,7 +81,7 @@ impl Ranges {
 /// # Errors
 /// See [`Failure`]. Dropped transactions are not an error, but a new log with which the server cannot start is one.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let (dir, server) = server::find(&options.dir)?;
+    let (dir, server) = server::find(&options.dir, options.log_dir.as_deref())?;
     refuse_inside(&options.to, &dir)?;
     let (segments, analysis, after) = server::analysis(&dir, options.after, server.as_ref(), out)?;
     let mut plan = Plan::new(segments, analysis, after)?;

@@ -8,9 +8,9 @@ use super::analysis::Analysis;
 use super::fault::{Fault, Lost};
 use super::source::{Segment, log_dir};
 use crate::failure::Failure;
-use crate::prediction::Server;
+use crate::prediction::{Server, USE_LOG_DIR};
 use corral_engine::StorageError;
-use corral_engine::history::StoredHistory;
+use corral_engine::history::{LocateError, StoredHistory};
 use corral_proto::Zxid;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -23,11 +23,16 @@ pub(super) const NOT_FOUND: &str =
 ///
 /// # Errors
 /// When there is no log, or `named` is a `dataDir` that lacks its own log.
-pub(super) fn find(named: &Path) -> Result<(PathBuf, Option<Server>), Failure> {
-    if StoredHistory::is_data_dir(named) {
-        let server = Server::locate_unchecked(named, None)?;
-        if let Err(error) = server.files.check_location() {
-            let message = server.explain(&error, "to read a log by itself, specify the directory with its segments")?;
+pub(super) fn find(named: &Path, log_home: Option<&Path>) -> Result<(PathBuf, Option<Server>), Failure> {
+    if log_home.is_some() || StoredHistory::is_data_dir(named) {
+        let server = Server::locate_unchecked(named, log_home)?;
+
+        // A copy of both directories can be checked, if the user names its log.
+        if let Err(error) = server.files.check_location()
+            && !matches!(error, LocateError::CopyOfLog { .. })
+        {
+            let remedy = format!("{USE_LOG_DIR}; to read a log by itself, specify the directory with its segments");
+            let message = server.explain(&error, &remedy)?;
             return Err(if error.needs_log_dir() { Failure::Usage(message) } else { Failure::Failed(message) });
         }
         return Ok((server.files.log.clone(), Some(server)));

@@ -26,6 +26,9 @@ pub struct Options {
     /// The directory with the segments, or the server's dataDir or dataLogDir
     #[arg(value_name = "DIR")]
     dir: PathBuf,
+    /// The server's dataLogDir, if it is not that of its last start; DIR is then its dataDir
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
     /// Verify the log for a server whose snapshot holds everything up to this zxid
     #[arg(long, value_name = "ZXID", value_parser = super::zxid)]
     after: Option<Zxid>,
@@ -36,7 +39,7 @@ pub struct Options {
 /// # Errors
 /// [`Failure::Failed`] when the log is corrupt, or its server would not serve it; see [`Failure`] for the others.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let (dir, server) = server::find(&options.dir)?;
+    let (dir, server) = server::find(&options.dir, options.log_dir.as_deref())?;
     let Some(server) = server else { return verify(&dir, options.after, None, None, out) };
 
     // With `--after`, the user vouches for a snapshot that need not be in the directory.

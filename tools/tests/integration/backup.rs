@@ -483,7 +483,7 @@ fn after_a_rollback_the_copies_follow_the_server() {
     assert!(out.contains(&format!("up to transaction {last} of")), "{last}: {out}");
 }
 
-/// Regression: a member that had set aside a damaged history had an empty one, and that became the newest part of the backup.
+/// Regression: a member that had quarantined a damaged history had an empty one, and that became the newest part of the backup.
 #[test]
 fn a_lost_history_is_not_copied() {
     let dir = temp_dir();
