@@ -97,8 +97,11 @@ disks() { corral-bench disks --no-html --duration 300ms --load 1x1 -o preAllocSi
 
 # findings DIRECTORY: prints the host findings as "[ID] text". `doctor` reports the same ones, but takes much longer.
 findings() {
+  rm -f load.json
+
+  # An emulated commit can take longer than this run, which then fails. The findings do not depend on its speed.
   if ! corral-bench load --dir "$1" --duration 200ms --warmup 1ms --keys 1 -o preAllocSize=1024 -o log.measure=false \
-    --json load.json >load.txt 2>&1; then
+    --json load.json >load.txt 2>&1 && ! grep -q 'no request succeeded during the measurement' load.txt; then
     cat load.txt
     return 1
   fi
