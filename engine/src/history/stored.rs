@@ -121,7 +121,7 @@ impl StoredHistory {
         // The lock file of a `dataLogDir` names that directory itself.
         let has_log_elsewhere = matches!(log_location::read(dir), Ok(Some(log_home)) if log_home != dir);
 
-        [SNAPSHOT_DIR, high_water_mark::FILE, from_backup::FILE].into_iter().any(has)
+        [SNAPSHOT_DIR, high_water_mark::FILE, from_backup::FILE, "corral-ends"].into_iter().any(has)
             || (has("myid") && has(LOG_DIR))
             || has_log_elsewhere
     }

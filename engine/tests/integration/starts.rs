@@ -407,4 +407,12 @@ fn swapped_settings_and_dangling_links_are_named() {
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
     let refused = start(real(), layout).unwrap_err().to_string();
     assert!(refused.contains("symbolic link whose target is missing"), "{refused}");
+
+/// Regression: the tools took it for a `dataLogDir`, and passed a log that the server refuses.
+#[test]
+fn a_data_directory_is_recognized_without_its_snapshots_and_its_mark() {
+    let dir = memory_dir();
+    fs::write(dir.path().join("corral-ends"), "0\n").unwrap();
+
+    assert!(corral_engine::history::StoredHistory::is_data_dir(dir.path()));
 }

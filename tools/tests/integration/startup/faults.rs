@@ -16,12 +16,6 @@ pub(super) struct Fault {
 }
 
 impl Fault {
-    /// Returns true if the part exists only in directories of some origins.
-    pub(super) fn depends_on_origin(&self) -> bool {
-        let parts = ["membership", "member-list", "fences", "import-record", "fuzzy-range", "all-snapshots"];
-        parts.iter().any(|part| self.name.ends_with(part))
-    }
-
     pub(super) fn apply(&self, image: &mut Image) {
         for path in &self.paths {
             if !self.is_corruption || image.file(path).is_some() {

@@ -6,9 +6,6 @@
 //! 3. Neither these tools nor a refused start change the data.
 //! 4. The remedy in a refusal leads to a running server.
 //!
-//! Each pair of faults runs for both roles, with one and two volumes. The seed chooses whether its data is new, imported or
-//! restored, so that three consecutive seeds cover everything.
-//!
 //! | Variable | Effect |
 //! |---|---|
 //! | `CORRAL_TEST_SEED` | Chooses the numbers of writes and the corrupt bytes. The servers choose when to take snapshots |
@@ -111,7 +108,7 @@ impl Campaign {
         let base = Base::new(shape, dir.path(), self.seed);
         let faults = faults::all(&base, self.seed);
 
-        for (name, image) in self.damaged_images(shape, &base.current, &faults) {
+        for (name, image) in self.damaged_images(&base.current, &faults) {
             let name = format!("{shape}:{name}");
             if self.only.as_ref().is_none_or(|only| name.starts_with(only)) {
                 let outcome = self.check_case(&base, &name, &image);
@@ -121,7 +118,7 @@ impl Campaign {
         println!("{shape} is done");
     }
 
-    fn damaged_images(&self, shape: Shape, intact: &Image, faults: &[Fault]) -> Vec<(String, Image)> {
+    fn damaged_images(&self, intact: &Image, faults: &[Fault]) -> Vec<(String, Image)> {
         let mut singles = Vec::new();
         for fault in faults {
             let mut image = intact.clone();
@@ -138,11 +135,6 @@ impl Campaign {
         for (index, (first, single)) in singles.iter().enumerate() {
             for second in &faults[index + 1..] {
                 let name = format!("{first}+{}", second.name);
-                let is_chosen = self.draw(&name, 3) == shape.origin as u64;
-                if !is_chosen && !faults[index].depends_on_origin() && !second.depends_on_origin() {
-                    continue;
-                }
-
                 let mut image = single.clone();
                 second.apply(&mut image);
 

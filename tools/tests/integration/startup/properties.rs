@@ -183,6 +183,7 @@ fn agrees(line: &str, run: &Run, state: Option<State>, clues: &Clues) -> bool {
     let says_refuses = text.contains("the server refuses");
     let is_verify = line.contains("verify");
     let is_repair = line.contains("repair");
+    let has_same_end = state.is_some_and(|state| text.contains(&format!("{:#x}", state.last_zxid)));
 
     let has_succeeded = match run.code {
         Some(0) => true,
@@ -192,7 +193,7 @@ fn agrees(line: &str, run: &Run, state: Option<State>, clues: &Clues) -> bool {
 
     if !clues.is_data_dir && !says_starts && !says_refuses {
         // The log commands may read a log by itself.
-        return !has_succeeded || line.starts_with("log ");
+        return !has_succeeded || has_same_end || line.starts_with("log ");
     }
     if clues.is_hidden_member
         && let Some((_, verdict)) = text.split_once("as a member of an ensemble, it would ")
@@ -211,6 +212,6 @@ fn agrees(line: &str, run: &Run, state: Option<State>, clues: &Clues) -> bool {
         Some(_) if !has_succeeded => says_starts,
         Some(_) if is_repair => true,
         Some(state) if state.abstains => says_starts,
-        Some(state) => is_verify || text.contains(&format!("{:#x}", state.last_zxid)),
+        Some(_) => is_verify || has_same_end,
     }
 }
