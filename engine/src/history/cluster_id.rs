@@ -9,6 +9,7 @@
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::error::StorageError;
+use corral_proto::Zxid;
 use std::fmt;
 use std::path::Path;
 
@@ -37,11 +38,21 @@ impl ClusterId {
 pub struct Origin {
     /// The id of the ensemble, once its voters have agreed on one.
     pub cluster_id: Option<ClusterId>,
-    /// The recent epochs of the history, as a line that only the protocol interprets.
+    /// The recent epochs of the history, as a line of the protocol. See [`Origin::committed_before`] for its end.
     pub lineage: String,
 }
 
 impl Origin {
+    /// The last transaction before `epoch`, if that is the newest established one. The lineage then ends with
+    /// "epoch:nonce:zxid", in hexadecimal.
+    pub fn committed_before(&self, epoch: u32) -> Option<Zxid> {
+        let (_, newest) = self.lineage.rsplit_once(' ')?;
+        let (_nonce, digits) = newest.strip_prefix(&format!("{epoch:x}:"))?.split_once(':')?;
+
+        let zxid = Zxid(i64::from_str_radix(digits, 16).ok()?);
+        (zxid.counter() > 0).then_some(zxid)
+    }
+
     /// Reads the origin of the backup in `dir`. It is empty if the backup has none.
     ///
     /// # Errors

@@ -390,6 +390,17 @@ impl StoredEpochs {
         self.newest()?.standalone_from
     }
 
+    /// A transaction that the history must hold, unless it is being replaced or has since run standalone.
+    pub(super) fn committed(&self) -> Option<Zxid> {
+        let record = self.newest()?;
+        if self.own.is_none() || record.is_lost || record.is_incomplete || record.standalone_from.is_some() {
+            return None;
+        }
+
+        // Restored data may have the lineage of a later epoch.
+        record.origin.committed_before(record.current)
+    }
+
     /// Checks that no other member than `me` has made the promises.
     pub(super) fn check_owner(&self, me: ServerId) -> Result<(), Refusal> {
         let Some(owner) = self.owner().filter(|owner| *owner != me) else { return Ok(()) };

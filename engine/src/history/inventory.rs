@@ -14,6 +14,7 @@ use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
 use super::log_location;
 use crate::error::{Corruption, StorageError};
 use crate::txnlog::segment;
+use corral_proto::Zxid;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
@@ -40,6 +41,8 @@ pub struct Inventory {
     pub mark: Option<HighWaterMark>,
     /// The epochs, unless both the file and its copy are unusable.
     pub epochs: Result<StoredEpochs, Corruption>,
+    /// A transaction that was committed when a member's last epoch began. It counts like the mark.
+    pub committed: Option<Zxid>,
     /// The writer of the mark has verified the identity of the segments' directory.
     pub(super) is_log_identity_verified: bool,
     /// A log in `dataDir` that is not the configured one.
@@ -107,6 +110,7 @@ impl Inventory {
             adopted: staged.filter(|staged| staged.newest().is_some()),
             log_dir: Directory::read(log_dir)?,
             mark,
+            committed: epochs.as_ref().ok().and_then(StoredEpochs::committed),
             epochs,
             is_log_identity_verified,
             old_log: old_log(&layout.data_dir, log_dir),

@@ -9,6 +9,7 @@
 //!
 //! **Not here**: reading snapshots and log for the second phase (`recovery`); carrying out the steps (`apply`).
 
+use super::base_snapshot::is_before;
 use super::epochs::Promised;
 use super::high_water_mark;
 use super::identity::{self, Identity};
@@ -121,9 +122,17 @@ impl StartPlan {
 
     /// The last transaction that the log is known to have reached.
     pub fn high_water_mark(&self) -> Option<Zxid> {
-        let mark = self.inventory.mark?;
-        let is_own = mark.history == self.identity? || Some(mark.history) == self.inventory.log_dir.identity();
-        is_own.then_some(mark.logged)
+        let is_own = |history| {
+            self.identity.is_some_and(|own| history == own || Some(history) == self.inventory.log_dir.identity())
+        };
+        let marked = self.inventory.mark.filter(|mark| is_own(mark.history)).map(|mark| mark.logged);
+
+        // A sole voter without an identity could not accept the loss.
+        let is_member = self.layout.member.is_some() && !self.has_lost_history();
+        if is_member && (self.layout.has_others || self.identity.is_some()) {
+            return marked.max(self.inventory.committed);
+        }
+        marked
     }
 
     /// Returns true if this member will not vote until a leader has synchronized it.
@@ -330,7 +339,7 @@ impl StartPlan {
     /// What a history that ends with `last` lacks, according to the high-water mark.
     pub fn missing_end(&self, last: Zxid) -> Option<Loss> {
         let reached = self.high_water_mark()?;
-        self.inventory.mark?.is_missing_from(last).then_some(Loss::LogEnd { last, reached })
+        is_before(last, reached).then_some(Loss::LogEnd { last, reached })
     }
 
     /// A standalone server has no leader that could complete the data of a former member.

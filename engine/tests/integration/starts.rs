@@ -7,6 +7,7 @@ use crate::common::{LogRun, memory_dir, mode, snapshots_in};
 use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{LogIo, LogSync};
+use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::layout::LOG_DIR;
@@ -407,6 +408,7 @@ fn swapped_settings_and_dangling_links_are_named() {
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
     let refused = start(real(), layout).unwrap_err().to_string();
     assert!(refused.contains("symbolic link whose target is missing"), "{refused}");
+}
 
 /// Regression: the tools took it for a `dataLogDir`, and passed a log that the server refuses.
 #[test]
@@ -415,4 +417,16 @@ fn a_data_directory_is_recognized_without_its_snapshots_and_its_mark() {
     fs::write(dir.path().join("corral-ends"), "0\n").unwrap();
 
     assert!(corral_engine::history::StoredHistory::is_data_dir(dir.path()));
+}
+
+#[test]
+fn without_a_mark_the_start_of_the_last_epoch_proves_a_loss() {
+    for (previous, expected) in [(4, (Zxid(4), false)), (5, (Zxid::ZERO, true))] {
+        let home = member_with_snapshot();
+        let layout = layout(home.path());
+        let origin = Origin { cluster_id: None, lineage: format!("- 2:abc:{previous}") };
+        layout.epochs(&real(), Zxid(4)).unwrap().set_identity("none", origin).unwrap();
+
+        assert_eq!(start(real(), layout).unwrap(), expected);
+    }
 }

@@ -13,6 +13,7 @@ use crate::conversion::in_place::import::Source;
 use crate::membership_store::{MembershipPlan, MembershipStore};
 use crate::os::is_local;
 use corral_engine::StorageError;
+use corral_engine::disk::LogSync;
 use corral_engine::history::{DataLayout, Inventory, StartPlan};
 
 /// What a start does next.
@@ -42,7 +43,13 @@ pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config
         Conversion::Finish(interrupted) => return Ok(Decision::Finish(interrupted)),
         Conversion::Import => plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?,
         Conversion::Nothing => {
-            let plan = StartPlan::new(inventory.clone(), layout.clone())?;
+            // An unsynced log may lose its end, which is also why it has no high-water mark.
+            let mut evidence = inventory.clone();
+            if config.log.sync.only() == Some(LogSync::None) {
+                evidence.committed = None;
+            }
+
+            let plan = StartPlan::new(evidence, layout.clone())?;
             let warning = policy::check_member_data(inventory, config).err().map(|refusal| refusal.to_string());
             (DataPlan::Recover(Box::new(plan)), warning)
         }

@@ -169,6 +169,17 @@ mod tests {
     const PRODUCTION: &str = "- 1:a:0 2:b:100000005";
 
     #[test]
+    fn the_engine_reads_where_the_newest_epoch_began() {
+        let mut lineage = Lineage::default();
+        lineage.establish(1, 7, Zxid::ZERO);
+        lineage.establish(2, 8, Zxid::new(1, 26));
+
+        let origin = corral_engine::history::cluster_id::Origin { cluster_id: None, lineage: lineage.to_string() };
+        assert_eq!(origin.committed_before(1), None);
+        assert_eq!(origin.committed_before(2), Some(Zxid::new(1, 26)));
+    }
+
+    #[test]
     fn a_learner_knows_what_its_leader_lacks() {
         let own = Lineage::parse(None, PRODUCTION);
         for (case, leaders, expected) in [

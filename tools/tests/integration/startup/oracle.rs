@@ -17,8 +17,6 @@ pub(super) enum Excuse {
     /// The log is another server's, and there is no high-water mark. Version 0.1 can leave a directory like that after a
     /// deliberate copy, so the server only warns.
     CopiedLog,
-    /// Only the protocol's record of where its epochs began shows the loss, and startup does not interpret it.
-    OnlyLineage,
 }
 
 /// Judges a server that has started on `image` without the writes `lost`. The error is the proof that it has missed.
@@ -80,10 +78,10 @@ pub(super) fn excuse(
 
     let has_later_epoch =
         image.files("epochs").any(|(path, bytes)| is_own(path) && epoch_start(bytes) > Some(last_zxid));
-    if has_later_epoch && !image.0.contains_key(&log) && last_zxid == 0 {
-        return Err("the epochs remain without any history".to_owned());
+    if has_later_epoch {
+        return Err("the member's last epoch began later".to_owned());
     }
-    Ok(if has_later_epoch { Excuse::OnlyLineage } else { Excuse::NoEvidence })
+    Ok(Excuse::NoEvidence)
 }
 
 /// The last transaction before the newest epoch in an epochs file.
