@@ -38,19 +38,23 @@ impl ClusterId {
 pub struct Origin {
     /// The id of the ensemble, once its voters have agreed on one.
     pub cluster_id: Option<ClusterId>,
-    /// The recent epochs of the history, as a line of the protocol. See [`Origin::committed_before`] for its end.
+    /// The recent epochs of the history, as a line of the protocol. See [`Origin::committed_before`] for its entries.
     pub lineage: String,
 }
 
 impl Origin {
-    /// The last transaction before `epoch`, if that is the newest established one. The lineage then ends with
-    /// "epoch:nonce:zxid", in hexadecimal.
+    /// The last transaction that was committed by establishing `epoch` or an earlier one. The lineage has an entry
+    /// "epoch:nonce:zxid" in hexadecimal for each established epoch, with the end of the history before it.
     pub fn committed_before(&self, epoch: u32) -> Option<Zxid> {
-        let (_, newest) = self.lineage.rsplit_once(' ')?;
-        let (_nonce, digits) = newest.strip_prefix(&format!("{epoch:x}:"))?.split_once(':')?;
+        let committed = |entry: &str| {
+            let mut numbers = entry.split(':').map(|digits| i64::from_str_radix(digits, 16).ok());
+            let established = numbers.next()??;
+            let previous = Zxid(numbers.nth(1)??);
 
-        let zxid = Zxid(i64::from_str_radix(digits, 16).ok()?);
-        (zxid.counter() > 0).then_some(zxid)
+            // An epoch without transactions ends with counter 0, which no log holds.
+            (established <= i64::from(epoch) && previous.counter() > 0).then_some(previous)
+        };
+        self.lineage.split(' ').filter_map(committed).max()
     }
 
     /// Reads the origin of the backup in `dir`. It is empty if the backup has none.

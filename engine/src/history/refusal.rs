@@ -156,7 +156,7 @@ impl Reason {
                 log_home.display()
             ),
             Reason::StaleLog { log_home } => format!(
-                "Set dataLogDir={}; to continue with this log and lose any later writes, delete corral.lock in dataDir",
+                "Set dataLogDir={}; if you have moved the current log here, delete corral.lock in dataDir",
                 log_home.display()
             ),
             Reason::WrongDirectories => {

@@ -127,9 +127,8 @@ impl StartPlan {
         };
         let marked = self.inventory.mark.filter(|mark| is_own(mark.history)).map(|mark| mark.logged);
 
-        // A sole voter without an identity could not accept the loss.
-        let is_member = self.layout.member.is_some() && !self.has_lost_history();
-        if is_member && (self.layout.has_others || self.identity.is_some()) {
+        // Without other members, a server needs an identity to accept the loss.
+        if !self.has_lost_history() && (self.layout.has_others || self.identity.is_some()) {
             return marked.max(self.inventory.committed);
         }
         marked

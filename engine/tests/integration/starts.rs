@@ -427,6 +427,7 @@ fn without_a_mark_the_start_of_the_last_epoch_proves_a_loss() {
         let origin = Origin { cluster_id: None, lineage: format!("- 2:abc:{previous}") };
         layout.epochs(&real(), Zxid(4)).unwrap().set_identity("none", origin).unwrap();
 
+        assert_eq!(start(real(), standalone(home.path())).is_ok(), previous == 4);
         assert_eq!(start(real(), layout).unwrap(), expected);
     }
 }

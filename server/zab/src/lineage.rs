@@ -172,11 +172,12 @@ mod tests {
     fn the_engine_reads_where_the_newest_epoch_began() {
         let mut lineage = Lineage::default();
         lineage.establish(1, 7, Zxid::ZERO);
-        lineage.establish(2, 8, Zxid::new(1, 26));
+        lineage.establish(2, u64::MAX, Zxid::new(1, 26));
+        lineage.establish(3, 9, Zxid::new(2, 0));
 
         let origin = corral_engine::history::cluster_id::Origin { cluster_id: None, lineage: lineage.to_string() };
         assert_eq!(origin.committed_before(1), None);
-        assert_eq!(origin.committed_before(2), Some(Zxid::new(1, 26)));
+        assert_eq!(origin.committed_before(3), Some(Zxid::new(1, 26)));
     }
 
     #[test]
