@@ -107,6 +107,11 @@ impl History {
             apply_step(&self.files, &self.layout, self.identity, step)?;
         }
 
+        let is_marked = data.is_some() && plan.inventory.snapshot_identity == Some(self.identity);
+        if !is_marked {
+            claim(&*self.files, &snapshot_dir, self.identity)?;
+        }
+
         match data {
             Some(restored) if plan.inventory.adopted.is_none() => return Ok(restored),
             Some(outdated) => drop(outdated),
@@ -137,12 +142,7 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
         }
         Step::ClaimLog(dir) => {
             tracing::warn!("{step}");
-
-            // The next high-water mark turns a mismatch into a refusal. So on a full disk, the file is deleted, and it
-            // is recreated when there is space.
-            if own.write(&**files, dir).is_err() {
-                remove_durably(&**files, dir, identity::FILE)?;
-            }
+            claim(&**files, dir, own)?;
         }
         Step::FinishAdoption(_) => {
             tracing::info!("{step}");
@@ -160,9 +160,17 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
     Ok(())
 }
 
+/// Gives `dir` the identity `own`. A wrong one would be refused later, so on a full disk the file is deleted instead.
+fn claim(files: &dyn Files, dir: &Path, own: Identity) -> Result<(), StorageError> {
+    own.write(files, dir).or_else(|_| remove_durably(files, dir, identity::FILE))
+}
+
 fn write_new_identity(files: &dyn Files, layout: &DataLayout, new: Identity) -> Result<(), StorageError> {
     // Once the history has an identity, a missing log directory counts as lost data.
     make_usable(files, &layout.log_dir())?;
+
+    // Snapshots without an identity fit any log. They get the new one in the second phase.
+    remove_durably(files, &layout.snapshot_dir(), identity::FILE)?;
 
     // The mark would bring the old identity back if a crash interrupted the change.
     remove_durably(files, &layout.data_dir, high_water_mark::FILE)?;

@@ -144,7 +144,7 @@ pub const ENTRIES: &[Entry] = &[
     },
     Entry {
         names: &[identity::FILE],
-        locations: &[DataDir, LogHome, Log, Membership],
+        locations: &[DataDir, LogHome, Log, Snapshots, Membership],
         class: Class::History,
         purpose: "A random id that is equal in all directories of one server. It reveals an unmounted or swapped \
                   disk",

@@ -371,6 +371,11 @@ impl StoredEpochs {
     /// What the member has promised. `None` if `dataDir` has no epochs file.
     pub fn promised(&self) -> Option<Promised> {
         self.own.as_ref()?;
+        self.promised_in_any_copy()
+    }
+
+    /// The same, also if only the copy beside the log is left.
+    pub(super) fn promised_in_any_copy(&self) -> Option<Promised> {
         let Record { accepted, current, is_lost, is_incomplete, .. } = self.newest()?;
         Some(Promised { accepted, current, is_lost, is_incomplete })
     }
@@ -393,7 +398,7 @@ impl StoredEpochs {
     /// A transaction that the history must hold, unless it is being replaced or has since run standalone.
     pub(super) fn committed(&self) -> Option<Zxid> {
         let record = self.newest()?;
-        if self.own.is_none() || record.is_lost || record.is_incomplete || record.standalone_from.is_some() {
+        if record.is_lost || record.is_incomplete || record.standalone_from.is_some() {
             return None;
         }
 

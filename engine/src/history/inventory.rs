@@ -45,6 +45,8 @@ pub struct Inventory {
     pub committed: Option<Zxid>,
     /// The writer of the mark has verified the identity of the segments' directory.
     pub(super) is_log_identity_verified: bool,
+    /// The identity among the snapshots, if it is there and intact.
+    pub(super) snapshot_identity: Option<Identity>,
     /// A log in `dataDir` that is not the configured one.
     pub(super) old_log: Option<Directory>,
     /// The `dataLogDir` of the last start.
@@ -113,6 +115,7 @@ impl Inventory {
             committed: epochs.as_ref().ok().and_then(StoredEpochs::committed),
             epochs,
             is_log_identity_verified,
+            snapshot_identity: Corruption::catch(Identity::read(&snapshot_dir))?.unwrap_or_default(),
             old_log: old_log(&layout.data_dir, log_dir),
             last_log_home: log_location::read(&layout.data_dir).unwrap_or_default(),
             dangling_link,

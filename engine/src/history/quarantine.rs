@@ -6,7 +6,7 @@
 //!
 //! **Not here**: when this is right (the callers).
 
-use super::epochs::Epochs;
+use super::epochs::{Epochs, StoredEpochs};
 use super::high_water_mark::HighWaterMark;
 use super::layout::DataLayout;
 use crate::disk::files::Files;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// Any [`StorageError`]; the next start quarantines the rest. Returns `damage` if there are no epochs: then nobody knows
 /// what this member has promised, and it must not go on by itself.
 pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError) -> Result<PathBuf, StorageError> {
-    if !Epochs::are_in(&layout.data_dir)? {
+    if StoredEpochs::read(&layout.data_dir, &layout.log_home)?.promised_in_any_copy().is_none() {
         return Err(damage);
     }
     // This comes first. From here on the member does not vote, even if some of its history is still in place.

@@ -48,6 +48,8 @@ pub enum Reason {
     DanglingLink,
     #[error("this log belongs to other data than {}", data_dir.display())]
     ForeignLog { data_dir: PathBuf },
+    #[error("these snapshots belong to another log")]
+    ForeignSnapshots,
     #[error("this file was written for another log, so either it or the log comes from another server")]
     ForeignMark,
     #[error("{why}, and there is no copy of it. The file only records which data and log directories belong together")]
@@ -165,6 +167,10 @@ impl Reason {
             Reason::DanglingLink => "Mount the disk of its target; if that is lost, delete the link".to_owned(),
             Reason::ForeignLog { .. } => format!(
                 "Put the right log back; if you have copied this one here together with its snapshots, delete its file {}",
+                identity::FILE
+            ),
+            Reason::ForeignSnapshots => format!(
+                "Put the right directory back; if you have copied this one here together with its log, delete its file {}",
                 identity::FILE
             ),
             Reason::ForeignMark => {

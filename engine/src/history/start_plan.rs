@@ -93,6 +93,7 @@ impl StartPlan {
         }
         plan.check_log_location()?;
         plan.check_volumes(log_identity)?;
+        plan.check_snapshots(data_identity.or(log_identity))?;
 
         if let Some(me) = plan.layout.member {
             plan.inventory.epochs.clone()?.check_owner(me)?;
@@ -141,7 +142,7 @@ impl StartPlan {
     }
 
     fn promised(&self) -> Option<Promised> {
-        self.inventory.epochs.as_ref().ok()?.promised()
+        self.inventory.epochs.as_ref().ok()?.promised_in_any_copy()
     }
 
     fn newest_snapshot(&self) -> Option<Zxid> {
@@ -245,6 +246,18 @@ impl StartPlan {
         if lacks_segments {
             self.steps.push(Step::Resynchronize(log_dir.path.clone(), loss));
             self.renounce_vote();
+        }
+        Ok(())
+    }
+
+    /// Checks that the snapshots belong to the history `own`.
+    fn check_snapshots(&self, own: Option<Identity>) -> Result<(), Refusal> {
+        let Inventory { snapshot_identity, mark, is_log_identity_verified, .. } = self.inventory;
+
+        // Version 0.1 does not update this file when it renews the identity.
+        let may_be_outdated = mark.is_some() && !is_log_identity_verified;
+        if own.zip(snapshot_identity).is_some_and(|(own, found)| own != found) && !may_be_outdated {
+            return Err(Reason::ForeignSnapshots.at(self.layout.snapshot_dir()));
         }
         Ok(())
     }

@@ -404,7 +404,7 @@ fn swapped_settings_and_dangling_links_are_named() {
     let refused = start(real(), swapped).unwrap_err().to_string();
     assert!(refused.contains("Set dataDir to the parent of corral-snapshots"), "{refused}");
 
-    fs::remove_dir(layout.snapshot_dir()).unwrap();
+    fs::remove_dir_all(layout.snapshot_dir()).unwrap();
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
     let refused = start(real(), layout).unwrap_err().to_string();
     assert!(refused.contains("symbolic link whose target is missing"), "{refused}");
@@ -430,4 +430,30 @@ fn without_a_mark_the_start_of_the_last_epoch_proves_a_loss() {
         assert_eq!(start(real(), standalone(home.path())).is_ok(), previous == 4);
         assert_eq!(start(real(), layout).unwrap(), expected);
     }
+}
+
+/// Regression: the member renounced its vote only if `dataDir` had the epochs.
+#[test]
+fn the_copy_of_the_epochs_suffices_to_record_a_lost_log() {
+    let home = member_with_snapshot();
+    let layout = layout(home.path());
+    fs::remove_file(layout.data_dir.join("epochs")).unwrap();
+    fs::remove_dir_all(layout.log_dir()).unwrap();
+    fs::create_dir(layout.log_dir()).unwrap();
+
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), true));
+}
+
+#[test]
+fn snapshots_of_another_history_are_refused_except_after_a_downgrade() {
+    let home = member_with_snapshot();
+    let layout = layout(home.path());
+    Identity(8).write(&*real(), &layout.snapshot_dir()).unwrap();
+
+    let refused = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(refused.contains("these snapshots belong to another log"), "{refused}");
+
+    fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
+    assert_eq!(Identity::read(&layout.snapshot_dir()).unwrap(), Some(Identity(7)));
 }

@@ -71,8 +71,11 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
             assert_eq!(first, second, "both are set in one transaction");
         }
     });
-    let left: Vec<_> = std::fs::read_dir(dir.path().join("corral-snapshots")).unwrap().collect();
-    assert!(left.is_empty(), "{left:?}");
+    let left: Vec<_> = std::fs::read_dir(dir.path().join("corral-snapshots"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
+    assert_eq!(left, ["corral-identity"]);
 }
 
 #[test]

@@ -14,7 +14,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 fn snapshots(dir: &Path) -> usize {
-    fs::read_dir(dir.join("corral-snapshots")).unwrap().count()
+    fs::read_dir(dir.join("corral-snapshots"))
+        .unwrap()
+        .flatten()
+        .filter(|entry| entry.file_name() != "corral-identity")
+        .count()
 }
 
 /// Returns the position where the log in a directory ends. A running server does not notice.

@@ -164,7 +164,7 @@ fn sigterm_keeps_acknowledged_writes_and_exits_with_0() {
 fn restarts_do_not_postpone_a_snapshot() {
     let dir = temp_dir();
     let settings = ["log.blockBytes=4096", "snapSizeLimitInKb=256"];
-    let snapshots = || fs::read_dir(dir.path().join("corral-snapshots")).unwrap().count();
+    let snapshots = || corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap().len();
     for life in 0..8 {
         let server = Server::start(dir.path(), &settings);
         let mut client = server.client();

@@ -412,7 +412,13 @@ fn a_full_data_disk_delays_snapshots_only() {
     (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), &payload).unwrap());
     let failures = || server.metric("zk_snapshot_failures");
     eventually("a snapshot has failed", || (failures() > 0.0).then_some(()));
-    let snapshots = || std::fs::read_dir(image.path().join("corral-snapshots")).unwrap().count();
+    let snapshots = || {
+        std::fs::read_dir(image.path().join("corral-snapshots"))
+            .unwrap()
+            .flatten()
+            .filter(|entry| entry.file_name() != "corral-identity")
+            .count()
+    };
     let log_text = server.log_text();
     assert!(
         log_text.contains("no snapshot was taken") && log_text.contains(image.path().to_str().unwrap()),

@@ -82,8 +82,8 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
     crowd.request_each(|n| create_request(&paths[n], &[7; 10_000], 0));
     eventually("snapshots are taken", || {
         crowd.ask(&set_request("/n0", b""));
-        let names = std::fs::read_dir(dir.path().join("corral-snapshots")).expect("the server made it");
-        (names.count() > 2).then_some(())
+        let names = corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).expect("the server made it");
+        (names.len() > 2).then_some(())
     });
     crowd.ask(&Request::Ping);
     let log_text = server.log_text();

@@ -161,5 +161,9 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
         offset: summary.file_bytes,
         why: format!("{why}; the log in {} does not complete this snapshot", log.display()),
     })?;
+
+    if tree.differences() > 0 {
+        text.push_str("; WARNING: the log's digests differ, so it was salvaged, or belongs to another snapshot");
+    }
     Ok(format!("{text}; with the log a server restores {} nodes up to {}", tree.len(), tree.last_applied()))
 }

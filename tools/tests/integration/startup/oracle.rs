@@ -12,8 +12,6 @@ use std::path::Path;
 pub(super) enum Excuse {
     /// No file that knew of the writes remains.
     NoEvidence,
-    /// The snapshots are another server's. The format has nothing that ties a snapshot to its log.
-    ForeignSnapshots,
     /// The log is another server's, and there is no high-water mark. Version 0.1 can leave a directory like that after a
     /// deliberate copy, so the server only warns.
     CopiedLog,
@@ -31,14 +29,6 @@ pub(super) fn excuse(
     let is_own = |path: &Path| [&base.current, &base.recent, &base.old].iter().any(|own| is_in(own, path));
     let is_foreign = |path: &Path| is_in(&base.other, path);
 
-    // A foreign snapshot excuses only the writes that it replaces.
-    let foreign = image.files("snapshot-").filter(|(path, _)| base.peers.is_empty() && is_foreign(path));
-    let replaced = foreign.filter_map(|(path, _)| snapshot_zxid(path)).max().unwrap_or(0);
-    let lost: Vec<&Write> = lost.iter().copied().filter(|write| write.zxid > replaced).collect();
-    if lost.is_empty() {
-        return Ok(Excuse::ForeignSnapshots);
-    }
-
     let mark = Path::new("data/corral-log-end");
     if is_own(mark) {
         let text = str::from_utf8(image.file(mark).unwrap()).unwrap();
@@ -55,6 +45,9 @@ pub(super) fn excuse(
 
     let log = base.host.log_volume().join("corral-log");
     let has_own_identity = is_own(mark) || image.files("corral-identity").any(|(path, _)| is_own(path));
+    if has_own_identity && is_foreign(Path::new("data/corral-snapshots/corral-identity")) {
+        return Err("the snapshots have another server's identity".to_owned());
+    }
     if has_own_identity && is_foreign(&log.join("corral-identity")) {
         if !is_own(mark) && !is_foreign(mark) && output.contains("this log was copied from another server") {
             return Ok(Excuse::CopiedLog);

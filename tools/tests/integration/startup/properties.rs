@@ -108,6 +108,11 @@ impl Case<'_> {
             return if self.is_thorough { self.resynchronize(&server) } else { Ok(Outcome::Abstained) };
         }
 
+        // Nothing of this server remains, so it may also have imported unrelated data.
+        if ["corral", "epochs", "log-", "snapshot-"].iter().all(|prefix| image.files(prefix).next().is_none()) {
+            return Ok(Outcome::Excused(oracle::Excuse::NoEvidence));
+        }
+
         let lost = if self.base.peers.is_empty() { self.not_served(&server) } else { self.not_in_vote(state)? };
         if lost.is_empty() {
             return Ok(Outcome::Complete);
