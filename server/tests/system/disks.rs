@@ -314,10 +314,12 @@ fn the_log_is_overwritten_in_place_on_btrfs() {
     let server = Server::start(image.path(), &["preAllocSize=64"]);
     let mut client = server.client();
     (0..50).for_each(|n| create(&mut client, &format!("/n{n}"), &[7; 5000]).unwrap());
-    let segments = segments(image.path());
+
+    // This leaves out the next segment, which gets the attribute only after it is created.
+    let segments = corral_engine::txnlog::segment::list(&image.path().join("corral-log")).unwrap();
     assert!(segments.len() > 2, "{segments:?}");
-    for path in segments {
-        // The next one may get its name just now.
+    for (_, path) in segments {
+        // The server may rename one just now.
         let Ok(file) = File::open(&path) else { continue };
         assert!(!in_place::copies(&file), "{}", path.display());
     }
