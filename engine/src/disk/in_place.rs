@@ -32,14 +32,14 @@ pub(super) fn type_of(file: &File) -> io::Result<u64> {
 /// Has an empty file overwritten in place from now on, where that is possible and safe.
 /// [`copies`] tells whether it worked.
 pub fn prefer(file: &File) {
-    if needs_checksums(file) {
+    let Ok(flags) = ioctl_getflags(file) else { return };
+    if flags.contains(IFlags::NOCOW) {
         return keep_checksums(file);
     }
-
-    let Ok(flags) = ioctl_getflags(file) else { return };
-    if flags.contains(IFlags::NOCOW) || type_of(file).ok() != Some(BTRFS) {
+    if type_of(file).ok() != Some(BTRFS) || needs_checksums(file) {
         return;
     }
+
     let plain = IFlags::from_bits_retain(flags.bits() & !COMPRESSION);
     if plain != flags {
         let _ = ioctl_setflags(file, plain);
@@ -49,8 +49,9 @@ pub fn prefer(file: &File) {
 
 /// On a btrfs RAID, removes the attribute that an empty file may have inherited from its directory.
 pub(super) fn keep_checksums(file: &File) {
-    if needs_checksums(file)
-        && let Ok(flags) = ioctl_getflags(file)
+    if let Ok(flags) = ioctl_getflags(file)
+        && flags.contains(IFlags::NOCOW)
+        && needs_checksums(file)
     {
         let _ = ioctl_setflags(file, flags - IFlags::NOCOW);
     }

@@ -33,6 +33,16 @@ pub fn make_dir(files: &dyn Files, path: &Path) -> Result<(), StorageError> {
     sync_dir(files, path.parent().unwrap_or(path))
 }
 
+/// Deletes the file `name` in `dir` if it exists, and makes that durable.
+pub(crate) fn remove_durably(files: &dyn Files, dir: &Path, name: &str) -> Result<(), StorageError> {
+    let path = dir.join(name);
+    if path.try_exists().map_err(StorageError::io("check for", &path))? {
+        files.remove(&path).map_err(StorageError::io("delete", &path))?;
+        sync_dir(files, dir)?;
+    }
+    Ok(())
+}
+
 /// Replaces the contents of the file `name` in `dir` with `bytes`. A crash may leave an unfinished file whose
 /// name ends in `.new`.
 ///

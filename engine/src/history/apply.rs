@@ -16,7 +16,7 @@ use crate::coverage::Probe;
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::removal;
-use crate::disk::replace_file::{make_dir, sync_dir};
+use crate::disk::replace_file::{make_dir, remove_durably, sync_dir};
 use crate::error::StorageError;
 use corral_proto::Zxid;
 use std::fs;
@@ -107,15 +107,16 @@ impl History {
             apply_step(&self.files, &self.layout, self.identity, step)?;
         }
 
-        let is_marked = data.is_some() && plan.inventory.snapshot_identity == Some(self.identity);
-        if !is_marked {
-            claim(&*self.files, &snapshot_dir, self.identity)?;
-        }
-
-        match data {
-            Some(restored) if plan.inventory.adopted.is_none() => return Ok(restored),
-            Some(outdated) => drop(outdated),
-            None => self.open_again()?,
+        if let Some(restored) = data {
+            // The plan has accepted these snapshots, so they belong to this history from now on.
+            if plan.inventory.snapshot_identity != Some(self.identity) {
+                claim(&*self.files, &snapshot_dir, self.identity)?;
+            }
+            if plan.inventory.adopted.is_none() {
+                return Ok(restored);
+            }
+        } else {
+            self.open_again()?;
         }
 
         // An adoption or a quarantine has replaced the files that recovery has read.
@@ -179,15 +180,6 @@ fn write_new_identity(files: &dyn Files, layout: &DataLayout, new: Identity) -> 
     remove_durably(files, &layout.data_dir.join(layout::MEMBERSHIP_DIR), identity::FILE)?;
 
     new.write_all(files, &layout.data_dir, &[&layout.log_dir(), &layout.log_home])
-}
-
-fn remove_durably(files: &dyn Files, dir: &Path, name: &str) -> Result<(), StorageError> {
-    let path = dir.join(name);
-    if path.exists() {
-        files.remove(&path).map_err(StorageError::io("delete", &path))?;
-        sync_dir(files, dir)?;
-    }
-    Ok(())
 }
 
 /// Creates a directory if there is none, and checks it with [`check_usable`].

@@ -12,7 +12,7 @@
 
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
-use crate::disk::replace_file::sync_dir;
+use crate::disk::replace_file::remove_durably;
 use crate::error::StorageError;
 use std::fmt;
 use std::path::Path;
@@ -57,11 +57,7 @@ impl Identity {
     /// # Errors
     /// [`StorageError::Io`]; `data_dir` may then have no number.
     pub fn write_all(self, files: &dyn Files, data_dir: &Path, log_dirs: &[&Path]) -> Result<(), StorageError> {
-        let old = data_dir.join(FILE);
-        if old.try_exists().map_err(StorageError::io("check for", &old))? {
-            files.remove(&old).map_err(StorageError::io("delete", &old))?;
-            sync_dir(files, data_dir)?;
-        }
+        remove_durably(files, data_dir, FILE)?;
         log_dirs.iter().chain([&data_dir]).try_for_each(|dir| self.write(files, dir))
     }
 }

@@ -195,8 +195,8 @@ impl History {
 
     /// Recreates the identity files that another program has deleted. The directories must be in place.
     pub fn keep_identity(&self) {
-        let log_dir = self.layout.log_dir();
-        for dir in self.layout.homes().into_iter().chain([log_dir.as_path()]) {
+        let [data_dir, log_home] = self.layout.homes();
+        for dir in [data_dir, log_home, &self.layout.log_dir(), &self.layout.snapshot_dir()] {
             let file = dir.join(identity::FILE);
             // An error here, such as a full disk, is tried again with the next check.
             if matches!(file.try_exists(), Ok(false)) && self.identity.write(&*self.files, dir).is_ok() {
@@ -242,15 +242,19 @@ impl History {
         quarantine::copy(&*self.files, &self.layout)
     }
 
-    /// Opens the directories that have replaced the quarantined ones. The new log directory gets the identity too, because it
-    /// could not be moved to another disk without it.
+    /// Opens the directories that have replaced the quarantined ones. Both get the identity, which lets an operator move
+    /// the log to another disk, and lets a start detect another server's snapshots.
     fn open_again(&mut self) -> Result<(), StorageError> {
+        let snapshot_dir = self.layout.snapshot_dir();
         let log_dir = self.layout.log_dir();
-        if let Err(error) = self.identity.write(&*self.files, &log_dir) {
-            tracing::warn!("{}: {error}; will retry", log_dir.display());
+        for dir in [&snapshot_dir, &log_dir] {
+            if let Err(error) = self.identity.write(&*self.files, dir) {
+                tracing::warn!("{}: {error}; will retry", dir.display());
+            }
         }
+
         self.log = OpenedDir::new(&log_dir)?;
-        self.snapshots = SnapshotDir::new(&self.layout.data_dir, &self.layout.snapshot_dir())?;
+        self.snapshots = SnapshotDir::new(&self.layout.data_dir, &snapshot_dir)?;
         Ok(())
     }
 }

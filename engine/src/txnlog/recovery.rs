@@ -65,7 +65,7 @@ pub struct Recovered {
 
 impl Recovered {
     /// A log without segments, after a snapshot of `from`.
-    pub(crate) fn empty(from: Zxid) -> Recovered {
+    pub fn empty(from: Zxid) -> Recovered {
         Recovered {
             end: Position::START,
             end_crc: 0,

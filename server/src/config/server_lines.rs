@@ -171,10 +171,8 @@ pub(super) fn members(
         bad(setting, why.to_string(), "each participant in one group, and weights above 0")
     })?;
     let has_pending = is_reconfigurable && !mutation::is_on(Mutation::PendingChangesAreForgottenAtStartup);
-    let membership = Membership::new(
-        Arc::new(committed.with_version(merged.version)),
-        merged.pending.clone().filter(|_| has_pending),
-    );
+    let pending = if has_pending { merged.pending.clone() } else { None };
+    let membership = Membership::new(Arc::new(committed.with_version(merged.version)), pending);
     let membership = if merged.is_edited { membership.edited() } else { membership }.replacing(merged.replaces);
     Ok(Some(Members {
         rewritable_file: merged.rewritable_file.clone(),

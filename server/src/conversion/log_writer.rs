@@ -10,7 +10,6 @@ use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
-use corral_engine::txnlog::sync_horizon::SyncHorizon;
 use corral_engine::txnlog::{Log, LogOptions, LogRecord, Recovered, recover_after};
 use corral_proto::{Jute, TxnEntry, Zxid};
 use rand::SeedableRng;
@@ -95,16 +94,9 @@ impl Writer {
         let before = Recovered {
             end: prev.at,
             end_crc: prev.crc,
-            last: after,
             log_last: after,
             next_segment: prev.at.segment + 1,
-            records: 0,
-            used: Vec::new(),
-            extents: Vec::new(),
-            reach: SyncHorizon::default(),
-            unused: Vec::new(),
-            torn: None,
-            covered: Vec::new(),
+            ..Recovered::empty(after)
         };
         Writer::resume(dir, segment_bytes, &before)
     }

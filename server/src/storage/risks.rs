@@ -2,61 +2,65 @@
 //!
 //! **Not here**: the rules ([`corral_engine::disk::stack`]).
 
+use super::directories::nearest_existing;
 use crate::cli::logging::warn_of_settings;
 use crate::config::Config;
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::block_size::BlockSize;
 use corral_engine::disk::stack::{Risk, StorageStack};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The warnings that can be given without opening the log.
 pub fn storage_warnings(config: &Config) -> Vec<String> {
-    let block = config.log.block.unwrap_or(BlockSize::MAX);
-    warnings(config, block, None)
+    warnings(&inspect(config), config.log.block_size(), None)
 }
 
 /// Logs the risks of a server that writes its log in `mode`.
 pub(crate) fn log(config: &Config, mode: &WriteMode) {
-    warn_of_settings(&warnings(config, mode.block, mode.page_bytes()));
+    let directories = inspect(config);
+    warn_of_settings(&warnings(&directories, mode.block, mode.page_bytes()));
 
-    for line in lines(config, StorageStack::uninspected) {
+    for line in lines(&directories, StorageStack::uninspected) {
         tracing::info!("{line}");
     }
 }
 
-fn warnings(config: &Config, block: BlockSize, page_bytes: Option<u64>) -> Vec<String> {
-    let mut warnings = lines(config, StorageStack::risks);
+/// A directory with the storage below it.
+struct Directory {
+    path: PathBuf,
+    stack: StorageStack,
+}
 
-    let [log_dir, ..] = directories(config);
-    if let Some(risk) = stack_below(&log_dir).torn_write_risk(block, page_bytes) {
-        warnings.push(format!("{}: {risk}", log_dir.display()));
+/// The server's directories, the log first. Each may be a mount point or a symbolic link of its own. One that does not
+/// exist yet will be on the storage of its parent.
+fn inspect(config: &Config) -> [Directory; 3] {
+    let paths = [config.log_dir.join(LOG_DIR), config.data_dir.clone(), config.data_dir.join(SNAPSHOT_DIR)];
+    paths.map(|path| Directory { stack: StorageStack::of(nearest_existing(&path)), path })
+}
+
+fn warnings(directories: &[Directory; 3], block: BlockSize, page_bytes: Option<u64>) -> Vec<String> {
+    let mut warnings = lines(directories, StorageStack::risks);
+
+    let [log, ..] = directories;
+    if let Some(risk) = log.stack.torn_write_risk(block, page_bytes) {
+        warnings.push(format!("{}: {risk}", log.path.display()));
     }
     warnings
 }
 
 /// One line for each risk, also if several directories have it.
-fn lines(config: &Config, find: fn(&StorageStack) -> Vec<Risk>) -> Vec<String> {
+fn lines(directories: &[Directory], find: fn(&StorageStack) -> Vec<Risk>) -> Vec<String> {
     let mut seen = Vec::new();
     let mut lines = Vec::new();
 
-    for dir in directories(config) {
-        for risk in find(&stack_below(&dir)) {
+    for directory in directories {
+        for risk in find(&directory.stack) {
             if !seen.contains(&risk) {
-                lines.push(format!("{}: {risk}", dir.display()));
+                lines.push(format!("{}: {risk}", directory.path.display()));
                 seen.push(risk);
             }
         }
     }
     lines
-}
-
-/// Each of them may be a mount point or a symbolic link of its own.
-fn directories(config: &Config) -> [PathBuf; 3] {
-    [config.log_dir.join(LOG_DIR), config.data_dir.clone(), config.data_dir.join(SNAPSHOT_DIR)]
-}
-
-/// A directory that does not exist yet will be on the storage of its parent.
-fn stack_below(dir: &Path) -> StorageStack {
-    StorageStack::of(dir.ancestors().find(|above| above.exists()).unwrap_or(Path::new(".")))
 }

@@ -98,17 +98,26 @@ impl ChosenMode {
 
     fn select(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, ModeError> {
         let log = &config.log;
-        let (mut used, mut is_new, mut failed) = (None, false, None);
+        let mut used = None;
+        let mut is_new = false;
+        let mut failed = None;
         let trial = || {
-            used = Trial::kept_with(log_home, dir, log.block_size()).filter(|_| log.measure);
-            if used.is_none() && log.measure {
+            if !log.measure {
+                return None;
+            }
+            used = Trial::kept_with(log_home, dir, log.block_size());
+            if used.is_none() {
                 match Trial::run_with(dir, log.block_size()) {
-                    Ok(trial) => (used, is_new) = (Some(trial), true),
+                    Ok(trial) => {
+                        used = Some(trial);
+                        is_new = true;
+                    }
                     Err(error) => failed = Some(error.to_string()),
                 }
             }
             used.clone()
         };
+
         let mode = WriteMode::select(dir, log.io.only(), log.sync.only(), log.block, trial)?;
         Ok(ChosenMode { mode, trial: used, is_new, failed })
     }

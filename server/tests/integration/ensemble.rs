@@ -215,6 +215,10 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     assert!(log_text.contains("the leader does not have this server's data"), "{log_text}");
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
     assert!(log_text.contains(aside.to_str().unwrap()) && std::fs::read_dir(aside).unwrap().count() > 0, "{log_text}");
+
+    let identity = |dir: &str| std::fs::read(ensemble.dir(1).join(dir).join("corral-identity")).unwrap();
+    assert_eq!(identity("corral-snapshots"), identity("corral-log"));
+
     // Afterwards it is an ordinary member again.
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/after", b"").unwrap();

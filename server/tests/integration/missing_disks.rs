@@ -399,8 +399,12 @@ fn a_deleted_snapshot_directory_is_made_again() {
     let dirs = Dirs::new();
     let server = dirs.start();
     let snapshots = dirs.data.join("corral-snapshots");
-    fs::remove_dir_all(&snapshots).unwrap();
-    eventually("the directory exists again", || snapshots.exists().then_some(()));
+    let identity = fs::read(snapshots.join("corral-identity")).unwrap();
+    server.paused(|| fs::remove_dir_all(&snapshots).unwrap());
+
+    let recreated = eventually("the directory has an identity", || fs::read(snapshots.join("corral-identity")).ok());
+    assert_eq!(recreated, identity);
+
     let mut client = server.client();
     (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));

@@ -34,7 +34,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const THREADS: usize = 4;
 
 /// The share of the cases in which a loss may be excused.
-const EXCUSED_PERCENT_MAX: usize = 5;
+const EXCUSED_PERCENT_MAX: usize = 3;
 
 /// One in so many pairs gets the slower checks, which all single faults get.
 const THOROUGH_PAIRS: u64 = 16;
