@@ -127,6 +127,7 @@ impl History {
 fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: &Step) -> Result<(), StorageError> {
     match step {
         Step::AcceptLoss(..) | Step::Resynchronize(..) => tracing::error!("{step}"),
+        Step::Seed(_) => tracing::warn!("{step}"),
         Step::RenounceVote => layout.epochs(files, Zxid::ZERO)?.mark_history_lost()?,
         Step::NewIdentity => write_new_identity(&**files, layout, own)?,
         Step::RestoreIdentity { dir, is_corrupt } => match own.write(&**files, dir) {

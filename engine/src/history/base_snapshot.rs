@@ -7,8 +7,9 @@
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::format::Footer;
 use crate::snapshot::{self, reader};
-use crate::txnlog::Recovered;
-use corral_proto::Zxid;
+use crate::txnlog::recovery::follow;
+use crate::txnlog::{LogRecord, Recovered};
+use corral_proto::{TreeDigest, Txn, Zxid};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,14 @@ pub struct Selection {
     pub skipped: Vec<PathBuf>,
     /// Those of them that are corrupt.
     pub corrupt: Vec<Corruption>,
+}
+
+/// The log after a base snapshot.
+#[derive(Debug)]
+pub(super) struct Continuation {
+    pub(super) log: Recovered,
+    /// The base snapshot, if the log shows that it was taken of another tree.
+    pub(super) foreign_base: Option<PathBuf>,
 }
 
 impl Snapshots {
@@ -122,6 +131,53 @@ impl Selection {
         self.base.as_ref().map_or(Zxid::ZERO, |(_, footer)| footer.start)
     }
 
+    /// Passes the transactions after [`Selection::start`] to `each`. Without a `log_dir`, the log counts as empty.
+    pub(super) fn read_log(
+        &self,
+        log_dir: Option<&Path>,
+        mut each: impl FnMut(LogRecord<'_>),
+    ) -> Result<Continuation, StorageError> {
+        let start = self.start();
+        let Some(log_dir) = log_dir else {
+            return Ok(Continuation { log: Recovered::empty(start), foreign_base: None });
+        };
+
+        let end = self.base.as_ref().map(|(_, footer)| footer.end);
+        let mut digest = None;
+        let mut digest_at_end = None;
+        let log = follow(log_dir, start, |_, record| {
+            // A failed request changes nothing, and has no digest.
+            if !matches!(record.entry.txn, Txn::Error(_)) {
+                digest = record.entry.digest;
+            }
+
+            let zxid = record.entry.header.zxid;
+            if Some(zxid) == end {
+                digest_at_end = digest;
+            }
+            if zxid > start {
+                each(record);
+            }
+        });
+
+        let log = log.map_err(|error| self.attribute(error))?;
+        let foreign_base = digest_at_end.and_then(|logged| self.contradicted_base(&log, logged));
+        Ok(Continuation { log, foreign_base })
+    }
+
+    /// Compares the digest in the base snapshot's footer with the one that was `logged` with the same transaction.
+    fn contradicted_base(&self, log: &Recovered, logged: TreeDigest) -> Option<PathBuf> {
+        let (path, footer) = self.base.as_ref()?;
+        let stored = footer.digest?;
+        let was_disabled = stored == TreeDigest::default();
+
+        // A salvaged or imported log may differ from its tree. It ends with a segment, and the server that continues it
+        // logs the digests of its own tree.
+        let ends_segment = log.used.iter().any(|(_, last)| *last == footer.end);
+
+        (stored != logged && !was_disabled && !ends_segment).then(|| path.clone())
+    }
+
     /// Checks that the log in `log_dir`, recovered after [`Selection::start`], reaches every transaction of which the
     /// snapshots are evidence.
     ///
@@ -160,7 +216,7 @@ impl Selection {
     }
 
     /// Attributes a failed replay to the snapshots if all of them are corrupt, because a purged log cannot replace them.
-    pub(super) fn attribute(&self, error: StorageError) -> StorageError {
+    fn attribute(&self, error: StorageError) -> StorageError {
         let (None, Some(newest), StorageError::Corrupt { file, why, .. }) = (&self.base, self.corrupt.first(), &error)
         else {
             return error;

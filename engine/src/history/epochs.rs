@@ -246,7 +246,9 @@ impl Epochs {
     /// # Errors
     /// As for [`Epochs::promise`].
     pub fn mark_standalone(&mut self, last: Zxid) -> Result<(), StorageError> {
-        self.replace(Record { standalone_from: self.standalone_from().or(Some(last)), ..self.record.clone() })
+        // The log is shorter than before if the operator has accepted a loss.
+        let from = self.standalone_from().map_or(last, |earlier| earlier.min(last));
+        self.replace(Record { standalone_from: Some(from), ..self.record.clone() })
     }
 
     /// Returns true if this member has lost its history.
@@ -395,15 +397,16 @@ impl StoredEpochs {
         self.newest()?.standalone_from
     }
 
-    /// A transaction that the history must hold, unless it is being replaced or has since run standalone.
+    /// A transaction that the history must hold, unless it is being replaced.
     pub(super) fn committed(&self) -> Option<Zxid> {
         let record = self.newest()?;
-        if record.is_lost || record.is_incomplete || record.standalone_from.is_some() {
+        if record.is_lost || record.is_incomplete {
             return None;
         }
 
         // Restored data may have the lineage of a later epoch.
-        record.origin.committed_before(record.current)
+        let committed = record.origin.committed_before(record.current)?;
+        Some(record.standalone_from.map_or(committed, |from| committed.min(from)))
     }
 
     /// Checks that no other member than `me` has made the promises.

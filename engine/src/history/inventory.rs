@@ -43,6 +43,8 @@ pub struct Inventory {
     pub epochs: Result<StoredEpochs, Corruption>,
     /// A transaction that was committed when a member's last epoch began. It counts like the mark.
     pub committed: Option<Zxid>,
+    /// Whether a digest mismatch counts as evidence. A server with `digest.enabled=false` clears this.
+    pub trusts_digests: bool,
     /// The writer of the mark has verified the identity of the segments' directory.
     pub(super) is_log_identity_verified: bool,
     /// The identity among the snapshots, if it is there and intact.
@@ -114,6 +116,7 @@ impl Inventory {
             mark,
             committed: epochs.as_ref().ok().and_then(StoredEpochs::committed),
             epochs,
+            trusts_digests: true,
             is_log_identity_verified,
             snapshot_identity: Corruption::catch(Identity::read(&snapshot_dir))?.unwrap_or_default(),
             old_log: old_log(&layout.data_dir, log_dir),
@@ -125,6 +128,12 @@ impl Inventory {
     /// Returns true if a Corral server has stored anything here.
     pub fn has_data(&self) -> bool {
         self.data_dir.has_data() || self.log_home.has_data()
+    }
+
+    /// The snapshots' identity, unless version 0.1 ran last. That does not update the file when it renews the identity.
+    pub(super) fn current_snapshot_identity(&self) -> Option<Identity> {
+        let may_be_outdated = self.mark.is_some() && !self.is_log_identity_verified;
+        if may_be_outdated { None } else { self.snapshot_identity }
     }
 
     /// Returns true if `dataLogDir` is `dataDir`.

@@ -118,6 +118,22 @@ impl History {
         self.layout.epochs(&self.files, last)
     }
 
+    /// Records in the epochs of a former member, if there are any, that it runs standalone from `last` on.
+    ///
+    /// # Errors
+    /// See [`DataLayout::epochs`].
+    pub fn mark_standalone(&self, last: Zxid) -> Result<(), StorageError> {
+        let DataLayout { data_dir, log_home, .. } = &self.layout;
+
+        if Epochs::are_in(data_dir)? {
+            self.epochs(last)?.mark_standalone(last)?;
+        } else if Epochs::are_in(log_home)? {
+            // Restoring the file in `dataDir` would mark an emptied server as a member that has lost its history.
+            Epochs::open(self.files.clone(), log_home, last)?.mark_standalone(last)?;
+        }
+        Ok(())
+    }
+
     /// Large files that a killed server had not finished. Deleting them takes time, so the caller does that.
     pub fn take_unfinished(&mut self) -> Vec<PathBuf> {
         std::mem::take(&mut self.unfinished)

@@ -86,6 +86,14 @@ fn free_name(dir: &Path, why: &str) -> PathBuf {
 
 /// Renames a directory so that its name says why, and creates an empty one in its place.
 fn move_to_quarantine(files: &dyn Files, dir: &Path, why: &str) -> Result<PathBuf, StorageError> {
+    if dir.is_symlink() {
+        tracing::warn!(
+            "{} is a symbolic link, and is replaced by a directory on its parent's disk; move it back to its own disk \
+             at the next restart",
+            dir.display()
+        );
+    }
+
     let quarantined = free_name(dir, why);
     files.rename(dir, &quarantined).map_err(StorageError::io("quarantine", dir))?;
     files.make_dir(dir).map_err(|error| {

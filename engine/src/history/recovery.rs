@@ -4,14 +4,14 @@
 //!
 //! **Not here**: the rules (`start_plan`, `base_snapshot`).
 
-use super::base_snapshot::{Selection, Snapshots};
+use super::base_snapshot::{Continuation, Selection, Snapshots};
 use super::refusal::Refusal;
 use super::restore::{self, Progress, Restored};
 use super::start_plan::{Contents, StartPlan, Step};
 use crate::coverage::Probe;
 use crate::error::{Corruption, StorageError};
-use crate::txnlog::{Recovered, recover_after};
-use std::path::Path;
+use crate::txnlog::Recovered;
+use std::path::{Path, PathBuf};
 
 /// A plan that has passed both phases, with the data that the server starts from.
 #[derive(Debug)]
@@ -75,23 +75,25 @@ impl StartPlan {
         (log_dir.exists && self.inventory.adopted.is_none()).then_some(&log_dir.path)
     }
 
-    fn verify_files(&self) -> Result<Verified, StorageError> {
+    fn verify_files(&self) -> Result<(Verified, Option<PathBuf>), StorageError> {
         let snapshots = self.snapshots();
         let selection = snapshots.select(|_, path| snapshots.verify(path).map(Some))?;
 
-        let recovered = match self.log() {
-            Some(log) => recover_after(log, selection.start(), |_| ()).map_err(|error| selection.attribute(error))?,
-            None => Recovered::empty(selection.start()),
-        };
+        let Continuation { log: recovered, foreign_base } = selection.read_log(self.log(), |_| ())?;
         selection.check_log(&self.inventory.log_dir.path, &recovered)?;
-        Ok(Verified { selection, recovered })
+        Ok((Verified { selection, recovered }, foreign_base))
     }
 
     fn conclude<T>(
         self,
-        data: Result<T, Corruption>,
+        data: Result<(T, Option<PathBuf>), Corruption>,
         describe: fn(&T) -> Contents<'_>,
     ) -> Result<Recovery<T>, Refusal> {
+        if let Ok((_, Some(foreign_base))) = &data {
+            self.check_foreign_base(foreign_base)?;
+        }
+
+        let data = data.map(|(data, _)| data);
         let contents = data.as_ref().map(describe).map_err(Corruption::clone);
         Probe::LogEndMissing.hit_if(contents.as_ref().is_ok_and(|found| self.missing_end(found.log.last).is_some()));
 

@@ -50,6 +50,8 @@ pub enum Reason {
     ForeignLog { data_dir: PathBuf },
     #[error("these snapshots belong to another log")]
     ForeignSnapshots,
+    #[error("the digest of this snapshot differs from the log's, so one of them comes from another server")]
+    DigestMismatch,
     #[error("this file was written for another log, so either it or the log comes from another server")]
     ForeignMark,
     #[error("{why}, and there is no copy of it. The file only records which data and log directories belong together")]
@@ -170,9 +172,13 @@ impl Reason {
                 identity::FILE
             ),
             Reason::ForeignSnapshots => format!(
-                "Put the right directory back; if you have copied this one here together with its log, delete its file {}",
+                "Put the right directory back; if this one was copied together with its log, or from a member of the \
+                 same ensemble, delete its file {}",
                 identity::FILE
             ),
+            Reason::DigestMismatch => {
+                "Move the foreign files away; to serve the mixed data anyway, set digest.enabled=false".to_owned()
+            }
             Reason::ForeignMark => {
                 "Put this server's own files back; if the log and the snapshots belong together, delete the file"
                     .to_owned()

@@ -5,7 +5,7 @@
 //! **Not here**: which snapshot is loaded, and how far the log must reach ([`super::base_snapshot`]); what may be
 //! deleted ([`super::retention`]).
 
-use super::base_snapshot::Snapshots;
+use super::base_snapshot::{Continuation, Selection, Snapshots};
 use crate::coverage::Probe;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::reader::{self, ReadProgress};
@@ -75,16 +75,18 @@ pub fn restore(
     seed: u64,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<Restored, StorageError> {
-    restore_from(&Snapshots::list(snapshots)?, Some(log), seed, progress)
+    let (restored, _) = restore_from(&Snapshots::list(snapshots)?, Some(log), seed, progress)?;
+    Ok(restored)
 }
 
-/// Like [`restore`]. Without a `log`, the result is that of an empty one.
+/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns the snapshot if it is
+/// [foreign](Continuation::foreign_base).
 pub(super) fn restore_from(
     snapshots: &Snapshots,
     log: Option<&Path>,
     seed: u64,
     mut progress: impl FnMut(Progress<'_>),
-) -> Result<Restored, StorageError> {
+) -> Result<(Restored, Option<PathBuf>), StorageError> {
     let mut loaded = None;
     let selection = snapshots.select(|_, path| {
         progress(Progress::Snapshot(path, ReadProgress::default()));
@@ -95,10 +97,9 @@ pub(super) fn restore_from(
     Probe::CorruptSnapshotSkipped.hit_if(!selection.corrupt.is_empty());
 
     let mut tree = loaded.unwrap_or_else(|| Tree::new(seed));
-    let (recovered, newest) = match log {
-        Some(log) => replay(log, &mut tree, |replayed| progress(Progress::Replayed(replayed)))
-            .map_err(|error| selection.attribute(error))?,
-        None => (Recovered::empty(selection.start()), Vec::new()),
+    let (Continuation { log: recovered, foreign_base }, newest) = match log {
+        Some(log) => replay(&selection, log, &mut tree, |replayed| progress(Progress::Replayed(replayed)))?,
+        None => (selection.read_log(None, |_| ())?, Vec::new()),
     };
     Probe::TornTail.hit_if(recovered.torn.is_some());
     Probe::CoveredCorruptionSkipped.hit_if(!recovered.covered.is_empty());
@@ -112,7 +113,7 @@ pub(super) fn restore_from(
         let file = snapshot.map_or_else(|| log_dir.to_owned(), |(path, _)| path);
         return Err(StorageError::Corrupt { file, offset: 0, why: partial.to_string() });
     }
-    Ok(Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest })
+    Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, foreign_base))
 }
 
 /// How far the reader thread may be ahead of the replay: bytes of a piece, and number of pieces.
@@ -121,14 +122,18 @@ const AHEAD: (usize, usize) = (256 << 10, 8);
 /// The newest applied transactions, encoded.
 type Newest = Vec<(Zxid, Vec<u8>)>;
 
-/// Replays the log after the last transaction in the tree. Another thread reads and checks the log meanwhile.
-fn replay(log: &Path, tree: &mut Tree, mut progress: impl FnMut(u64)) -> Result<(Recovered, Newest), StorageError> {
-    let from = tree.last_applied();
+/// Replays the log onto the tree of the base snapshot. Another thread reads and checks the log meanwhile.
+fn replay(
+    selection: &Selection,
+    log: &Path,
+    tree: &mut Tree,
+    mut progress: impl FnMut(u64),
+) -> Result<(Continuation, Newest), StorageError> {
     std::thread::scope(|scope| {
         let (ahead, pieces) = bounded::<TxnChunk>(AHEAD.1);
         let read = move || {
             let mut piece = TxnChunk::default();
-            let recovered = recover_after(log, from, |record| {
+            let recovered = selection.read_log(Some(log), |record| {
                 piece.bytes.extend_from_slice(record.bytes);
                 piece.ends.push(piece.bytes.len());
                 if piece.bytes.len() >= AHEAD.0 {

@@ -40,6 +40,8 @@ pub enum Step {
     AcceptLoss(PathBuf, Loss),
     /// Reports a loss in this directory that a leader can make good.
     Resynchronize(PathBuf, Loss),
+    /// Reports that a new server starts from a copied snapshot of this zxid, without the log that followed it.
+    Seed(Zxid),
     /// Records that this member no longer knows what it has acknowledged.
     RenounceVote,
     /// Gives the history a new identity. `log.acceptLoss` names the old one, so it cannot accept a second loss.
@@ -251,15 +253,28 @@ impl StartPlan {
     }
 
     /// Checks that the snapshots belong to the history `own`.
-    fn check_snapshots(&self, own: Option<Identity>) -> Result<(), Refusal> {
-        let Inventory { snapshot_identity, mark, is_log_identity_verified, .. } = self.inventory;
+    fn check_snapshots(&mut self, own: Option<Identity>) -> Result<(), Refusal> {
+        let Some(found) = self.inventory.current_snapshot_identity() else { return Ok(()) };
 
-        // Version 0.1 does not update this file when it renews the identity.
-        let may_be_outdated = mark.is_some() && !is_log_identity_verified;
-        if own.zip(snapshot_identity).is_some_and(|(own, found)| own != found) && !may_be_outdated {
+        if own.is_some_and(|own| own != found) {
             return Err(Reason::ForeignSnapshots.at(self.layout.snapshot_dir()));
         }
+        if own.is_none()
+            && !self.inventory.log_dir.has_segments()
+            && let Some(newest) = self.newest_snapshot()
+        {
+            self.steps.push(Step::Seed(newest));
+        }
         Ok(())
+    }
+
+    /// Judges a base snapshot that was taken of another tree than the log's. A member that is not a quorum by itself
+    /// compares digests with its leader, and resynchronizes if they differ.
+    pub(super) fn check_foreign_base(&self, snapshot: &Path) -> Result<(), Refusal> {
+        if self.layout.has_others || !self.inventory.trusts_digests {
+            return Ok(());
+        }
+        Err(Reason::DigestMismatch.at(snapshot))
     }
 
     /// Plans to go on without a volume, if the operator has accepted that.
@@ -411,11 +426,13 @@ pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Ide
     }
 
     // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once verified.
-    if inventory.is_log_identity_verified && log == data {
+    // Both the mark and the snapshots' identity are written after that.
+    let has_own_snapshots = data.is_some() && inventory.current_snapshot_identity() == data;
+    if (inventory.is_log_identity_verified || has_own_snapshots) && log == data {
         if log_dir.identity().is_some_and(|found| Some(found) != data) {
             return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
         }
-        if marked != data {
+        if marked.is_some() && marked != data {
             return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
         }
     }
@@ -434,6 +451,11 @@ impl fmt::Display for Step {
             Step::Resynchronize(dir, loss) => {
                 write!(f, "{}: {loss}{} This server {NO_VOTE}", dir.display(), loss.full_stop())
             }
+            Step::Seed(zxid) => write!(
+                f,
+                "the snapshots are here without their log, so any writes that their server acknowledged after {zxid} \
+                 are missing"
+            ),
             Step::RenounceVote => write!(f, "the member has lost its history, and {NO_VOTE}"),
             Step::NewIdentity => write!(f, "the data gets a new identity"),
             Step::RestoreIdentity { dir, is_corrupt } => {

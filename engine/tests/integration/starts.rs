@@ -457,3 +457,45 @@ fn snapshots_of_another_history_are_refused_except_after_a_downgrade() {
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
     assert_eq!(Identity::read(&layout.snapshot_dir()).unwrap(), Some(Identity(7)));
 }
+
+#[test]
+fn without_a_mark_the_snapshots_reveal_a_foreign_log() {
+    let home = member_with_snapshot();
+    let layout = layout(home.path());
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+
+    let refused = start(real(), layout).unwrap_err().to_string();
+    assert!(refused.contains("this log belongs to other data than"), "{refused}");
+}
+
+/// A former member whose epochs prove a fifth transaction, which its log lacks.
+fn rolled_back_after_a_standalone_start() -> TempDir {
+    let home = member_with_snapshot();
+    let mut epochs = layout(home.path()).epochs(&real(), Zxid(4)).unwrap();
+    epochs.set_identity("none", Origin { cluster_id: None, lineage: "- 2:abc:5".to_owned() }).unwrap();
+    epochs.mark_standalone(Zxid(5)).unwrap();
+    home
+}
+
+#[test]
+fn a_standalone_start_keeps_the_evidence_of_the_epochs() {
+    let home = rolled_back_after_a_standalone_start();
+
+    let refused = start(real(), standalone(home.path())).unwrap_err().to_string();
+    assert!(refused.contains("previously reached 0x5"), "{refused}");
+    assert_eq!(start(real(), layout(home.path())).unwrap(), (Zxid::ZERO, true));
+}
+
+#[test]
+fn a_loss_that_only_the_copy_of_the_epochs_proves_is_accepted_once() {
+    let home = rolled_back_after_a_standalone_start();
+    let layout = standalone(home.path());
+    fs::remove_file(layout.data_dir.join("epochs")).unwrap();
+
+    let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout.clone() };
+    let mut history = History::open(real(), accepting, Identity(8)).unwrap();
+    let last = history.restore(1, |_| ()).unwrap().recovered.last;
+    history.mark_standalone(last).unwrap();
+
+    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
+}

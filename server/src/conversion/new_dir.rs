@@ -158,6 +158,7 @@ impl NewServer {
         }
         let dir = self.dirs[0].path.join(SNAPSHOT_DIR);
         make_dir(&RealFiles, &dir)?;
+        self.identity.write(&RealFiles, &dir)?;
         let options = SnapshotOptions { files: real(), dir, compression: Compression::Zstd, rate_limit: 0 };
         let tree = RwLock::new(std::mem::replace(&mut self.tree, Tree::new(0)));
         let taken = take(&options, &tree, now_ms(), &AtomicBool::new(false));

@@ -220,9 +220,7 @@ fn open_epochs(config: &Config, history: &History, last: Zxid) -> Result<Option<
         return history.epochs(last).map(Some);
     }
 
-    if Epochs::are_in(&config.data_dir)?
-        && let Err(error) = history.epochs(last).and_then(|mut epochs| epochs.mark_standalone(last))
-    {
+    if let Err(error) = history.mark_standalone(last) {
         tracing::warn!("cannot record that this member's data runs standalone: {error}");
     }
     Ok(None)

@@ -43,8 +43,10 @@ pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config
         Conversion::Finish(interrupted) => return Ok(Decision::Finish(interrupted)),
         Conversion::Import => plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?,
         Conversion::Nothing => {
-            // An unsynced log may lose its end, which is also why it has no high-water mark.
             let mut evidence = inventory.clone();
+            evidence.trusts_digests = config.rules.digests;
+
+            // An unsynced log may lose its end, which is also why it has no high-water mark.
             if config.log.sync.only() == Some(LogSync::None) {
                 evidence.committed = None;
             }

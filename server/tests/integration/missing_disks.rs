@@ -1,10 +1,13 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
+use corral_engine::disk::files::real;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::restore;
 use corral_engine::snapshot;
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_testkit::ensemble::three_members;
 use corral_testkit::{Server, connect, create, eventually, get, run_to_end, temp_dir};
 use std::fs;
@@ -409,4 +412,47 @@ fn a_deleted_snapshot_directory_is_made_again() {
     (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
     assert!(server.log_text().contains("was deleted; recreating it"));
+}
+
+/// Regression: the server served a mix of both trees, and then purged its own snapshots and log.
+#[test]
+fn a_snapshot_file_of_another_server_is_refused() {
+    let other = Dirs::new();
+    other.fill();
+    let (_, foreign) = snapshot::list(&other.data.join("corral-snapshots")).unwrap().remove(0);
+
+    let dirs = Dirs::new();
+    let server = dirs.start_with(&["snapCount=100000", "preAllocSize=8192"]);
+    let mut client = server.client();
+    for number in 0..400 {
+        create(&mut client, &format!("/own{number}"), b"").unwrap();
+    }
+    server.kill();
+
+    let copy = dirs.data.join("corral-snapshots").join(foreign.file_name().unwrap());
+    fs::copy(foreign, &copy).unwrap();
+    dirs.refuses(&[copy.to_str().unwrap(), "the digest of this snapshot differs"]);
+    dirs.start_with(&["snapCount=100000", "digest.enabled=false"]).kill();
+
+    fs::remove_file(copy).unwrap();
+    assert!(get(&mut dirs.start().client(), "/own0").is_some());
+}
+
+#[test]
+fn a_server_that_is_seeded_with_snapshots_warns_of_the_missing_log() {
+    let source = Dirs::new();
+    source.fill();
+
+    let seeded = Dirs::new();
+    fs::create_dir(&seeded.data).unwrap();
+    let restored = restore(&source.data.join("corral-snapshots"), &source.log.join("corral-log"), 1, |_| ()).unwrap();
+    let dir = seeded.data.join("corral-snapshots");
+    fs::rename(source.data.join("corral-snapshots"), &dir).unwrap();
+
+    // The server's own snapshots may be fuzzy, and those cannot be loaded without their log.
+    let options = SnapshotOptions { files: real(), dir, compression: Compression::None, rate_limit: 0 };
+    take(&options, &restored.tree.into(), 0, &false.into()).unwrap();
+
+    let server = seeded.start();
+    eventually("the server warns", || server.log_text().contains("snapshots are here without their log").then_some(()));
 }

@@ -80,7 +80,7 @@ fn check(scope: Scope) {
     assert_eq!(counts.get(&Outcome::Failed), None, "each failure is printed with the variables that repeat it");
 
     if campaign.only.is_none() {
-        let excused = counts.iter().filter(|(outcome, _)| matches!(outcome, Outcome::Excused(_)));
+        let excused = counts.iter().filter(|(outcome, _)| matches!(outcome, Outcome::Excused));
         let excused: usize = excused.map(|(_, count)| count).sum();
         assert!(excused * 100 <= total * EXCUSED_PERCENT_MAX, "{excused} losses are excused");
 
@@ -164,7 +164,7 @@ impl Campaign {
             case.violations.push(format!("durability: an intact directory is {outcome:?}"));
         }
 
-        if matches!(outcome, Outcome::Excused(_)) {
+        if matches!(outcome, Outcome::Excused) {
             println!("{name}: {outcome:?}");
         }
         for violation in &case.violations {

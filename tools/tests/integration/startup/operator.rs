@@ -16,6 +16,9 @@ pub(super) fn follow(base: &Base, message: &str) -> Result<Option<String>, Strin
     if let Some(identity) = between(message, "set log.acceptLoss=", "\n") {
         return Ok(Some(format!("log.acceptLoss={identity}")));
     }
+    if message.contains("set digest.enabled=false") {
+        return Ok(Some("digest.enabled=false".to_owned()));
+    }
     if message.contains("`corral-tool log repair`") && repair(host) {
         return Ok(None);
     }

@@ -7,24 +7,8 @@ use super::host::{between, hex};
 use super::image::{Image, find, name};
 use std::path::Path;
 
-/// Why a server may start without acknowledged writes. `engine/README.md` describes these limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Excuse {
-    /// No file that knew of the writes remains.
-    NoEvidence,
-    /// The log is another server's, and there is no high-water mark. Version 0.1 can leave a directory like that after a
-    /// deliberate copy, so the server only warns.
-    CopiedLog,
-}
-
 /// Judges a server that has started on `image` without the writes `lost`. The error is the proof that it has missed.
-pub(super) fn excuse(
-    base: &Base,
-    image: &Image,
-    lost: &[&Write],
-    last_zxid: i64,
-    output: &str,
-) -> Result<Excuse, String> {
+pub(super) fn excuse(base: &Base, image: &Image, lost: &[&Write], last_zxid: i64) -> Result<(), String> {
     let is_in = |source: &Image, path: &Path| image.file(path).is_some() && source.file(path) == image.file(path);
     let is_own = |path: &Path| [&base.current, &base.recent, &base.old].iter().any(|own| is_in(own, path));
     let is_foreign = |path: &Path| is_in(&base.other, path);
@@ -49,9 +33,6 @@ pub(super) fn excuse(
         return Err("the snapshots have another server's identity".to_owned());
     }
     if has_own_identity && is_foreign(&log.join("corral-identity")) {
-        if !is_own(mark) && !is_foreign(mark) && output.contains("this log was copied from another server") {
-            return Ok(Excuse::CopiedLog);
-        }
         return Err("the log has another server's identity".to_owned());
     }
 
@@ -74,7 +55,7 @@ pub(super) fn excuse(
     if has_later_epoch {
         return Err("the member's last epoch began later".to_owned());
     }
-    Ok(Excuse::NoEvidence)
+    Ok(())
 }
 
 /// The last transaction before the newest epoch in an epochs file.

@@ -4,7 +4,7 @@ use super::base::{Base, Write};
 use super::host::{Running, State};
 use super::image::Image;
 use super::operator;
-use super::oracle::{self, Excuse};
+use super::oracle;
 use corral_testkit::output::Run;
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub(super) enum Outcome {
     Refused,
     Abstained,
     Resynchronized,
-    Excused(Excuse),
+    Excused,
     Failed,
 }
 
@@ -80,16 +80,16 @@ impl Case<'_> {
 
     fn check_refused(&mut self, mut message: String, mut before: Image) -> Result<Outcome, String> {
         let host = &self.base.host;
-        let mut setting = None;
+        let mut settings = Vec::new();
         let mut followed = String::new();
 
         for _ in 0..REMEDIES_MAX {
             self.check_unchanged(&before, &format!("the refusal {message:?}"));
-            setting = operator::follow(self.base, &message).map_err(|why| format!("remedy: {why}"))?.or(setting);
+            settings.extend(operator::follow(self.base, &message).map_err(|why| format!("remedy: {why}"))?);
             followed += &message;
 
             before = host.image();
-            match host.start(setting.as_deref().as_slice()) {
+            match host.start(&Vec::from_iter(settings.iter().map(String::as_str))) {
                 Ok(_) => return Ok(Outcome::Refused),
                 Err(next) => message = next,
             }
@@ -110,15 +110,15 @@ impl Case<'_> {
 
         // Nothing of this server remains, so it may also have imported unrelated data.
         if ["corral", "epochs", "log-", "snapshot-"].iter().all(|prefix| image.files(prefix).next().is_none()) {
-            return Ok(Outcome::Excused(oracle::Excuse::NoEvidence));
+            return Ok(Outcome::Excused);
         }
 
         let lost = if self.base.peers.is_empty() { self.not_served(&server) } else { self.not_in_vote(state)? };
         if lost.is_empty() {
             return Ok(Outcome::Complete);
         }
-        oracle::excuse(self.base, image, &lost, state.last_zxid, &output)
-            .map(Outcome::Excused)
+        oracle::excuse(self.base, image, &lost, state.last_zxid)
+            .map(|()| Outcome::Excused)
             .map_err(|proof| format!("durability: {} writes are missing, although {proof}: {output:?}", lost.len()))
     }
 
