@@ -14,8 +14,11 @@ pub mod coverage;
 pub mod error;
 pub mod histogram;
 pub mod mutation;
+#[doc(hidden)]
+pub mod yielding;
 
 mod chunk;
+mod compressor;
 mod deprecated;
 pub mod disk;
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Reads whole files in the background: bypassing the page cache, and at a bounded rate.
+//! Reads whole files in the background: bypassing the page cache, at a bounded rate, and yielding the CPU.
 //!
 //! Direct reads return what is on the device and do not pollute the cache. Where the file system refuses them, the
 //! pages are dropped from the cache after each read.
@@ -10,6 +10,7 @@
 use super::aligned::AlignedBuf;
 use super::pace::Pace;
 use super::round_up;
+use crate::yielding::Yielder;
 use rustix::fs::{Advice, fadvise};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
@@ -25,13 +26,14 @@ const CHUNK: usize = 128 << 10;
 /// A series of files that are read one after the other, and the way to stop it.
 pub struct Series {
     pace: Pace,
+    yielder: Yielder,
     cancel: Arc<AtomicBool>,
 }
 
 impl Series {
     /// Reads at most `limit` bytes per second (0: no limit), until `cancel` is set.
     pub fn new(limit: u64, cancel: Arc<AtomicBool>) -> Series {
-        Series { pace: Pace::new(limit), cancel }
+        Series { pace: Pace::new(limit), yielder: Yielder::default(), cancel }
     }
 
     /// Returns true if the reads must stop.
@@ -119,6 +121,7 @@ impl<'a> ColdFile<'a> {
 
 impl Read for ColdFile<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.series.yielder.yield_if_due();
         if self.rest.is_empty() && self.at < self.len {
             self.fill()?;
         }

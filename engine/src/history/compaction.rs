@@ -16,6 +16,8 @@ use crate::error::StorageError;
 use crate::txnlog::compacted::{CHUNK, Header, SegmentFile, SegmentStream};
 use crate::txnlog::format::{FIRST_BATCH, SegmentHeader};
 use crate::txnlog::segment::{SEGMENT_BYTES_MAX, parse_name};
+use crate::compressor::Compressor;
+use crate::yielding::Yielder;
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -96,14 +98,17 @@ fn write(
     to: &Path,
     original: &Metadata,
 ) -> io::Result<(u32, u32)> {
-    let (file, mut compressor) = (files.create(to, false)?, zstd::bulk::Compressor::new(1)?);
+    let file = files.create(to, false)?;
+    let mut compressor = Compressor::default();
+    let mut yielder = Yielder::default();
+
     let (mut head, mut bytes) = (header.encode().to_vec(), Vec::new());
     let (mut at, mut synced, mut checksum) = (header.first_chunk(), 0, 0);
     for chunk in 0..header.chunks() {
         bytes.resize(header.chunk_len(chunk), 0);
         segment.read_exact(&mut bytes)?;
         checksum = crc32c::crc32c_append(checksum, &bytes);
-        let packed = compressor.compress(&bytes)?;
+        let packed = compressor.compress(&bytes, &mut yielder)?;
         files.write(&file, &packed, at.into())?;
         head.extend(at.to_be_bytes());
         at += packed.len() as u32;

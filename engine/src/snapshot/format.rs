@@ -161,7 +161,7 @@ pub struct BlockHeader {
 
 const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
-/// A block is written when its payload has this many bytes or more.
+/// A block is written at the latest when its payload has this many bytes.
 pub const BLOCK_BYTES: usize = 1 << 20;
 
 /// Upper bound for a block in bytes: a full payload and one more record. A node has at most 2 GiB, like every value in

@@ -5,6 +5,7 @@ use super::writer::{SnapshotOptions, take, write_when_durable};
 use super::{file_name, list, reader};
 use crate::error::StorageError;
 use crate::tree::Tree;
+use crate::tree::image::SiblingWalk;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
@@ -194,4 +195,24 @@ fn no_snapshot_begins_on_a_tentative_tree() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     tree.write().set_tentative(false);
     assert!(take(&options, &tree, 1, &cancel).unwrap().is_some());
+}
+
+/// Regression: the walk never ended while clients created nodes faster than it passed them.
+#[test]
+fn a_walk_ends_although_the_tree_grows_faster() {
+    let mut tree = grown(1000);
+    let mut walk = SiblingWalk::new(&tree);
+    let mut steps = 0;
+
+    while walk.step(&tree, 10, |_, _| true) {
+        steps += 1;
+        assert!(steps < 120);
+
+        for _ in 0..20 {
+            let zxid = tree.last_applied().0 + 1;
+            let path = format!("/later{zxid}");
+            let create = CreateTxn { path: &path, data: None, acl: AclList::OPEN, ephemeral: false, parent_cversion: -1 };
+            apply(&mut tree, zxid, Txn::Create(create));
+        }
+    }
 }

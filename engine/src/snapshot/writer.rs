@@ -1,9 +1,9 @@
 //! Takes a snapshot while the tree is in use.
 //!
 //! The walk holds the tree's read lock for a few nodes at a time, so a writer never waits longer than that.
-//! Checksums, compression and writing happen without the lock. Changes made meanwhile are not tracked: the
-//! replay of the log makes up for them. Writes bypass the page cache where the file system allows it. So the
-//! one sync at the end has no backlog to flush in a burst.
+//! Checksums, compression, writing and [yielding](crate::yielding) happen without the lock. Changes made meanwhile are
+//! not tracked: the replay of the log makes up for them. Writes bypass the page cache where the file system allows it.
+//! So the one sync at the end has no backlog to flush in a burst.
 //!
 //! **Invariants**: a file gets its final name only after its contents are durable; a cancelled or failed
 //! snapshot leaves no file; no snapshot begins on a tentative tree, because the zxid in its name counts as committed.
@@ -24,6 +24,8 @@ use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
+use crate::compressor::Compressor;
+use crate::yielding::Yielder;
 use bytes::BufMut;
 use corral_proto::{TreeDigest, Zxid};
 use parking_lot::RwLock;
@@ -112,7 +114,7 @@ pub fn write_when_durable(
             payload.put_i64(id.0);
             payload.put_i32(*timeout_ms);
             count += 1;
-            if payload.len() >= BLOCK_BYTES {
+            if payload.len() >= out.block_bytes() {
                 out.block(Kind::Sessions, std::mem::take(&mut count), &mut payload)?;
             }
         }
@@ -172,7 +174,9 @@ fn walk(
         });
         let end = (tree.last_applied(), tree.digest());
         drop(tree);
-        if payload.len() >= BLOCK_BYTES || !has_more {
+        out.yielder.yield_if_due();
+
+        if payload.len() >= out.block_bytes() || !has_more {
             out.block(Kind::Nodes, std::mem::take(&mut count), payload)?;
         }
         if !has_more {
@@ -193,6 +197,8 @@ struct BlockWriter {
     written: u64,
     raw_bytes: u64,
     pace: Pace,
+    compressor: Compressor,
+    yielder: Yielder,
 }
 
 impl BlockWriter {
@@ -215,9 +221,20 @@ impl BlockWriter {
             written: 0,
             raw_bytes: 0,
             pace: Pace::new(rate_limit),
+            compressor: Compressor::default(),
+            yielder: Yielder::default(),
         };
         writer.put(&bytes)?;
         Ok(writer)
+    }
+
+    /// The size of the payload at which a block is written. An LZ4 block is compressed in one step, so it is only as
+    /// large as LZ4's window.
+    fn block_bytes(&self) -> usize {
+        match self.compression {
+            Compression::None | Compression::Zstd => BLOCK_BYTES,
+            Compression::Lz4 => 64 << 10,
+        }
     }
 
     /// Writes `payload` as one block and clears it.
@@ -226,7 +243,7 @@ impl BlockWriter {
         let stored = match self.compression {
             Compression::None => &payload[..],
             Compression::Zstd => {
-                let result = zstd::bulk::compress(payload, 1);
+                let result = self.compressor.compress(payload, &mut self.yielder);
                 compressed = result.map_err(StorageError::io("compress the snapshot", &self.path))?;
                 &compressed
             }

@@ -176,6 +176,9 @@ impl Tree {
 #[derive(Debug)]
 pub struct SiblingWalk {
     next_slot: u32,
+    /// The number of slots when the walk began. The replay creates the nodes in later slots, so the walk need not
+    /// chase a growing tree.
+    end_slot: usize,
     /// The newer sibling of the node that was passed last. If that was deleted since, any node in its slot will do.
     sibling: NodeId,
     passed: Vec<u64>,
@@ -185,8 +188,9 @@ pub struct SiblingWalk {
 impl SiblingWalk {
     /// Begins at the root.
     pub fn new(tree: &Tree) -> SiblingWalk {
-        let passed = vec![0; tree.nodes.slots().div_ceil(64)];
-        SiblingWalk { next_slot: 0, sibling: NodeId::NONE, passed, path: String::new() }
+        let end_slot = tree.nodes.slots();
+        let passed = vec![0; end_slot.div_ceil(64)];
+        SiblingWalk { next_slot: 0, end_slot, sibling: NodeId::NONE, passed, path: String::new() }
     }
 
     /// Passes nodes to `each`, until `limit` nodes were passed or `each` returns false. Returns false at the end of the walk. Like
@@ -197,7 +201,7 @@ impl SiblingWalk {
             work_left -= 1;
             let mut id = std::mem::replace(&mut self.sibling, NodeId::NONE);
             if self.mark(id) != Some(true) {
-                if self.next_slot as usize >= tree.nodes.slots() {
+                if self.next_slot as usize >= self.end_slot {
                     return false;
                 }
                 id = NodeId(self.next_slot);

@@ -216,6 +216,12 @@ impl Tree {
         self.nodes.name_cache_bytes()
     }
 
+    /// Evicts cached names that nobody has listed for several calls. A call does a bounded amount of work, and should
+    /// come about once a second.
+    pub fn sweep_name_cache(&mut self) {
+        self.nodes.sweep_name_cache();
+    }
+
     /// The size in bytes of an uncompressed snapshot of the nodes.
     pub fn snapshot_bytes(&self) -> u64 {
         self.bytes() + self.len() as u64 * RECORD_OVERHEAD

@@ -1,10 +1,11 @@
 //! Keeps the encoded names of a node's children in one buffer, so that a getChildren is a copy instead of two cache misses per child.
 //!
 //! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until so many have
-//! come without a read that another walk is cheaper. So a directory that nobody lists costs neither memory nor time.
+//! come without a read that another walk is cheaper. A periodic sweep evicts buffers that are neither read nor updated.
+//! So a directory that nobody lists costs neither memory nor time.
 //!
 //! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as its names,
-//! which take at most [`BYTES_MAX`].
+//! which take at most [`BYTES_MAX`]. All buffers together take at most [`TOTAL_BYTES_MAX`].
 //!
 //! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
 
@@ -20,6 +21,14 @@ const CHILDREN_MIN: usize = 8;
 const BYTES_MAX: usize = 64 << 10;
 /// A buffer is dropped after this many updates without a read. They take about as long as a walk.
 const UNREAD_UPDATES_MAX: u8 = 48;
+/// While the cache is full, further directories are walked for each list.
+const TOTAL_BYTES_MAX: usize = 256 << 20;
+/// A buffer is evicted when the sweep has passed it this often without a read.
+const UNREAD_SWEEPS_MAX: u8 = 8;
+/// One step of the sweep looks at this many pages, and ends early after [`SWEPT_BUFFERS`].
+const SWEPT_PAGES: usize = 256;
+/// Freeing this many buffers takes about 0.1 ms.
+const SWEPT_BUFFERS: usize = 1024;
 /// The entries that are allocated together.
 const PAGE: usize = 64;
 /// The hardware prefetcher takes over after this many bytes.
@@ -32,13 +41,14 @@ struct Names {
     buffer: Box<[u8]>,
     start: u32,
     unread_updates: AtomicU8,
+    unread_sweeps: AtomicU8,
 }
 
 impl Names {
     fn new(headroom: usize, encoded: &[u8]) -> Names {
         let mut buffer = vec![0; headroom + encoded.len()].into_boxed_slice();
         buffer[headroom..].copy_from_slice(encoded);
-        Names { buffer, start: headroom as u32, unread_updates: AtomicU8::new(0) }
+        Names { buffer, start: headroom as u32, unread_updates: AtomicU8::new(0), unread_sweeps: AtomicU8::new(0) }
     }
 
     fn encoded(&self) -> &[u8] {
@@ -75,6 +85,8 @@ pub(super) struct NameCache {
     pages: Vec<OnceLock<Page>>,
     /// The size of all buffers.
     bytes: AtomicUsize,
+    /// The page at which the sweep continues.
+    next_page: usize,
 }
 
 impl NameCache {
@@ -95,8 +107,10 @@ impl NameCache {
     pub(super) fn get(&self, parent: RareId) -> Option<&[u8]> {
         let names = self.entry(parent)?.get()?;
         // A store in every read would take the cache line away from the other readers.
-        if names.unread_updates.load(Relaxed) > 0 {
-            names.unread_updates.store(0, Relaxed);
+        for unread in [&names.unread_updates, &names.unread_sweeps] {
+            if unread.load(Relaxed) > 0 {
+                unread.store(0, Relaxed);
+            }
         }
         Some(names.encoded())
     }
@@ -110,13 +124,52 @@ impl NameCache {
 
     /// Keeps the result of a walk over `count` children, if that is worthwhile.
     pub(super) fn fill(&self, RareId(parent): RareId, count: usize, encoded: &[u8]) {
-        if count >= CHILDREN_MIN && encoded.len() <= BYTES_MAX {
-            let page = self.pages[parent as usize / PAGE].get_or_init(|| Box::new([const { OnceLock::new() }; PAGE]));
-            page[parent as usize % PAGE].get_or_init(|| {
-                self.bytes.fetch_add(encoded.len(), Relaxed);
-                Names::new(0, encoded)
-            });
+        if count < CHILDREN_MIN || encoded.len() > BYTES_MAX {
+            return;
         }
+
+        let reserve = |bytes: usize| (bytes + encoded.len() <= TOTAL_BYTES_MAX).then_some(bytes + encoded.len());
+        if self.bytes.fetch_update(Relaxed, Relaxed, reserve).is_err() {
+            return;
+        }
+
+        let page = self.pages[parent as usize / PAGE].get_or_init(|| Box::new([const { OnceLock::new() }; PAGE]));
+        if page[parent as usize % PAGE].set(Names::new(0, encoded)).is_err() {
+            // Another reader was faster.
+            self.bytes.fetch_sub(encoded.len(), Relaxed);
+        }
+    }
+
+    /// One step of a CLOCK sweep, which evicts the buffers that nobody reads.
+    pub(super) fn sweep(&mut self) {
+        let mut buffers = 0;
+        for _ in 0..SWEPT_PAGES.min(self.pages.len()) {
+            buffers += self.sweep_page(self.next_page);
+            self.next_page = (self.next_page + 1) % self.pages.len();
+            if buffers >= SWEPT_BUFFERS {
+                break;
+            }
+        }
+    }
+
+    /// Returns the number of buffers that the page had.
+    fn sweep_page(&mut self, number: usize) -> usize {
+        let page = &mut self.pages[number];
+        let Some(entries) = page.get_mut() else { return 0 };
+
+        let mut buffers = 0;
+        for entry in entries.iter_mut() {
+            let Some(names) = entry.get_mut() else { continue };
+            buffers += 1;
+            *names.unread_sweeps.get_mut() += 1;
+            if *names.unread_sweeps.get_mut() >= UNREAD_SWEEPS_MAX {
+                *self.bytes.get_mut() -= names.buffer.len();
+                entry.take();
+            }
+        }
+
+        free_if_empty(page);
+        buffers
     }
 
     /// A child was created.
@@ -137,14 +190,19 @@ impl NameCache {
         update(names);
         *names.unread_updates.get_mut() += 1;
         let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
-        if !has_good_size || *names.unread_updates.get_mut() >= UNREAD_UPDATES_MAX {
+        let fits = *self.bytes.get_mut() + names.buffer.len() <= TOTAL_BYTES_MAX;
+        if !has_good_size || !fits || *names.unread_updates.get_mut() >= UNREAD_UPDATES_MAX {
             entries[parent as usize % PAGE].take();
-            if entries.iter().all(|entry| entry.get().is_none()) {
-                page.take();
-            }
+            free_if_empty(page);
         } else {
             *self.bytes.get_mut() += names.buffer.len();
         }
+    }
+}
+
+fn free_if_empty(page: &mut OnceLock<Page>) {
+    if page.get().is_some_and(|entries| entries.iter().all(|entry| entry.get().is_none())) {
+        page.take();
     }
 }
 
@@ -193,6 +251,33 @@ mod tests {
             toggle(&mut tree, "/p");
         }
         assert!(hits > 2000, "{hits}");
+    }
+
+    #[test]
+    fn a_full_cache_admits_names_again_after_the_sweep_has_evicted_unread_ones() {
+        let names = vec![0; BYTES_MAX / 2];
+        let capacity = TOTAL_BYTES_MAX / names.len();
+        let surplus = RareId(capacity as u32);
+        let mut cache = NameCache::default();
+        cache.reserve(surplus);
+
+        for parent in 0..=surplus.0 {
+            cache.fill(RareId(parent), CHILDREN_MIN, &names);
+        }
+        assert_eq!(cache.bytes(), TOTAL_BYTES_MAX);
+        assert!(cache.get(surplus).is_none());
+
+        cache.insert(RareId(1), b"needs-a-larger-buffer");
+        assert_eq!(cache.bytes(), TOTAL_BYTES_MAX - names.len());
+
+        for _ in 0..usize::from(UNREAD_SWEEPS_MAX) * capacity / SWEPT_BUFFERS {
+            cache.sweep();
+            assert!(cache.get(RareId(0)).is_some());
+        }
+        assert_eq!(cache.bytes(), names.len());
+
+        cache.fill(surplus, CHILDREN_MIN, &names);
+        assert!(cache.get(surplus).is_some());
     }
 
     #[test]

@@ -120,6 +120,10 @@ impl Nodes {
         self.names.bytes()
     }
 
+    pub(super) fn sweep_name_cache(&mut self) {
+        self.names.sweep();
+    }
+
     /// The encoded names of the node's children, if they are cached.
     pub(super) fn cached_names(&self, id: NodeId) -> Option<&[u8]> {
         self.names.get(self.get(id).extra.rare())

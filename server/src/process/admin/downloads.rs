@@ -12,6 +12,7 @@ use crate::admin::exact_snapshot::{Walk, write_exact};
 use crate::admin::report::Extra;
 use crate::admin::storage::newest_snapshot;
 use crate::os::spawn;
+use corral_engine::yielding::Yielder;
 use crate::process::state::ServerState;
 use crate::transfer::SnapshotEncoder;
 use corral_engine::disk::pace::Pace;
@@ -157,6 +158,8 @@ impl Job<'_> {
             let has_more = walk.step(&tree, STEP.0, STEP.1, &mut bytes);
             let end = (tree.last_applied(), tree.digest());
             drop(tree);
+            image.yielder.yield_if_due();
+
             if bytes.len() >= STEP.1 || !has_more {
                 image.write_all(&bytes).map_err(|error| unwritten(dir, &error))?;
                 bytes.clear();
@@ -240,6 +243,7 @@ fn unwritten(dir: &Path, error: &io::Error) -> Failed {
 struct Paced {
     file: File,
     pace: Pace,
+    yielder: Yielder,
 }
 
 impl Paced {
@@ -249,7 +253,7 @@ impl Paced {
         let created = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let file = created.and_then(|file| std::fs::remove_file(&path).map(|()| file));
         let file = file.map_err(|error| unwritten(dir, &error))?;
-        Ok(Paced { file, pace: Pace::new(limit) })
+        Ok(Paced { file, pace: Pace::new(limit), yielder: Yielder::default() })
     }
 }
 
@@ -257,6 +261,7 @@ impl Write for Paced {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.file.write(bytes)?;
         self.pace.after(len as u64);
+        self.yielder.yield_if_due();
         Ok(len)
     }
 

@@ -25,6 +25,7 @@ use crate::process::state::placement::UtilizationMeter;
 use crate::process::state::{LINKS, LISTENER, ServerState, WAKE_UP};
 use crate::replica::Now;
 use corral_engine::disk::ring::SocketEvent;
+use corral_engine::yielding::Yielder;
 use corral_net::listener::Listener;
 use corral_zab::LinkId;
 use mio::{Events, Interest, Poll, Token};
@@ -60,8 +61,7 @@ pub(crate) struct Core {
     /// This core is counted in [`ServerState::finished`].
     is_finished: bool,
     busy_poll: BusyPoll,
-    /// The earliest time at which [`Core::yield_cpu`] may yield the CPU again.
-    next_yield_at: Duration,
+    yielder: Yielder,
     /// Connections refused because the server had too many.
     refused: u64,
 }
@@ -128,7 +128,7 @@ impl Core {
             next_housekeeping: Duration::ZERO,
             utilization: UtilizationMeter::default(),
             is_finished: false,
-            next_yield_at: Duration::ZERO,
+            yielder: Yielder::default(),
             refused: 0,
         })
     }
@@ -244,24 +244,13 @@ impl Core {
         }
     }
 
-    /// Yields the CPU. A core does not sleep during time-sliced work, such as a huge getChildren reply, so the kernel thread that
-    /// completes a disk write could wait several milliseconds for this CPU. After a yield that lasted for a time T, the core does
-    /// not yield again for T, so it keeps at least half of the CPU.
-    fn yield_cpu(&mut self) {
-        let before = self.shared.uptime();
-        if before >= self.next_yield_at {
-            std::thread::yield_now();
-            let after = self.shared.uptime();
-            self.next_yield_at = after + (after - before);
-        }
-    }
-
     fn wait(&mut self, events: &mut Events) -> Result<(), String> {
         if self.machine.clients.worker.has_long_work()
             || self.lists.is_begun()
             || self.environment.conns.has_long_replies()
         {
-            self.yield_cpu();
+            // A core does not sleep during time-sliced work, such as a huge getChildren reply.
+            self.yielder.yield_if_due();
         }
         self.environment.conns.register_sockets(&mut self.machine);
         self.shared.cores[self.index].wake_up.about_to_sleep();

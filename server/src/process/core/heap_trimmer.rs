@@ -1,4 +1,4 @@
-//! Returns free heap memory to the kernel after the tree has shrunk.
+//! Evicts unused cached names, and returns free heap memory to the kernel after that cache or the tree has shrunk.
 //!
 //! The tree unmaps its own chunks, but its index and its long values come from the allocator, which keeps what is freed. Trimming
 //! can take tens of milliseconds, so another thread does it.
@@ -8,29 +8,48 @@ use crate::process::state::background::Background;
 use corral_engine::disk::aligned::release_free_memory;
 use std::sync::Arc;
 
-/// A tree that has shrunk by fewer bytes than this is not worth a trim.
+/// A table that has shrunk by fewer bytes than this is not worth a trim.
 const SHRUNK_MIN: u64 = 4 << 20;
 
 pub(super) struct HeapTrimmer {
     shared: Arc<ServerState>,
     thread: Background<(), ()>,
-    /// The largest size of the tree since the last trim.
-    peak_bytes: u64,
+    tree: Peak,
+    name_cache: Peak,
 }
 
 impl HeapTrimmer {
     pub(super) fn start(shared: &Arc<ServerState>) -> Result<HeapTrimmer, String> {
         let thread = Background::start(shared, "heap-trim", |(), _| release_free_memory())?;
-        Ok(HeapTrimmer { shared: shared.clone(), thread, peak_bytes: 0 })
+        Ok(HeapTrimmer { shared: shared.clone(), thread, tree: Peak(0), name_cache: Peak(0) })
     }
 
-    /// Begins a trim if the tree has lost half of its size since the last one.
+    /// Begins a trim if the tree or its name cache has lost half of its size since the last one.
     pub(super) fn step(&mut self) {
-        let bytes = self.shared.exchange.tree.read().snapshot_bytes();
-        self.peak_bytes = self.peak_bytes.max(bytes);
-        self.thread.result();
-        if self.peak_bytes - bytes >= bytes.max(SHRUNK_MIN) && self.thread.begin(()) {
-            self.peak_bytes = bytes;
+        let tree = &self.shared.exchange.tree;
+        let tree_bytes = tree.read().snapshot_bytes();
+        let cache_bytes = tree.read().name_cache_bytes() as u64;
+        if cache_bytes > 0 {
+            tree.write().sweep_name_cache();
         }
+
+        let has_tree_shrunk = self.tree.observe(tree_bytes);
+        let has_cache_shrunk = self.name_cache.observe(cache_bytes);
+        self.thread.result();
+        if (has_tree_shrunk || has_cache_shrunk) && self.thread.begin(()) {
+            self.tree = Peak(tree_bytes);
+            self.name_cache = Peak(cache_bytes);
+        }
+    }
+}
+
+/// The largest size of a table since the last trim, in bytes.
+struct Peak(u64);
+
+impl Peak {
+    /// Records the current size. Returns true if the table has shrunk enough for a trim.
+    fn observe(&mut self, bytes: u64) -> bool {
+        self.0 = self.0.max(bytes);
+        self.0 - bytes >= bytes.max(SHRUNK_MIN)
     }
 }

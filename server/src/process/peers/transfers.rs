@@ -17,6 +17,7 @@ use crate::machine::StreamChunk;
 use crate::process::state::ServerState;
 use crate::progress::ProgressTimer;
 use crate::transfer::{SnapshotEncoder, TransferError, read_log_range};
+use corral_engine::yielding::Yielder;
 use corral_proto::peer::Packet;
 use corral_proto::{Jute, Zxid};
 use corral_zab::log_range::LogRange;
@@ -47,9 +48,11 @@ pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<Stream
     let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
     let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk);
     let (mut more, mut sent, mut timer) = (true, 0, ProgressTimer::start(NARRATE_EVERY));
+    let mut yielder = Yielder::default();
     while more {
         while more && chunk.len() < CHUNK_BYTES {
             more = departure.step(&tree.read(), NODES, CHUNK_BYTES, &mut chunk);
+            yielder.yield_if_due();
         }
         sent += chunk.len() as u64;
         if timer.is_due() {
@@ -67,7 +70,7 @@ pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<Stream
 
 /// Sends a range of the log in `dir`. Stops early if the link is gone.
 pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, chunks: &Sender<StreamChunk>) {
-    let mut out = Out { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks };
+    let mut out = Out { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks, yielder: Yielder::default() };
     let LogRange { sid, have, upto, .. } = log_range;
     let read = read_log_range(dir, log_range, |packet| out.packet(packet));
     let last = match read.and_then(|walk| out.flush().map(|()| walk).map_err(TransferError::Unsent)) {
@@ -103,11 +106,13 @@ struct Out<'a> {
     chunk: Vec<u8>,
     shared: &'a ServerState,
     chunks: &'a Sender<StreamChunk>,
+    yielder: Yielder,
 }
 
 impl Out<'_> {
     fn packet(&mut self, packet: Packet<'_>) -> Result<(), Unwanted> {
         packet.encode(&mut self.chunk);
+        self.yielder.yield_if_due();
         if self.chunk.len() < CHUNK_BYTES { Ok(()) } else { self.flush() }
     }
 
