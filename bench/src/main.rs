@@ -7,17 +7,17 @@
 //! `powercut` tests whether a disk keeps acknowledged writes through a power loss.
 //!
 //! The modules from the bottom up. Each uses only modules listed above it:
-//! - [`statistics`]: statistical analysis of the measurements;
+//! - the crate [`corral_measure`]: the load generator, the timed loops and the statistics;
 //! - [`cli`]: arguments, interrupts, and where a report goes;
 //! - [`host`]: the properties of a machine, and what is wrong with it;
-//! - [`commands`]: the measurements;
+//! - [`commands`]: options, the course of each measurement, and its analysis;
 //! - [`report`]: reads, presents and compares their results.
+//!
+//! A release build does not optimize this crate, so code whose speed affects a measurement belongs in `corral_measure`.
 //!
 //! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` and
 //! `compare` have more of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit,
 //! and `compare` if a condition holds. Errors are one line on stderr.
-
-mod statistics;
 
 mod cli;
 
@@ -32,15 +32,15 @@ mod calibration;
 
 use capture::CaptureOptions;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use cli::output::print_stderr;
+use commands::load::options::LoadOptions;
+use commands::load::replay_options::ReplayOptions;
 use commands::{capture, disks, doctor, load, powercut, predict, probe};
 use compare::CompareOptions;
+use corral_measure::messages::print_stderr;
 use corral_server::cli::{manuals, usage};
 use disks::{AttachedOptions, DisksOptions, ServeOptions};
 use doctor::DoctorOptions;
 use html::ReportOptions;
-use load::options::LoadOptions;
-use load::replay::options::ReplayOptions;
 use powercut::PowercutOptions;
 use predict::PredictOptions;
 use probe::ProbeOptions;

@@ -6,12 +6,12 @@
 mod disk;
 mod simulation;
 
-use crate::cli::numbers::time;
 use crate::commands::disks::DisksReport;
 use crate::report::compare;
 use crate::report::model::DisksModel;
 use crate::report::saved::{Figures, Saved};
-use crate::statistics::histogram::histogram;
+use corral_measure::numbers::time;
+use corral_measure::statistics::histogram::histogram;
 use disk::{Model, truth};
 use serde_json::json;
 use simulation::Simulation;

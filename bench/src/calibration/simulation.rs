@@ -9,8 +9,9 @@ use crate::commands::disks::run::comparison::Comparison;
 use crate::commands::disks::run::measurement::Measurement;
 use crate::commands::disks::run::target_dirs::TargetDirs;
 use crate::commands::disks::run::testbed::Testbed;
-use crate::commands::disks::{DisksOptions, DisksReport, Load, Plan};
+use crate::commands::disks::{DisksOptions, DisksReport, Plan};
 use crate::host::Machine;
+use corral_measure::load::intensity::Load;
 
 use crate::{Cli, Command};
 use clap::Parser;

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: what a limit means. It is an absolute value in `load`, and a relative change in `compare`.
 
-use super::output::print_stderr;
+use corral_measure::messages::print_stderr;
 use std::fmt;
 
 /// A metric that a condition can limit.

@@ -7,5 +7,4 @@ pub(crate) mod command_line;
 pub(crate) mod condition;
 pub(crate) mod input;
 pub(crate) mod interrupt;
-pub(crate) mod numbers;
 pub(crate) mod output;

@@ -6,8 +6,8 @@
 //!
 //! **Not here**: the contents.
 
+use corral_measure::messages::cannot_write;
 use serde::Serialize;
-use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -119,11 +119,6 @@ pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)
 }
 
-/// The message for a file that cannot be written.
-pub(crate) fn cannot_write(file: &Path, error: &dyn Display) -> String {
-    format!("cannot write {}: {error}", file.display())
-}
-
 /// Prints `text` to standard output. A reader that has gone is no error: it has seen what it wanted.
 pub(crate) fn print(text: &str) -> Result<(), String> {
     let mut out = io::stdout().lock();
@@ -133,11 +128,6 @@ pub(crate) fn print(text: &str) -> Result<(), String> {
         }
         _ => Ok(()),
     }
-}
-
-/// Prints one line to standard error. Unlike `eprintln!`, it does not panic if nobody can read it.
-pub(crate) fn print_stderr(line: &str) {
-    let _ = writeln!(io::stderr(), "corral-bench: {line}");
 }
 
 fn is_stdout(file: &Path) -> bool {

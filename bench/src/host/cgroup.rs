@@ -6,7 +6,7 @@
 //!
 //! **Not here**: limits of the process itself ([`super::system`]).
 
-use super::root::{Root, field};
+use corral_measure::host::root::{Root, field};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;

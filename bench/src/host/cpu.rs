@@ -5,7 +5,7 @@
 //!
 //! **Not here**: limits of this process ([`super::cgroup`]).
 
-use super::root::{Root, field};
+use corral_measure::host::root::{Root, field};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,9 +3,9 @@
 //! **Not here**: finding the devices under a directory, and what the server needs to know of them
 //! ([`corral_engine::disk::stack`]).
 
-use super::root::{Root, text};
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::stack::{DeviceState, StorageStack};
+use corral_measure::host::root::{Root, text};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;

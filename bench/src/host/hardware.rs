@@ -8,9 +8,9 @@
 
 use super::cpu::{Cpu, format_list, parse_list};
 use super::finding::{Finding, note, slow};
-use super::root::{Root, text};
 use super::storage::Storage;
 use corral_engine::disk::block::{BlockDevice, controllers};
+use corral_measure::host::root::{Root, text};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;

@@ -7,8 +7,8 @@
 //!
 //! **Not here**: what a command does about such a server ([`super::volume`]).
 
-use super::scratch;
 use corral_engine::history::{layout::LOG_DIR, log_location};
+use corral_measure::host::scratch;
 use rustix::fs::{major, minor};
 use std::fs::{self, File, TryLockError};
 use std::io::Read;

@@ -7,7 +7,7 @@
 
 #![expect(clippy::host_endian_bytes, reason = "netlink has the byte order of the host")]
 
-use super::root::Root;
+use corral_measure::host::root::Root;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink::GENERIC, recv, send, socket_with,
 };

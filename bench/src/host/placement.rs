@@ -9,8 +9,8 @@
 //! **Not here**: finding the node of a disk ([`corral_engine::disk::block`]).
 
 use super::cpu::{self, Cpu};
-use super::root::Root;
 use corral_engine::disk::block::BlockDevice;
+use corral_measure::host::root::Root;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

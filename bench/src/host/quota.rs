@@ -3,8 +3,8 @@
 //! The kernel counts the periods in which it throttled the CPU. For I/O it only counts the usage, which is compared with the limit.
 
 use super::cgroup::{cpu_cores, groups, io_limits};
-use super::root::{Root, field};
-use crate::cli::numbers::short;
+use corral_measure::host::root::{Root, field};
+use corral_measure::numbers::short;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

@@ -5,11 +5,11 @@
 //!
 //! **Not here**: the state and the settings of an array ([`super::device`]).
 
-use super::disk_stat::DiskStat;
 use super::finding::{Finding, slow};
-use super::root::Root;
 use super::storage::Storage;
-use crate::statistics::{median, tenths};
+use corral_measure::host::disk_stat::DiskStat;
+use corral_measure::host::root::Root;
+use corral_measure::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 

@@ -1,10 +1,10 @@
 //! Checks the model of the storage stack on sysfs trees recorded in the test guest, which mounts each stack below `/m`.
 
-use super::disk_stat::DiskStat;
 use super::finding::Severity;
 use super::storage::Storage;
 use super::tests::Sample;
 use corral_engine::disk::block_size::BlockSize;
+use corral_measure::host::disk_stat::DiskStat;
 
 const HEALTHY: &str = include_str!("samples/stacks-healthy.txt");
 const FAULTY: &str = include_str!("samples/stacks-faulty.txt");

@@ -3,13 +3,13 @@
 //! **Not here**: what is wrong with it ([`super::storage_findings`]).
 
 use super::device::DeviceSettings;
-use super::root::Root;
 use super::zfs;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::disk::in_place;
 use corral_engine::disk::stack::StorageStack;
+use corral_measure::host::root::Root;
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

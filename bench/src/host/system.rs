@@ -2,10 +2,10 @@
 //!
 //! **Not here**: the cores ([`super::cpu`]), the limits of a container ([`super::cgroup`]).
 
-use super::root::{Root, field};
 use corral_engine::disk::block::chosen;
 use corral_engine::disk::ring;
 use corral_engine::disk::ring_support::RingRefusal;
+use corral_measure::host::root::{Root, field};
 use serde::{Deserialize, Serialize};
 use std::io;
 

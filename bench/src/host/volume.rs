@@ -6,13 +6,13 @@
 //!
 //! **Invariant**: the guard stops a run one allocation before the reserve, if no allocation exceeds [`Volume::step_bytes`].
 //!
-//! **Not here**: how servers are found ([`super::live_servers`]); removing the files ([`super::scratch`]).
+//! **Not here**: how servers are found ([`super::live_servers`]); removing the files ([`corral_measure::host::scratch`]).
 
 #![expect(clippy::disallowed_methods, reason = "a thread polls the free space")]
 
 use super::live_servers;
-use crate::cli::output::print_stderr;
 use corral_engine::disk::filesystem::free_bytes;
+use corral_measure::messages::print_stderr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

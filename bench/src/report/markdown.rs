@@ -6,7 +6,7 @@
 //! **Not here**: which result that is ([`super::model::best`]).
 
 use super::model::best::{Best, Percentile};
-use crate::cli::numbers::{cell, grouped};
+use corral_measure::numbers::{cell, grouped};
 
 /// The head of the table. Times are in µs.
 pub(crate) const HEAD: &str =
@@ -56,7 +56,7 @@ mod tests {
 
     fn of(report: &Value) -> Result<String, String> {
         let Figures::Disks(disks) = Saved::parse(report.to_string().as_bytes())?.figures else { panic!() };
-        Best::of(&crate::report::model::DisksModel::new(&disks, crate::cli::numbers::time)).map(|best| row(&best))
+        Best::of(&crate::report::model::DisksModel::new(&disks, corral_measure::numbers::time)).map(|best| row(&best))
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the format (`txnlog::compacted`); which segments are compacted, and when (the server).
 
+use crate::compressor::Compressor;
 use crate::disk::cold_read::{ColdFile, Series};
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
@@ -16,7 +17,6 @@ use crate::error::StorageError;
 use crate::txnlog::compacted::{CHUNK, Header, SegmentFile, SegmentStream};
 use crate::txnlog::format::{FIRST_BATCH, SegmentHeader};
 use crate::txnlog::segment::{SEGMENT_BYTES_MAX, parse_name};
-use crate::compressor::Compressor;
 use crate::yielding::Yielder;
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind, Read};

@@ -211,7 +211,8 @@ fn a_walk_ends_although_the_tree_grows_faster() {
         for _ in 0..20 {
             let zxid = tree.last_applied().0 + 1;
             let path = format!("/later{zxid}");
-            let create = CreateTxn { path: &path, data: None, acl: AclList::OPEN, ephemeral: false, parent_cversion: -1 };
+            let create =
+                CreateTxn { path: &path, data: None, acl: AclList::OPEN, ephemeral: false, parent_cversion: -1 };
             apply(&mut tree, zxid, Txn::Create(create));
         }
     }

@@ -15,6 +15,7 @@
 
 use super::file_name;
 use super::format::{BLOCK_BYTES, BlockHeader, Compression, Footer, Header, Kind, put_acl, put_node};
+use crate::compressor::Compressor;
 use crate::disk::aligned::AlignedBuf;
 use crate::disk::bulk::BulkFile;
 use crate::disk::files::Files;
@@ -24,7 +25,6 @@ use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
-use crate::compressor::Compressor;
 use crate::yielding::Yielder;
 use bytes::BufMut;
 use corral_proto::{TreeDigest, Zxid};

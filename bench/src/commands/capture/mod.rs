@@ -8,27 +8,24 @@
 //!
 //! **Invariant**: recording never stops the forwarding. Only an interrupt or `--duration` ends it.
 //!
-//! **Not here**: playing the file ([`crate::commands::load::replay`]).
-
-mod log;
-mod proxy;
-mod replies;
-mod tap;
+//! **Not here**: playing the file ([`corral_measure::load::replay`]).
 
 use crate::cli::arguments::{parse_count, parse_duration, parse_host};
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::numbers::grouped;
 use crate::cli::output;
-use crate::commands::load::hosts::find;
 use crate::commands::load::raise_file_limit;
 use clap::Args;
+use corral_measure::capture::log::Log;
+use corral_measure::capture::proxy::Proxy;
+use corral_measure::capture::replies;
+use corral_measure::capture::tap::Book;
+use corral_measure::load::hosts::find;
+use corral_measure::numbers::grouped;
 use corral_net::ClientSecurity;
 use corral_net::listener::listen;
 use corral_net::tls::{ClientConfig, ServerConfig};
 use corral_server::auth::certificates;
 use corral_server::cli::client_options::ClientOptions;
-use log::Log;
-use proxy::Proxy;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::collections::BTreeMap;
@@ -36,7 +33,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tap::Book;
 
 /// Records what clients ask of a service.
 #[derive(Clone, Debug, Args)]

@@ -24,19 +24,20 @@ pub(crate) use analysis::report::DisksReport;
 #[cfg(test)]
 pub(crate) use analysis::report::tests::report as example;
 pub(crate) use analysis::steady::{Phase, TimeSeries};
+pub(crate) use plan::Plan;
 pub(crate) use plan::options::DisksOptions;
-pub(crate) use plan::{Load, Plan};
 // `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
 // program so that it is killed when the benchmark exits.
 pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
 
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::numbers::grouped;
-use crate::cli::output::{Output, PageFile, print_stderr};
+use crate::cli::output::{Output, PageFile};
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, cpu_usage};
-use crate::statistics::rounds::seed;
 use analysis::report::Failure;
+use corral_measure::messages::print_stderr;
+use corral_measure::numbers::grouped;
+use corral_measure::statistics::rounds::seed;
 use jiff::Timestamp;
 use plan::Server;
 use plan::sampling::{Sampling, WRITES_PER_ROUND};

@@ -4,8 +4,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "it waits for a second")]
 
-use crate::host::disk_stat::DiskStat;
 use corral_engine::disk::stack::StorageStack;
+use corral_measure::host::disk_stat::DiskStat;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;

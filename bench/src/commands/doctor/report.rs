@@ -5,13 +5,13 @@
 //! **Not here**: which facts are findings ([`crate::host`]), and what they cost ([`super::verdict`]).
 
 use super::verdict::Measured;
-use crate::commands::probe::plan::size_name;
 use crate::host::finding::{Finding, Severity};
 use crate::host::hardware::Hardware;
 use crate::host::raid::MemberWrites;
 use crate::host::storage::Storage;
 use crate::host::{Host, Machine};
 use corral_engine::disk::block::BlockDevice;
+use corral_measure::probe::plan::size_name;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;

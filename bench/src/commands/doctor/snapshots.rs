@@ -5,10 +5,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "snapshots are written by a thread of their own")]
 
-use crate::host::scratch::ScratchDir;
 use corral_engine::Tree;
 use corral_engine::disk::{files, removal};
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
+use corral_measure::host::scratch::ScratchDir;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::config::Config;

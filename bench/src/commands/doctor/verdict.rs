@@ -198,8 +198,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::commands::probe::diagnostics::ModeStats;
     use crate::commands::probe::figures::Floor;
-    use crate::statistics::omission::StalledTime;
     use corral_engine::disk::{BlockSize, LogIo};
+    use corral_measure::statistics::omission::StalledTime;
 
     /// A quiet machine: half of a commit is the flush.
     pub(crate) fn measured() -> Measured {

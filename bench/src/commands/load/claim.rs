@@ -17,15 +17,15 @@
 //! lock and [`super::ownership`] proves their origin, and a root only if a run created it. A reusable tree is complete:
 //! its marker is created last, and removed before any key. Nothing above an existing root needs to be accessible.
 //!
-//! **Not here**: the nodes below a run's node ([`super::workload`]).
+//! **Not here**: the nodes below a run's node ([`corral_measure::load::workload`]).
 
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
-use super::hosts::{ControlSession, Hosts, is_connection_loss};
 use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name, marker};
-use super::progress::Progress;
-use super::setup::{SetupError, children, create, get, remove_tree, tolerate};
-use super::workload::Workload;
+use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
+use corral_measure::load::progress::Progress;
+use corral_measure::load::setup::{SetupError, children, create, get, remove_tree, tolerate};
+use corral_measure::load::workload::Workload;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::acl::{Acl, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch};

@@ -5,12 +5,12 @@
 //! **Not here**: which nodes may be deleted ([`super::ownership`]).
 
 use super::claim::{self, Inventory};
-use super::hosts::{ControlSession, Hosts, is_connection_loss};
 use super::options::LoadOptions;
-use super::progress::Progress;
-use super::setup::SetupError;
 use crate::cli::command_line::quoted;
 use crate::cli::output;
+use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
+use corral_measure::load::progress::Progress;
+use corral_measure::load::setup::SetupError;
 use std::sync::atomic::AtomicBool;
 
 /// The root of the nodes through which `--workers` coordinate.
@@ -44,7 +44,8 @@ pub(super) fn possible_leftover(path: &str, hosts: &[String], options: &LoadOpti
 /// Removes the nodes that finished runs have left, and lists those that it skips.
 pub(super) fn clean(options: &LoadOptions, stop: &AtomicBool) -> Result<(), String> {
     let root = &options.run.root;
-    let mut session = Hosts::any_of(&options.run.hosts, options)?.session();
+    let security = options.run.client.security()?;
+    let mut session = Hosts::any_of(&options.run.hosts, &security, options.auth.as_deref())?.session();
     let progress = Progress::start();
     let mut lines = Vec::new();
     let result = remove_finished(&mut session, options, &progress, stop, &mut lines);

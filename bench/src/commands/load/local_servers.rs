@@ -2,10 +2,10 @@
 //!
 //! **Invariant**: a process that cannot be matched has no directories, so that no disk is blamed for its stalls.
 //!
-//! **Not here**: watching them ([`crate::host::origin`]).
+//! **Not here**: watching them ([`corral_measure::host::origin`]).
 
 use super::observe::Server;
-use crate::host::origin::Watched;
+use corral_measure::host::origin::Watched;
 use std::fs;
 use std::path::PathBuf;
 

@@ -13,69 +13,54 @@
 //!
 //! **Not here**: interpreting the results ([`report`]).
 
-pub(crate) mod answer_gaps;
 pub(crate) mod budget;
 pub(crate) mod events;
-pub(crate) mod hosts;
-pub(crate) mod intervals;
-pub(crate) mod measure;
 pub(crate) mod observe;
 pub(crate) mod options;
-pub(crate) mod plan;
-pub(crate) mod progress;
-pub(crate) mod replay;
+pub(crate) mod replay_options;
 pub(crate) mod report;
 pub(crate) mod search;
 pub(crate) mod server_environment;
 pub(crate) mod server_timings;
 pub(crate) mod slow_writes;
 pub(crate) mod snapshots;
-pub(crate) mod stalls;
 pub(crate) mod threshold;
-pub(crate) mod workload;
 
-mod alarm;
 mod claim;
 mod cleanup;
-mod client;
 mod embedded;
-mod footprint;
-mod hdr;
 mod liveness;
 mod local_servers;
 mod ownership;
-mod recipe;
 mod rendezvous;
-mod result;
 mod run;
-mod server_tally;
-mod setup;
-mod source;
 mod sweep;
 #[cfg(test)]
 mod tests;
 mod time_series;
-mod timers;
-mod worker;
-mod worker_pool;
 
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::{self, Output, PageFile, print_stderr};
+use crate::cli::output::{self, Output, PageFile};
 use crate::host::IS_DEBUG;
 use crate::host::live_servers;
-use crate::host::scratch::ScratchDir;
 use crate::host::volume::VolumeGuard;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::host::scratch::ScratchDir;
+use corral_measure::load::hdr;
+use corral_measure::load::hosts::Hosts;
+use corral_measure::load::progress::Progress;
+use corral_measure::load::setup;
+use corral_measure::load::setup::{SetupError, create_nodes};
+use corral_measure::load::workload::Workload;
+use corral_measure::messages::cannot_write;
+use corral_measure::messages::print_stderr;
 use corral_net::ClientSecurity;
-use hosts::Hosts;
 use options::LoadOptions;
-use progress::Progress;
 use rendezvous::Rendezvous;
 use report::Outcome;
 use report::checks::Check;
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use setup::{SetupError, create_nodes};
 use std::cell::RefCell;
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -83,7 +68,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use threshold::Objective;
-use workload::Workload;
 
 /// Exit codes of a load that has measured something. They are documented in the options.
 const NOT_VALID: u8 = 3;
@@ -188,7 +172,7 @@ fn load_once(
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
-        output::overwrite(&file, text.as_bytes()).map_err(|error| output::cannot_write(name, &error))?;
+        output::overwrite(&file, text.as_bytes()).map_err(|error| cannot_write(name, &error))?;
     }
     written.and(page.map_or(Ok(()), |page| page.write(&report)))?;
     if let Some(why) = log_error {
@@ -278,7 +262,8 @@ fn with_servers<T>(
 ) -> Result<(T, Incidents), Failure> {
     let progress = Progress::start();
     if !options.run.hosts.is_empty() {
-        let hosts = Hosts::all_of(&options.run.hosts, options)?;
+        let security = options.run.client.security()?;
+        let hosts = Hosts::all_of(&options.run.hosts, &security, options.auth.as_deref(), options.run.session_timeout)?;
         let names = options.run.hosts.clone();
         let run = Run { names, embedded: false, rendezvous, ..own_run(&hosts, options, progress, stop) };
         let done = body(&run);
@@ -305,7 +290,7 @@ fn with_servers<T>(
     };
     // A SASL login is meant for the user's own servers: the embedded one has no accounts.
     let security = ClientSecurity { login: None, ..security };
-    let hosts = Hosts::own(vec![security.endpoint(address, "localhost")?], options);
+    let hosts = Hosts::own(vec![security.endpoint(address, "localhost")?], options.auth.as_deref());
     let done = body(&Run { storage, rendezvous, ..own_run(&hosts, options, progress, stop) });
     let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
     let warnings = guard.warnings().into_iter().chain(small_segments).collect();
@@ -330,7 +315,7 @@ pub(crate) fn fill(
 ) -> Result<(), String> {
     let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
     let workload = Workload::new(options.shape(), FILLED);
-    let hosts = Hosts::plaintext(hosts, &options);
+    let hosts = Hosts::plaintext(hosts, options.auth.as_deref());
     let root = hosts.session().retry(stop, |client| setup::put(client, FILLED, &[]));
     root.map_err(SetupError::from)
         .and_then(|()| create_nodes(&hosts, &workload, 1, progress, stop))
@@ -345,7 +330,7 @@ pub(crate) fn write_log(
     stop: &AtomicBool,
 ) -> Result<(), String> {
     const STEP: usize = 1 << 20;
-    let mut session = Hosts::plaintext(hosts, &LoadOptions::plain()).session();
+    let mut session = Hosts::plaintext(hosts, None).session();
     for _ in (0..bytes / STEP).take_while(|_| !is_late()) {
         setup::write_log(&mut session, FILLED, STEP, stop)
             .map_err(|error| format!("cannot write to the log: {error}"))?;
@@ -360,7 +345,7 @@ pub(crate) fn against(
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Outcome, String> {
-    own_run(&Hosts::plaintext(hosts, options), options, progress, stop).measure()
+    own_run(&Hosts::plaintext(hosts, options.auth.as_deref()), options, progress, stop).measure()
 }
 
 /// Fills the tree of a load with `--reuse` on such servers, so that later loads start without a delay.
@@ -370,7 +355,7 @@ pub(crate) fn prepare(
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<(), String> {
-    own_run(&Hosts::plaintext(hosts, options), options, progress, stop).with_nodes(|_| Ok(()))
+    own_run(&Hosts::plaintext(hosts, options.auth.as_deref()), options, progress, stop).with_nodes(|_| Ok(()))
 }
 
 fn own_run<'a>(hosts: &'a Hosts, options: &'a LoadOptions, progress: Progress, stop: &'a Arc<AtomicBool>) -> Run<'a> {

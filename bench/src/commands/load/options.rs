@@ -2,25 +2,25 @@
 //!
 //! **Invariants**: options that pass `check` can be run. Whether a host exists shows only in the run.
 //!
-//! **Not here**: running; a load from a captured file ([`super::replay::options`]).
+//! **Not here**: running; a load from a captured file ([`super::replay_options`]).
 
-use super::plan::Arrivals;
-use super::replay::Recording;
 use super::threshold::Threshold;
-use super::workload::layout::Layout;
-use super::workload::model::{KeyChoice, MULTI_SIZE, MULTI_SIZE_MAX};
-use super::workload::values::ValueSizes;
-use super::workload::{Definition, Mix, Shape};
 use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
 use crate::cli::condition::Metric;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
+use corral_measure::load::plan::Arrivals;
+use corral_measure::load::replay::Recording;
+use corral_measure::load::workload::layout::Layout;
+use corral_measure::load::workload::model::{KeyChoice, MULTI_SIZE, MULTI_SIZE_MAX};
+use corral_measure::load::workload::values::ValueSizes;
+use corral_measure::load::workload::{Definition, Mix, Shape};
 use corral_server::cli::client_options::ClientOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use super::workload::layout::KEYS_MAX;
+use corral_measure::load::workload::layout::KEYS_MAX;
 
 /// The default number of keys and the default value size of the deep tree.
 pub(crate) const DEEP_KEYS: &str = "1000000";

@@ -15,20 +15,20 @@
 //!
 //! **Invariants**: all workers have the same order. Nobody waits for a worker that has ended.
 //!
-//! **Not here**: what a result consists of ([`super::result`]).
+//! **Not here**: what a result consists of ([`corral_measure::load::result`]).
 
 #![expect(clippy::disallowed_methods, reason = "workers wait for each other, for a limited time")]
 
 use super::claim::{self, Claim, FoundRun, Leftover, StakeError, lock_of};
 use super::cleanup;
-use super::hosts::{ControlSession, Hosts};
 use super::options::LoadOptions;
-use super::plan::Arrivals;
-use super::progress::Progress;
 use super::report::Parameters;
-use super::setup::{SetupError, get, put};
-use super::workload::Workload;
-use crate::cli::output::print_stderr;
+use corral_measure::load::hosts::{ControlSession, Hosts};
+use corral_measure::load::plan::Arrivals;
+use corral_measure::load::progress::Progress;
+use corral_measure::load::setup::{SetupError, get, put};
+use corral_measure::load::workload::Workload;
+use corral_measure::messages::print_stderr;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::ErrorCode;
 use serde_json::{Map, Value, json};
@@ -63,7 +63,8 @@ impl<'a> Rendezvous<'a> {
     /// Waits until `count` workers are there, and checks that all have the same settings.
     pub(crate) fn join(count: usize, options: &'a LoadOptions, stop: &'a AtomicBool) -> Result<Rendezvous<'a>, String> {
         let coordination = options.for_coordination();
-        let hosts = Hosts::any_of(&options.coordinate, &coordination)?;
+        let security = coordination.run.client.security()?;
+        let hosts = Hosts::any_of(&options.coordinate, &security, coordination.auth.as_deref())?;
         let root = cleanup::workers_root(options);
         let claim = match Claim::stake(&hosts, &root, stop) {
             Ok(claim) => claim,

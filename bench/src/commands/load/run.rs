@@ -9,38 +9,38 @@
 //! client measures, except for the requests of about a millisecond.
 //!
 //! **Invariants**: the load starts when all connections are open and all nodes exist. Nobody asks the servers
-//! for metrics during the window. Only the machine's counters are read ([`crate::host::origin`]). The nodes that a run
+//! for metrics during the window. Only the machine's counters are read ([`corral_measure::host::origin`]). The nodes that a run
 //! created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the tree is complete.
 //!
-//! **Not here**: what a thread does ([`super::worker`]), how a report looks ([`crate::commands::load::report`]).
+//! **Not here**: what a thread does ([`corral_measure::load::worker`]), how a report looks ([`crate::commands::load::report`]).
 
 use super::claim::{self, Claim, Leftover, StakeError};
 use super::cleanup;
-use super::client::Clock;
 use super::events::{Event, EventFinder, outliers};
-use super::hdr::LogFile;
-use super::hosts::Hosts;
-use super::intervals::{Merger, Window};
 use super::liveness;
 use super::local_servers;
-use super::measure::Tally;
 use super::observe::{self, Server};
 use super::options::LoadOptions;
-use super::progress::Progress;
 use super::rendezvous::Rendezvous;
 use super::report::{Environment, Measured, Outcome, Parameters};
-use super::result;
-use super::setup::{SetupError, create_nodes};
 use super::time_series::TimeSeriesCollector;
-use super::worker::Job;
-use super::worker_pool::{WorkerPool, share};
-use super::workload::Workload;
 use crate::host::Machine;
-use crate::host::origin::watch::Watch;
 use crate::host::placement::Placement;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::host::origin::watch::Watch;
+use corral_measure::load::client::Clock;
+use corral_measure::load::hdr::LogFile;
+use corral_measure::load::hosts::Hosts;
+use corral_measure::load::intervals::{Merger, Window};
+use corral_measure::load::measure::Tally;
+use corral_measure::load::progress::Progress;
+use corral_measure::load::result;
+use corral_measure::load::setup::{SetupError, create_nodes};
+use corral_measure::load::worker::Job;
+use corral_measure::load::worker_pool::{WorkerPool, share};
+use corral_measure::load::workload::Workload;
 use corral_net::client::ClientError;
 use corral_proto::ErrorCode;
 use jiff::Timestamp;

@@ -7,12 +7,12 @@
 
 use super::observe::Server;
 use super::options::LoadOptions;
-use super::progress::Progress;
 use super::report::Outcome;
 use super::report::sweep::{Point, SweepReport};
 use super::run::Prepared;
 use super::search;
 use super::threshold::Objective;
+use corral_measure::load::progress::Progress;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The rate of the first step if `--rate` does not give one.

@@ -5,21 +5,23 @@
 //!
 //! **Not here**: sockets (`tests/integration`), and the same scenarios on the wall clock (`tests/timing`).
 
-use super::client::{Clock, Context, Pipeline, reconnect_delay};
-use super::intervals::Window;
-use super::measure::{Requests, Tally};
 use super::options::LoadOptions;
-use super::plan::{Plan, Schedule};
 use super::report::sweep::{Point, SweepReport};
-use super::report::{self, Environment, IntervalSample, Kind, Latency, LoadReport, Measured, Outcome, Parameters};
+use super::report::{self, Environment, Kind, LoadReport, Measured, Outcome, Parameters};
 use super::search;
-use super::source::Source;
 use super::threshold::Objective;
-use super::workload::Workload;
-use super::workload::generator::RequestGenerator;
-use crate::host::origin::Record;
-use crate::statistics::histogram::histogram;
 use clap::Parser;
+use corral_measure::host::origin::Record;
+use corral_measure::load::client::{Clock, Context, Pipeline, reconnect_delay};
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::load::intervals::Window;
+use corral_measure::load::latency::Latency;
+use corral_measure::load::measure::{Requests, Tally};
+use corral_measure::load::plan::{Plan, Schedule};
+use corral_measure::load::source::Source;
+use corral_measure::load::workload::Workload;
+use corral_measure::load::workload::generator::RequestGenerator;
+use corral_measure::statistics::histogram::histogram;
 use corral_proto::{ErrorCode, ReplyHeader, Xid, Zxid};
 use jiff::Timestamp;
 use std::collections::VecDeque;
@@ -61,7 +63,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     let mut context = Context {
         registry: mio::Poll::new().unwrap().registry().try_clone().unwrap(),
         clock: Clock::start(),
-        hosts: super::hosts::Hosts::default(),
+        hosts: corral_measure::load::hosts::Hosts::default(),
         connections: options.connections,
         session_timeout: options.run.session_timeout,
         outstanding: options.outstanding(),

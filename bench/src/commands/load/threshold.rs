@@ -2,9 +2,9 @@
 //!
 //! **Not here**: evaluating them ([`super::report`]).
 
-use super::workload::Operation;
 use crate::cli::arguments::{parse_duration, parse_rate};
 use crate::cli::condition::{Expression, Metric};
+use corral_measure::load::workload::Operation;
 use std::str::FromStr;
 use std::time::Duration;
 

@@ -1,14 +1,14 @@
 //! Collects the time series of a run on the main thread: it monitors the load threads and passes on each interval's results.
 //!
-//! **Not here**: the counters of the whole load ([`super::measure`]).
+//! **Not here**: the counters of the whole load ([`corral_measure::load::measure`]).
 
-use super::client::Clock;
 use super::events::EventFinder;
-use super::hdr::IntervalLog;
-use super::intervals::{Interval, Merger, Window};
-use super::progress::Progress;
-use super::report::IntervalSample;
-use super::result;
+use corral_measure::load::client::Clock;
+use corral_measure::load::hdr::IntervalLog;
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::load::intervals::{Interval, Merger, Window};
+use corral_measure::load::progress::Progress;
+use corral_measure::load::result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

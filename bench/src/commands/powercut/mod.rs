@@ -32,7 +32,8 @@ mod writer;
 pub(crate) use options::PowercutOptions;
 
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::{print, print_stderr};
+use crate::cli::output::print;
+use corral_measure::messages::print_stderr;
 use options::{Part, Source};
 use run::Load;
 use std::path::PathBuf;

@@ -13,7 +13,8 @@
 use super::ack_log::{AckLog, RunRecord};
 use super::progress::{Acknowledged, RunId};
 use super::wire::{Incoming, Kind, Message};
-use crate::cli::output::{print, print_stderr};
+use crate::cli::output::print;
+use corral_measure::messages::print_stderr;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};

@@ -15,35 +15,34 @@
 //!
 //! **Not here**: measuring ([`crate::commands::probe`]).
 
-mod clients;
-mod device;
-mod hosts;
 mod report;
-mod server;
 mod stalls;
-mod wire;
-mod world;
 
 use crate::cli::arguments::{check_dir, parse_duration};
 use crate::cli::command_line;
 use crate::cli::input::{parse_json, read_as, typed};
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::{Output, print_stderr};
-use crate::commands::disks::Load;
+use crate::cli::output::Output;
+use crate::commands::load::options::LoadOptions;
 use crate::commands::load::search;
-use crate::commands::probe::{self, Link, ServiceTimes};
+use crate::commands::probe;
 use crate::host::IS_DEBUG;
 use crate::host::volume::VolumeGuard;
-use crate::statistics::rounds::seed;
 use corral_engine::disk::filesystem::FileSystem;
-use hosts::{Hosts, MEASURED};
+use corral_measure::load::intensity::Load;
+use corral_measure::messages::print_stderr;
+use corral_measure::predict::hosts::{Hosts, MEASURED};
+use corral_measure::predict::world;
+use corral_measure::predict::world::Measured;
+use corral_measure::probe::link::Link;
+use corral_measure::probe::service_times::ServiceTimes;
+use corral_measure::statistics::rounds::seed;
 use report::{Host, Knee, Prediction, PredictionReport, Row};
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use world::Measured;
 
 /// Foretells how fast servers are on a disk.
 #[derive(Clone, Debug, clap::Args)]
@@ -219,7 +218,7 @@ fn predict(
 ) -> Result<Prediction, String> {
     let run = |load, seed| match stop.load(Relaxed) {
         true => Err("interrupted before the prediction was complete".to_owned()),
-        false => world::run(hosts, load, ANSWERS, seed),
+        false => world::run(hosts, LoadOptions::plain().shape(), load, ANSWERS, seed),
     };
     let is_within =
         |measured: &Measured| u128::from(measured.latencies.value_at_quantile(0.99)) <= options.p99.as_nanos();
@@ -252,8 +251,8 @@ fn predict(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statistics::omission::StalledTime;
     use clap::{Args, FromArgMatches};
+    use corral_measure::statistics::omission::StalledTime;
 
     #[test]
     fn a_stalling_disk_gets_no_capacity() {

@@ -1,11 +1,12 @@
 //! The report of a prediction: a table for people, and JSON for programs.
 
-use super::world::Measured;
-use crate::cli::numbers::{grouped, rate};
 use crate::cli::output::SCHEMA;
-use crate::commands::disks::Load;
-use crate::commands::probe::{Link, ServiceTimes};
-use crate::statistics::tenths;
+use corral_measure::load::intensity::Load;
+use corral_measure::numbers::{grouped, rate};
+use corral_measure::predict::world::Measured;
+use corral_measure::probe::link::Link;
+use corral_measure::probe::service_times::ServiceTimes;
+use corral_measure::statistics::tenths;
 use corral_table::{Table, printable};
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;

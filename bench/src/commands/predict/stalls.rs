@@ -1,7 +1,7 @@
 //! Decides whether a disk's stalls invalidate a prediction, whose model of the disk does not include them.
 
-use crate::cli::numbers::time;
-use crate::statistics::omission::StalledTime;
+use corral_measure::numbers::time;
+use corral_measure::statistics::omission::StalledTime;
 use std::time::Duration;
 
 /// True if the stalls can push the p99 above `limit`, or take much of the disk's time.

@@ -3,14 +3,15 @@
 //! **Not here**: interpreting the results.
 
 use super::figures::{Figures, Floor, Repeats, best, write_only};
-use super::files::Files;
-use super::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, State};
 use super::report::{CellReport, ProbeReport, cells, find};
 use super::rounds::Results;
 use super::verdict::QUIET;
-use super::{commits, floor_of, probe, why_no_floor};
-use crate::statistics::omission::StalledTime;
-use crate::statistics::rounds::seed;
+use super::{floor_of, probe, why_no_floor};
+use corral_measure::probe::commits;
+use corral_measure::probe::files::Files;
+use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, State};
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::rounds::seed;
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

@@ -5,25 +5,14 @@
 //!
 //! **Not here**: measuring, formatting.
 
-use super::distribution::Distribution;
-use super::plan::{Cell, FLOOR_BYTES, one_at_a_time};
-use crate::statistics::latencies::{Latencies, counts};
-use crate::statistics::omission::StalledTime;
-use crate::statistics::{Candidate, Ranking, Ratio, rank, tenths};
 use corral_engine::disk::{LogIo, LogSync};
-use hdrhistogram::Histogram;
+use corral_measure::probe::distribution::Distribution;
+use corral_measure::probe::plan::{Cell, FINALISTS, FLOOR_BYTES, one_at_a_time};
+use corral_measure::probe::sample::Sample;
+use corral_measure::statistics::latencies::{Latencies, counts};
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::{Candidate, Ranking, Ratio, rank, tenths};
 use serde::{Deserialize, Serialize};
-
-/// The result of one repeat.
-#[derive(Clone, Debug)]
-pub(crate) struct Sample {
-    /// Latencies of the commits, in ns.
-    pub latencies: Histogram<u64>,
-    /// Duration of the repeat.
-    pub seconds: f64,
-    /// CPU time of the process during the repeat, including kernel workers on its behalf.
-    pub cpu_us: f64,
-}
 
 /// All repeats of one item, one in each round.
 #[derive(Clone, Debug)]
@@ -120,7 +109,7 @@ pub(crate) struct Measured {
 pub(crate) struct Floor {
     /// The mode, such as `uring-direct/dsync`.
     pub mode: String,
-    /// The state of the file ([`super::plan::State`]).
+    /// The state of the file ([`corral_measure::probe::plan::State`]).
     pub state: String,
     /// Size of a commit.
     pub bytes: usize,
@@ -135,9 +124,6 @@ pub(crate) struct Floor {
     /// The median of each round.
     pub rounds_p50_us: Vec<f64>,
 }
-
-/// Number of cells in the final.
-pub(crate) const FINALISTS: usize = 3;
 
 /// The cells for the final: the mode that a server picks here, and the fastest durable ones of the survey. One of a few
 /// figures is low by luck, so the survey does not decide more than this.
@@ -175,9 +161,9 @@ pub(crate) fn write_only(measured: &[Measured], bytes: usize) -> Option<&Figures
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::super::plan::State;
     use super::*;
-    use crate::statistics::histogram::histogram;
+    use corral_measure::probe::plan::State;
+    use corral_measure::statistics::histogram::histogram;
 
     pub(crate) fn figures(p50_us: f64, cpu_us_per_commit: f64) -> Figures {
         Figures {

@@ -5,17 +5,17 @@
 //! **Not here**: one round on one disk ([`FloorRounds`]).
 
 use super::figures::Floor;
-use super::plan::FLOOR_BYTES;
 use super::{FloorRounds, progress};
-use crate::cli::numbers::cell;
 use crate::cli::output::{SCHEMA, as_text};
 use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::{Storage, disk_names};
-use crate::statistics::omission::StalledTime;
-use crate::statistics::rounds::shuffled;
-use crate::statistics::{Candidate, Ratio, rank};
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::numbers::cell;
+use corral_measure::probe::plan::FLOOR_BYTES;
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::rounds::shuffled;
+use corral_measure::statistics::{Candidate, Ratio, rank};
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

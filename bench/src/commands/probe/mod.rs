@@ -16,40 +16,33 @@
 //!
 //! **Not here**: a server, and so batches and queues. One commit here is one write.
 
-mod commits;
 pub(crate) mod diagnostics;
-mod distribution;
-mod echo;
-mod engine;
 pub(crate) mod figures;
-mod files;
 pub(crate) mod floors;
 mod hosts;
+mod model_input;
 mod options;
-pub(crate) mod plan;
 mod programs;
 mod report;
 mod rounds;
-mod service_times;
-mod timer;
 mod verdict;
 
-pub(crate) use hosts::Link;
 pub(crate) use options::ProbeOptions;
-pub(crate) use service_times::{ServiceTimes, WakeUp};
 
 use crate::cli::interrupt;
-use crate::cli::output::{Output, SCHEMA, print_stderr};
+use crate::cli::output::{Output, SCHEMA};
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, Machine};
-use crate::statistics::omission::StalledTime;
-use crate::statistics::rounds::{seed, shuffled};
+use corral_measure::messages::print_stderr;
+use corral_measure::probe::files::Files;
+use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
+use corral_measure::probe::service_times::ServiceTimes;
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::rounds::{seed, shuffled};
 use figures::{Figures, Floor, Measured, best, finalists, write_only};
-use files::Files;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
 use programs::Length;
 use report::{Parameters, ProbeReport, Refused};
 use rounds::Results;
@@ -152,7 +145,7 @@ impl FloorRounds {
 pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<ServiceTimes, String> {
     let mut files = Files::make(dir, seed, stop)?;
     let auto = files.log_mode()?;
-    let plan = Plan::short(ServiceTimes::items((auto.io, auto.sync)));
+    let plan = Plan::short(model_input::items((auto.io, auto.sync)));
     let sustained = Plan::sustained((auto.io, auto.sync));
 
     let bar = progress(plan.len() + sustained.len());
@@ -161,7 +154,7 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     let sustained = Results::of(&sustained, seed, &mut files, stop, &bar);
     bar.finish_and_clear();
 
-    match ServiceTimes::of(&results, (auto.io, auto.sync)) {
+    match model_input::service_times(&results, (auto.io, auto.sync)) {
         _ if stop.load(Relaxed) => Err("interrupted before everything was measured".into()),
         Some(mut times) => {
             sustained.add_to(&mut times.stalls);
@@ -205,7 +198,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let first = Results::of(&survey, seed, &mut files, stop, &bar);
     let finalists = finalists(&first.measured(), (auto.io, auto.sync));
     let mode = (auto.io, auto.sync);
-    let plan = (survey, Plan::last(extent, &finalists).with(ServiceTimes::items(mode)));
+    let plan = (survey, Plan::last(extent, &finalists).with(model_input::items(mode)));
     bar.inc_length(plan.1.len() as u64);
     let results = Results::of(&plan.1, seed, &mut files, stop, &bar);
     let limit = quota.exhausted();
@@ -218,7 +211,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     }
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
-    let service_times = ServiceTimes::of(&results, mode).filter(|_| limit.is_none());
+    let service_times = model_input::service_times(&results, mode).filter(|_| limit.is_none());
     let is_compared = |one: &Measured| (one.cell.bytes, one.cell.depth) == (FLOOR_BYTES, 1);
     let (survey, mut last) = (first.measured(), results.measured());
     last.retain(is_compared);

@@ -3,8 +3,8 @@
 //! **Not here**: what the programs of `--for` need ([`super::programs`]).
 
 use super::hosts::PORT;
-use super::programs::Program;
 use crate::cli::arguments::{check_dir, parse_duration, split_port};
+use corral_measure::probe::programs::Program;
 use std::path::PathBuf;
 use std::time::Duration;
 

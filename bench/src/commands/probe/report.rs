@@ -6,13 +6,13 @@
 //! **Not here**: measuring; interpreting the results ([`super::verdict`]).
 
 use super::figures::{self, Figures, Floor, Measured};
-use super::plan::{Cell, STATES, State, size_name};
-use super::service_times::ServiceTimes;
 use crate::host::Machine;
-use crate::statistics::omission::StalledTime;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::probe::plan::{Cell, STATES, State, size_name};
+use corral_measure::probe::service_times::ServiceTimes;
+use corral_measure::statistics::omission::StalledTime;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
@@ -414,9 +414,9 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
 #[cfg(test)]
 mod tests {
     use super::super::figures::tests::measured;
-    use super::super::plan::FLOOR_BYTES;
     use super::*;
     use corral_engine::disk::LogSync;
+    use corral_measure::probe::plan::FLOOR_BYTES;
 
     fn report() -> ProbeReport {
         let mut all = vec![

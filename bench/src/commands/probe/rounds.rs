@@ -3,15 +3,16 @@
 //! **Invariants**: a round that is interrupted leaves no results, so all items have the same number of repeats. An item
 //! that was refused once is not tried again, and has no results: it did not work.
 //!
-//! **Not here**: what to measure ([`super::plan`]), and summarizing the results ([`super::figures`]).
+//! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results ([`super::figures`]).
 
-use super::distribution::Distribution;
-use super::figures::{Figures, Measured, Repeats, Sample};
-use super::files::Files;
-use super::plan::{Cell, Item, PAUSE, Plan, REST};
-use super::{commits, echo, engine};
-use crate::statistics::omission::StalledTime;
-use crate::statistics::rounds::shuffled;
+use super::figures::{Figures, Measured, Repeats};
+use corral_measure::probe::distribution::Distribution;
+use corral_measure::probe::files::Files;
+use corral_measure::probe::plan::{Cell, Item, PAUSE, Plan, REST};
+use corral_measure::probe::sample::Sample;
+use corral_measure::probe::{commits, echo, engine};
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::rounds::shuffled;
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

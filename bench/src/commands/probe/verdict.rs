@@ -5,9 +5,9 @@
 //! **Not here**: the table ([`super::report`]).
 
 use super::figures::{Figures, Floor, Measured, find, write_only};
-use super::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
-use crate::statistics::Ratio;
 use corral_engine::disk::stack::StorageStack;
+use corral_measure::probe::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
+use corral_measure::statistics::Ratio;
 
 /// Limit in µs. A faster flush did not wait for a write.
 const FREE_US: f64 = 5.0;

@@ -2,12 +2,12 @@
 //!
 //! **Invariant**: a condition holds only if the change is statistically significant.
 //!
-//! **Not here**: finding the change ([`crate::statistics::change`]).
+//! **Not here**: finding the change ([`corral_measure::statistics::change`]).
 
 use crate::cli::condition::{Expression, Metric};
 use crate::commands::load::threshold::operation_of;
-use crate::commands::load::workload::Operation;
-use crate::statistics::change::Change;
+use corral_measure::load::workload::Operation;
+use corral_measure::statistics::change::Change;
 use std::fmt;
 use std::str::FromStr;
 

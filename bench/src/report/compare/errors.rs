@@ -5,8 +5,8 @@
 //!
 //! **Invariant**: invalid runs count too, because their errors may be what made them invalid.
 
-use crate::cli::numbers::short;
 use crate::report::saved::{Figures, Saved};
+use corral_measure::numbers::short;
 
 /// Without a condition on errors, a rise by more than these percentage points keeps the gate from passing.
 const TOLERATED_RISE: f64 = 0.1;

@@ -8,7 +8,7 @@ use super::errors::ErrorRates;
 use super::subjects::{Line, Metrics, Subject};
 use crate::cli::condition::{Metric, Verdict};
 use crate::commands::disks::analysis::rule::MATERIAL;
-use crate::statistics::median;
+use corral_measure::statistics::median;
 use corral_table::printable;
 
 /// What the gate judges.

@@ -7,10 +7,10 @@
 
 use crate::cli::condition::Metric;
 use crate::commands::disks::Table;
-use crate::commands::load::report::Latency;
-use crate::commands::load::workload::Operation;
 use crate::report::saved::{Figures, Saved};
-use crate::statistics::change::Change;
+use corral_measure::load::latency::Latency;
+use corral_measure::load::workload::Operation;
+use corral_measure::statistics::change::Change;
 use std::collections::BTreeMap;
 
 /// A metric on one side.

@@ -4,13 +4,13 @@
 //!
 //! **Invariants**: the table and the chart show the same medians and ratios. Text from a report is escaped in both.
 
-use crate::cli::numbers::{cell, grouped, rate};
 use crate::commands::load::report::LoadReport;
-use crate::commands::load::workload::layout::Layout;
 use crate::report::html::card::{STYLE, plain};
 use crate::report::saved::{Figures, Saved};
-use crate::statistics::change::Change;
-use crate::statistics::median;
+use corral_measure::load::workload::layout::Layout;
+use corral_measure::numbers::{cell, grouped, rate};
+use corral_measure::statistics::change::Change;
+use corral_measure::statistics::median;
 use maud::{PreEscaped, html};
 
 /// The most characters of a workload's or a server's name.

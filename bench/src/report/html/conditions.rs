@@ -47,7 +47,7 @@ fn chart(title: &str, condition: &Check, groups: Vec<(String, Vec<&Check>)>) -> 
         let values: Vec<f64> = checks.iter().filter_map(|check| check.value).collect();
         let low = values.iter().copied().reduce(f64::min)?;
         let high = values.iter().copied().reduce(f64::max)?;
-        let middle = crate::statistics::median(values);
+        let middle = corral_measure::statistics::median(values);
         Some(Row { name, rank: Rank::Other, text: format(middle), marks: vec![Spread { middle, low, high }] })
     };
 

@@ -3,7 +3,7 @@
 //! The horizontal axis is logarithmic in the share of slower requests. So 99.9 % is as far from 99 % as 99 % from
 //! 90 %, and the slowest requests can be seen.
 //!
-//! **Not here**: where the curve ends ([`crate::statistics::percentiles`]).
+//! **Not here**: where the curve ends ([`corral_measure::statistics::percentiles`]).
 
 use super::axis::Axis;
 use super::lines::{Chart, Line};
@@ -15,7 +15,7 @@ use maud::{Markup, html};
 /// Room for a label such as `99.99 %`, as a part of a picture's width.
 const LABEL_WIDTH: f64 = 0.26;
 
-/// A curve: its name, whether it matters most, and its points as in [`crate::statistics::percentiles::points`].
+/// A curve: its name, whether it matters most, and its points as in [`corral_measure::statistics::percentiles::points`].
 pub(crate) type Curve = (String, bool, Vec<(f64, f64)>);
 
 /// The section with all curves that have at least two points. The first `pictures` of them get a picture.

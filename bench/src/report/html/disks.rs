@@ -13,13 +13,13 @@ use super::page::{KeyFigure, Lead, Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
-use crate::cli::numbers::{counted, grouped};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::plan::{Criterion, noise};
 use crate::commands::disks::{self, DirReport, DisksReport, Figures, NO_ROLLOVER, Phase, TimeSeries};
 use crate::commands::load::events::Event;
 use crate::report::model::{Conclusion, DisksModel, snapshots};
-use crate::statistics::percentiles::points;
+use corral_measure::numbers::{counted, grouped};
+use corral_measure::statistics::percentiles::points;
 use maud::html;
 use serde_json::Value;
 

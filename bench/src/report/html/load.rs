@@ -7,10 +7,11 @@ use super::page::{Lead, Page, Section};
 use super::rows::Rank;
 use super::table::{Table, duration};
 use super::{budget, conditions, curves, environment, members, slow_writes, stalls, time_series};
-use crate::cli::numbers::counted;
 use crate::commands::load::observe::Server;
-use crate::commands::load::report::{Environment, Kind, Latency, LoadReport, Steadiness, Topic};
-use crate::statistics::percentiles::points;
+use crate::commands::load::report::{Environment, Kind, LoadReport, Steadiness, Topic};
+use corral_measure::load::latency::Latency;
+use corral_measure::numbers::counted;
+use corral_measure::statistics::percentiles::points;
 use maud::html;
 use serde_json::Value;
 

@@ -39,10 +39,11 @@ mod time_series;
 
 use super::markdown::{self, HEAD};
 use super::model::{DisksModel, best::Best};
-use crate::cli::output::{Draw, PageFile, cannot_write, create, overwrite, print, print_stderr};
+use crate::cli::output::{Draw, PageFile, create, overwrite, print};
 use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
 use crate::report::saved::{Figures, Saved};
+use corral_measure::messages::{cannot_write, print_stderr};
 use serde::Serialize;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     let Figures::Disks(disks) = &saved.figures else {
         return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
-    let model = DisksModel::new(disks, crate::cli::numbers::time);
+    let model = DisksModel::new(disks, corral_measure::numbers::time);
     let best = Best::of(&model).map_err(|why| format!("{file} {why}"))?;
     if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
         return Err(format!("{file} {why}"));

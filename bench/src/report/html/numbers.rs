@@ -2,8 +2,8 @@
 //!
 //! **Not here**: columns of tables, where all numbers have the same unit.
 
-use crate::cli::numbers;
-pub(crate) use crate::cli::numbers::{listed, short};
+use corral_measure::numbers;
+pub(crate) use corral_measure::numbers::{listed, short};
 
 /// Between a number and its unit, so that no line breaks there.
 pub(super) const SPACE: char = '\u{202f}';

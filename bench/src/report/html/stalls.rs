@@ -1,11 +1,11 @@
 //! The longest stalls of a load, and where they came from.
 //!
-//! **Not here**: finding their origin ([`crate::host::origin`]).
+//! **Not here**: finding their origin ([`corral_measure::host::origin`]).
 
 use super::page::Section;
 use super::table::{NONE, Table, number};
 use crate::commands::load::report::LongStall;
-use crate::host::origin::{Counts, Origin};
+use corral_measure::host::origin::{Counts, Origin};
 use maud::html;
 use std::collections::BTreeSet;
 

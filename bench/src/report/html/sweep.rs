@@ -5,9 +5,9 @@
 use super::numbers::{sentence, short, time};
 use super::page::{Lead, Page};
 use super::{conditions, environment, load, members, rates};
-use crate::cli::numbers::counted;
 use crate::commands::load::report::sweep::{Point, SweepReport};
-use crate::statistics::median;
+use corral_measure::numbers::counted;
+use corral_measure::statistics::median;
 use serde_json::Value;
 
 /// The page of a report.

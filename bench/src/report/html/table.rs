@@ -6,7 +6,7 @@
 
 use super::axis::Axis;
 use super::numbers::time;
-use crate::cli::numbers::grouped;
+use corral_measure::numbers::grouped;
 use maud::{Markup, html};
 
 /// Stands for a number that does not exist.

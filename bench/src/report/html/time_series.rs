@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a long run is summed up in at most [`INTERVALS`] parts, so that the page stays small.
 //!
-//! **Not here**: change-point detection ([`crate::statistics::change_points`]).
+//! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]).
 
 use super::axis::Axis;
 use super::lines::{Chart, Line};
@@ -10,8 +10,8 @@ use super::numbers::{per_second, short, time};
 use super::page::Section;
 use super::table::{NONE, Table, number};
 use crate::commands::load::events::Event;
-use crate::commands::load::report::IntervalSample;
-use crate::statistics::median;
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::statistics::median;
 use maud::html;
 
 /// Most parts of a time series. A steady run has as many intervals.

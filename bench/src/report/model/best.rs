@@ -4,7 +4,7 @@
 
 use super::DisksModel;
 use crate::commands::disks::{DisksReport, Row, Table};
-use crate::commands::load::workload::layout::Layout;
+use corral_measure::load::workload::layout::Layout;
 
 /// The size of the values for all rows.
 const ROW_BYTES: usize = 100;
@@ -93,7 +93,7 @@ mod tests {
     use crate::commands::disks::example;
 
     fn best(disks: &DisksReport) -> Best<'_> {
-        Best::of(&DisksModel::new(disks, crate::cli::numbers::time)).unwrap()
+        Best::of(&DisksModel::new(disks, corral_measure::numbers::time)).unwrap()
     }
 
     #[test]

@@ -6,13 +6,13 @@
 //! **Not here**: the decisions that it states ([`crate::commands::disks::analysis::decision`]).
 
 use super::recommendation;
-use crate::cli::numbers::{counted, listed, short};
 use crate::commands::disks::analysis::decision::Reservation;
 use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
 use crate::commands::disks::plan::Criterion;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Row, Table};
-use crate::statistics::Ratio;
+use corral_measure::numbers::{counted, listed, short};
+use corral_measure::statistics::Ratio;
 
 /// The loads after the first one that get a sentence.
 const OTHER_LOADS: usize = 2;

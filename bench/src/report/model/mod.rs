@@ -11,10 +11,10 @@ pub(crate) mod tests;
 
 pub(crate) use conclusion::Conclusion;
 
-use crate::cli::numbers::{counted, listed, short};
 use crate::commands::disks::plan::once;
 use crate::commands::disks::{Advice, DirReport, DisksReport, Row, Table};
-use crate::commands::load::stalls::ENOUGH;
+use corral_measure::load::stalls::ENOUGH;
+use corral_measure::numbers::{counted, listed, short};
 use std::collections::BTreeMap;
 
 /// What a report of `disks` says.

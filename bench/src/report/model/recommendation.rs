@@ -1,8 +1,8 @@
 //! The first sentence of a comparison of several disks, and the names of the devices that were measured.
 
-use crate::cli::numbers::listed;
 use crate::commands::disks::DisksReport;
 use crate::commands::disks::plan::once;
+use corral_measure::numbers::listed;
 use std::path::Path;
 
 /// Which directories to use, without a full stop. `None` if there is no advice, or there was nothing to choose from.

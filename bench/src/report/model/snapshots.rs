@@ -1,8 +1,8 @@
 //! Describes how much of a load was covered by snapshots, and how much they wrote.
 
-use crate::cli::numbers::short;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Table};
+use corral_measure::numbers::short;
 
 /// One sentence for Corral's rows of `table`, and one for ZooKeeper's. Empty without `--noise snapshots`.
 pub(crate) fn coverage(report: &DisksReport, table: &Table) -> Vec<String> {

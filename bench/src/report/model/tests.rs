@@ -1,7 +1,6 @@
 //! Tests the conclusions that are drawn from given latencies.
 
 use super::{Conclusion, DisksModel};
-use crate::cli::numbers::time;
 use crate::commands::disks::analysis::figures::{Series, tests::round};
 use crate::commands::disks::analysis::hosts::tests::{add_members, hosts};
 use crate::commands::disks::analysis::ranking::CellReport;
@@ -12,6 +11,7 @@ use crate::commands::disks::plan::{Cell, Criterion, Scenario, Server, once};
 use crate::commands::disks::{DirReport, DisksReport, Table};
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::numbers::time;
 
 const SCENARIO: Scenario = Scenario { nodes: 0, noise: Noise::None };
 

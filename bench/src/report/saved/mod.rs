@@ -17,7 +17,7 @@ use crate::commands::disks;
 use crate::commands::load::observe::Server;
 use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
-use crate::commands::load::workload::layout::Layout;
+use corral_measure::load::workload::layout::Layout;
 use serde_json::Value;
 use std::path::Path;
 

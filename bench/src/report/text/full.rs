@@ -2,16 +2,17 @@
 //!
 //! **Not here**: what the report says ([`crate::report::model`]); the default output ([`super::summary`]).
 
-use crate::cli::numbers::{cell, counted, grouped};
 use crate::commands::disks::analysis::figures::{Figures, NO_ROLLOVER};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::analysis::steady::{TimeSeries, format_run_duration};
-use crate::commands::disks::plan::{Load, once};
+use crate::commands::disks::plan::once;
 use crate::commands::disks::{Row, Standing, Table};
 use crate::commands::load::slow_writes;
-use crate::commands::load::stalls::ENOUGH;
 use crate::report::model::{DisksModel, snapshots};
+use corral_measure::load::intensity::Load;
+use corral_measure::load::stalls::ENOUGH;
+use corral_measure::numbers::{cell, counted, grouped};
 use std::fmt::{Arguments, Write};
 
 pub(super) const CORRECTED: &str = "p99 with stalls counted by their duration";
@@ -252,10 +253,10 @@ pub(super) fn latencies(it: &Figures) -> [String; 5] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::numbers::time;
     use crate::commands::disks::analysis::directory::DirReport;
     use crate::commands::disks::analysis::report::tests::report;
     use crate::host::storage::Storage;
+    use corral_measure::numbers::time;
 
     #[test]
     fn the_text_names_winner_equals_unsafe_and_failed_cells() {

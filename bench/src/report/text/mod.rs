@@ -4,8 +4,8 @@ mod full;
 mod summary;
 
 use super::model::DisksModel;
-use crate::cli::numbers::time;
 use crate::commands::disks::DisksReport;
+use corral_measure::numbers::time;
 use corral_table::printable;
 use std::path::Path;
 use summary::{LABEL, LINES_MAX};

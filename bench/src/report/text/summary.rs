@@ -6,12 +6,12 @@
 //! **Not here**: the full report ([`super::full`]); the sentences ([`crate::report::model`]).
 
 use super::full::{CORRECTED, DOUBTFUL, head, latencies};
-use crate::cli::numbers::{counted, grouped};
 use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::plan::once;
 use crate::commands::disks::{Row, Table};
 use crate::report::model::Conclusion;
 use crate::report::model::{DisksModel, snapshots};
+use corral_measure::numbers::{counted, grouped};
 use corral_table::{elided, printable};
 use std::path::PathBuf;
 

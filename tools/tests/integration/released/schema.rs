@@ -76,7 +76,8 @@ impl<'a> Declaration<'a> {
 impl Sources {
     pub(super) fn read() -> Sources {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        let files = ["bench/src", "engine/src/disk", "tools/lab/src"].map(|dir| rust_files(&root.join(dir)).unwrap());
+        let files = ["bench/src", "bench/measure/src", "engine/src/disk", "tools/lab/src"]
+            .map(|dir| rust_files(&root.join(dir)).unwrap());
         let read = |file: PathBuf| {
             let text = fs::read_to_string(&file).unwrap();
             let code = text
@@ -114,10 +115,16 @@ impl Sources {
         }
         // If several types have the name, it means the one that is closest to the imported module, or else to the file.
         let code = self.0.iter().find(|(file, _)| file == user).map_or("", |(_, code)| code);
-        let mut imports = code.split("use crate::").skip(1).map(|import| import.split(';').next().unwrap());
-        let import = imports.find(|import| import.split(|c: char| !c.is_alphanumeric()).any(|word| word == name));
         let src = user.ancestors().find(|dir| dir.ends_with("src")).unwrap();
-        let near = import.map_or(user.with_extension(""), |import| src.join(import.replace("::", "/")));
+        let imported = |prefix: &str, src: &Path| {
+            let mut imports = code.split(prefix).skip(1).map(|import| import.split(';').next().unwrap());
+            let import =
+                imports.find(|import| import.split(|c: char| !c.is_alphanumeric()).any(|word| word == name))?;
+            Some(src.join(import.replace("::", "/")))
+        };
+        let near = imported("use crate::", src)
+            .or_else(|| imported("use corral_measure::", Path::new("bench/measure/src")))
+            .unwrap_or_else(|| user.with_extension(""));
         let closeness =
             |it: &Declaration<'_>| it.file.with_extension("").iter().zip(&near).take_while(|(a, b)| a == b).count();
         let best = found.iter().map(closeness).max();

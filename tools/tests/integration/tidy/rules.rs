@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The crates, lowest layer first, each with the workspace crates that it may use.
-pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
+pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("tools/table", &[]),
     ("net/proto", &[]),
     ("engine", &["corral-proto"]),
@@ -23,7 +23,8 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
     ("tools/testkit", &["corral-proto", "corral-engine", "corral-net"]),
     ("server/zab", &["corral-proto", "corral-engine"]),
     ("server", &["corral-proto", "corral-engine", "corral-net", "corral-zab"]),
-    ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("bench/measure", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-server", "corral-measure"]),
     ("tools/lab", &["corral-table", "corral-proto", "corral-engine", "corral-zab"]),
     ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
     (
@@ -42,7 +43,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
 ];
 
 /// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
-pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
+pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
     (
         "server",
         "process/",
@@ -94,7 +95,8 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 6] = [
             "container",
         ],
     ),
-    ("bench", "", &["statistics", "cli", "host", "commands", "report", "calibration"]),
+    ("bench/measure", "", &["messages", "numbers", "statistics", "host", "load", "probe", "capture", "predict"]),
+    ("bench", "", &["cli", "host", "commands", "report", "calibration"]),
     ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
     ("bench", "report/", &["saved", "model", "text", "markdown", "html", "compare"]),
     ("bench", "commands/disks/", &["plan", "analysis", "run"]),

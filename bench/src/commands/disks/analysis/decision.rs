@@ -14,7 +14,7 @@ use super::report::DisksReport;
 use super::rule::{Evidence, Gap, MATERIAL, Rule};
 use super::steady::TimeSeries;
 use crate::commands::disks::plan::{Criterion, once};
-use crate::statistics::median;
+use corral_measure::statistics::median;
 
 /// From this factor on, a cell has declined during the run.
 const DECLINE: f64 = 1.3;

@@ -3,19 +3,19 @@
 //! **Invariants**: every round has the same weight in the percentiles. They are missing if too few writes decide them.
 //! Writes per second and the parts of a write's time are medians of the rounds. Times are in µs.
 //!
-//! **Not here**: running, the comparison of cells ([`crate::statistics`]), formatting.
+//! **Not here**: running, the comparison of cells ([`corral_measure::statistics`]), formatting.
 
 use super::snapshots;
-use crate::commands::disks::plan::Load;
 use crate::commands::load::budget::Part;
 use crate::commands::load::report::{Kind, Outcome};
 use crate::commands::load::slow_writes::{SlowWrite, slowest};
 use crate::commands::load::snapshots::SnapshotActivity;
-use crate::commands::load::stalls::behind;
-use crate::host::origin::Origin;
-use crate::statistics::histogram::histogram;
-use crate::statistics::latencies::{Distribution, Latencies, Weight, counts, p99_and_mean_us};
-use crate::statistics::{Ratio, median, tenths};
+use corral_measure::host::origin::Origin;
+use corral_measure::load::intensity::Load;
+use corral_measure::load::stalls::behind;
+use corral_measure::statistics::histogram::histogram;
+use corral_measure::statistics::latencies::{Distribution, Latencies, Weight, counts, p99_and_mean_us};
+use corral_measure::statistics::{Ratio, median, tenths};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -281,10 +281,10 @@ pub(crate) struct Figures {
     pub p50_interval_us: Option<(f64, f64)>,
     pub p99_interval_us: Option<(f64, f64)>,
     pub p99_9_interval_us: Option<(f64, f64)>,
-    /// The number of separate stalls that these percentiles rest on ([`crate::commands::load::stalls`]).
+    /// The number of separate stalls that these percentiles rest on ([`corral_measure::load::stalls`]).
     pub p99_stalls: Option<u64>,
     pub p99_9_stalls: Option<u64>,
-    /// How many of the longest stalls of each load came from each origin ([`crate::host::origin`]).
+    /// How many of the longest stalls of each load came from each origin ([`corral_measure::host::origin`]).
     #[serde(default)]
     pub stall_origins: BTreeMap<Origin, u64>,
     pub max_us: f64,
@@ -296,7 +296,7 @@ pub(crate) struct Figures {
     pub cpu_us_per_op: Option<f64>,
     pub log_p50_us: Option<f64>,
     pub device_p50_us: Option<f64>,
-    /// The curve of all percentiles ([`crate::statistics::percentiles`]).
+    /// The curve of all percentiles ([`corral_measure::statistics::percentiles`]).
     pub percentiles_us: BTreeMap<String, f64>,
     /// Where the mean latency goes ([`crate::commands::load::budget`]).
     pub budget: Vec<Part>,

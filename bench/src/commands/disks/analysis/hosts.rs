@@ -5,15 +5,16 @@
 //!
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
-use crate::cli::numbers::{cell, time};
 use crate::commands::disks::analysis::directory::DirReport;
+use crate::commands::disks::plan::Scenario;
 use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Load, Scenario};
 use crate::commands::load::observe::Server;
 use crate::commands::probe::figures::Floor;
 use crate::host::Machine;
-use crate::host::origin::Origin;
-use crate::statistics::{Candidate, median, rank, tenths};
+use corral_measure::host::origin::Origin;
+use corral_measure::load::intensity::Load;
+use corral_measure::numbers::{cell, time};
+use corral_measure::statistics::{Candidate, median, rank, tenths};
 use corral_table::{Table, printable};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

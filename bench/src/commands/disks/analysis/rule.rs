@@ -9,8 +9,9 @@
 //! a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a file may hold any values.
 
 use super::figures::Row;
-use crate::commands::disks::plan::{Criterion, Load};
-use crate::statistics::{Candidate, Ratio, compare, rank};
+use crate::commands::disks::plan::Criterion;
+use corral_measure::load::intensity::Load;
+use corral_measure::statistics::{Candidate, Ratio, compare, rank};
 
 /// Tail latency varies so much that a smaller factor is no reason to choose a disk.
 pub(crate) const MATERIAL: f64 = 1.5;

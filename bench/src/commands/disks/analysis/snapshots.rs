@@ -1,8 +1,8 @@
 //! Decides whether a load with `--noise snapshots` overlapped enough snapshots for a verdict.
 
-use crate::cli::numbers::{counted, short};
 use crate::commands::load::report::Outcome;
 use crate::commands::load::snapshots::SnapshotActivity;
+use corral_measure::numbers::{counted, short};
 
 /// With less coverage, the median write may not have overlapped a snapshot.
 const COVERAGE_MIN_PERCENT: u32 = 50;

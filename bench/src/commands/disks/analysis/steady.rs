@@ -7,15 +7,17 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: change-point detection ([`crate::statistics::change_points`]); measuring ([`crate::commands::disks::run::measurement`]).
+//! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]); measuring ([`crate::commands::disks::run::measurement`]).
 
-use crate::cli::numbers::grouped;
-use crate::commands::disks::plan::{Load, Scenario};
-use crate::commands::load::report::{IntervalSample, LongStall, Outcome};
-use crate::host::origin::{Origin, Record};
-use crate::statistics::change_points::{SIDE_MIN, change_points};
-use crate::statistics::trends::{Throughput, collapses, drift, slowest};
-use crate::statistics::{median, tenths};
+use crate::commands::disks::plan::Scenario;
+use crate::commands::load::report::{LongStall, Outcome};
+use corral_measure::host::origin::{Origin, Record};
+use corral_measure::load::intensity::Load;
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::numbers::grouped;
+use corral_measure::statistics::change_points::{SIDE_MIN, change_points};
+use corral_measure::statistics::trends::{Throughput, collapses, drift, slowest};
+use corral_measure::statistics::{median, tenths};
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -7,11 +7,13 @@
 use super::ensemble::EnsembleOptions;
 use super::noise::Noise;
 use super::sampling::Sampling;
-use super::{Axes, Criterion, Load, Plan, Scenario, Server, once};
+use super::{Axes, Criterion, Plan, Scenario, Server, once};
 use crate::cli::arguments::{parse_count, parse_duration, parse_setting, parse_value_size};
-use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE, KEYS_MAX};
-use crate::commands::load::workload::Mix;
-use crate::commands::load::workload::layout::Layout;
+use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE};
+use corral_measure::load::intensity::Load;
+use corral_measure::load::workload::Mix;
+use corral_measure::load::workload::layout::KEYS_MAX;
+use corral_measure::load::workload::layout::Layout;
 use corral_server::config;
 use corral_server::os::host_defaults;
 use std::path::{Path, PathBuf};

@@ -23,10 +23,10 @@ use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::order::{Pass, passes};
 use crate::commands::disks::plan::sampling::Sampling;
 use crate::commands::disks::plan::{Plan, Scenario};
-use crate::commands::load::progress::Progress;
-use crate::commands::load::workload::Mix;
 use crate::host::Machine;
-use crate::statistics::rounds::shuffled;
+use corral_measure::load::progress::Progress;
+use corral_measure::load::workload::Mix;
+use corral_measure::statistics::rounds::shuffled;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// A steady run has one round, but its floor needs several.

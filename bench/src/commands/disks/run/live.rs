@@ -8,10 +8,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
 
-use crate::cli::numbers::{cell, counted, grouped};
-use crate::cli::output::print_stderr;
 use crate::commands::disks::analysis::ranking::{CellReport, Table};
-use crate::commands::load::progress::Progress;
+use corral_measure::load::progress::Progress;
+use corral_measure::messages::print_stderr;
+use corral_measure::numbers::{cell, counted, grouped};
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt;
 use std::io::{self, IsTerminal};

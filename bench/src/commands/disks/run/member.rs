@@ -10,8 +10,8 @@
 use super::{apache, process::Process};
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Cell, Scenario, Server};
-use crate::host::origin::Watched;
-use crate::host::scratch::ScratchDir;
+use corral_measure::host::origin::Watched;
+use corral_measure::host::scratch::ScratchDir;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::net::{SocketAddr, TcpStream};

@@ -12,7 +12,7 @@ use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::load;
 use crate::commands::load::report::Outcome;
-use crate::host::idle::Disks;
+use corral_measure::host::idle::Disks;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
 use rand::rngs::SmallRng;

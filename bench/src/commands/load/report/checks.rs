@@ -5,8 +5,8 @@
 
 use super::{Kind, LoadReport, members};
 use crate::cli::condition::{Metric, Verdict};
-use crate::cli::numbers::{short, time};
 use crate::commands::load::threshold::Threshold;
+use corral_measure::numbers::{short, time};
 use serde::{Deserialize, Serialize};
 
 /// The unit of a condition's limit.
@@ -172,8 +172,8 @@ impl LoadReport {
 mod tests {
     use super::super::tests::report;
     use super::*;
-    use crate::commands::load::measure::InFlight;
-    use crate::commands::load::workload::Operation;
+    use corral_measure::load::measure::InFlight;
+    use corral_measure::load::workload::Operation;
 
     fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
         let mut report = report(Some(500.0), |_| ());

@@ -2,8 +2,8 @@
 
 use super::{Environment, Kind, LoadReport, Parameters, members};
 use crate::cli::condition::Verdict;
-use crate::cli::numbers::{listed, short, time};
-use crate::commands::load::workload::Operation;
+use corral_measure::load::workload::Operation;
+use corral_measure::numbers::{listed, short, time};
 
 /// A longer list of hosts is abbreviated.
 const HOSTS_NAMED: usize = 2;

@@ -1,12 +1,12 @@
 //! The longest stalls of a load, each with its cause.
 //!
-//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]), and finding their origin ([`crate::host::origin`]).
+//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]), and finding their origin ([`corral_measure::host::origin`]).
 
-use super::latency::Latency;
 use crate::commands::load::slow_writes::SlowWrite;
-use crate::commands::load::stalls::Stall;
-use crate::host::origin::{Counts, Origin, Record};
-use crate::statistics::tenths;
+use corral_measure::host::origin::{Counts, Origin, Record};
+use corral_measure::load::latency::Latency;
+use corral_measure::load::stalls::Stall;
+use corral_measure::statistics::tenths;
 use corral_table::Table;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -2,11 +2,11 @@
 //!
 //! **Invariant**: latencies are compared within one operation, because servers can receive different mixes.
 
-use super::latency::Latency;
-use crate::cli::numbers::{cell, counted, grouped, listed, time};
 use crate::commands::load::observe::Server;
-use crate::commands::load::server_tally::ServerTally;
-use crate::statistics::histogram::histogram;
+use corral_measure::load::latency::Latency;
+use corral_measure::load::server_tally::ServerTally;
+use corral_measure::numbers::{cell, counted, grouped, listed, time};
+use corral_measure::statistics::histogram::histogram;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

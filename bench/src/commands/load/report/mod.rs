@@ -10,15 +10,14 @@ pub(crate) mod members;
 pub(crate) mod sweep;
 
 mod headline;
-mod latency;
 mod long_stalls;
 mod steadiness;
 mod table;
 mod tail;
 mod verdict;
 
+use corral_measure::load::latency::Latency;
 pub(crate) use headline::Topic;
-pub(crate) use latency::Latency;
 pub(crate) use long_stalls::LongStall;
 pub(crate) use steadiness::Steadiness;
 pub(crate) use verdict::Kind;
@@ -27,23 +26,24 @@ use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 use crate::commands::load::budget::{self, Part};
 use crate::commands::load::events::Event;
-use crate::commands::load::intervals::{Interval, Window};
-use crate::commands::load::measure::{Kinds, Requests, Tally, ThreadTime};
 use crate::commands::load::observe::Server;
 use crate::commands::load::options::LoadOptions;
-use crate::commands::load::replay::Facts;
-use crate::commands::load::workload::layout::Layout;
-use crate::commands::load::workload::{Mix, Operation, Workload};
 use crate::host::Machine;
-use crate::host::origin::Record;
 use crate::host::placement::Placement;
 use crate::host::storage::Storage;
-use crate::statistics::histogram::histogram;
-use crate::statistics::latencies::corrected_p99_us;
-use crate::statistics::omission::StalledTime;
-use crate::statistics::{percentiles, tenths};
 use checks::Check;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::host::origin::Record;
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::load::intervals::Window;
+use corral_measure::load::measure::{Kinds, Requests, Tally, ThreadTime};
+use corral_measure::load::replay::Facts;
+use corral_measure::load::workload::layout::Layout;
+use corral_measure::load::workload::{Mix, Operation, Workload};
+use corral_measure::statistics::histogram::histogram;
+use corral_measure::statistics::latencies::corrected_p99_us;
+use corral_measure::statistics::omission::StalledTime;
+use corral_measure::statistics::{percentiles, tenths};
 use hdrhistogram::Histogram;
 use jiff::Timestamp;
 use long_stalls::Known;
@@ -88,38 +88,6 @@ pub(crate) struct Generator {
     /// Time between the moment when a request was due and could be sent, and the moment when it was sent.
     /// Only in an open loop.
     pub lateness_us: Option<Latency>,
-}
-
-/// What happened in one interval of the run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct IntervalSample {
-    /// Its start, in seconds since the start of the measured time. Negative during the warm-up.
-    pub at_s: f64,
-    /// Replies without an error per second; `None` after the end of the measured time.
-    pub ops_per_s: Option<f64>,
-    /// Requests that failed.
-    pub errors: u64,
-    pub mean_us: Option<f64>,
-    pub p50_us: Option<f64>,
-    pub p99_us: Option<f64>,
-    pub max_us: Option<f64>,
-}
-
-impl IntervalSample {
-    /// The figures of `interval`, in a run with this `window`.
-    pub(crate) fn of(interval: &Interval, window: &Window) -> IntervalSample {
-        let latency = Latency::of(&interval.latencies);
-        let ns = interval.end.min(window.end).saturating_sub(interval.from);
-        IntervalSample {
-            at_s: (interval.from as f64 - window.from as f64) / 1e9,
-            ops_per_s: (ns > 0).then(|| tenths(interval.replies as f64 * 1e9 / ns as f64)),
-            errors: interval.errors,
-            mean_us: latency.mean,
-            p50_us: latency.p50,
-            p99_us: latency.p99,
-            max_us: latency.max,
-        }
-    }
 }
 
 /// The options of the run, with the words of the command line.
@@ -283,7 +251,7 @@ pub(crate) struct LoadReport {
     pub longest_unresponsive_ms: Option<u64>,
     /// Latency from the moment when a request was due. A request without a reply has the time that it waited.
     pub latency_us: Latency,
-    /// More percentiles of the same ([`crate::statistics::percentiles`]).
+    /// More percentiles of the same ([`corral_measure::statistics::percentiles`]).
     pub percentiles_us: BTreeMap<String, f64>,
     /// How many separate stalls the highest percentiles rest on.
     #[serde(default)]
@@ -518,9 +486,9 @@ impl LoadReport {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::commands::load::measure::InFlight;
     use crate::commands::load::slow_writes;
     use corral_engine::disk::durability::Durability;
+    use corral_measure::load::measure::InFlight;
 
     const SECOND: u64 = 1_000_000_000;
 

@@ -5,13 +5,13 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: finding the changes ([`crate::statistics::change_points`], [`crate::statistics::trends`]).
+//! **Not here**: finding the changes ([`corral_measure::statistics::change_points`], [`corral_measure::statistics::trends`]).
 
-use super::IntervalSample;
-use crate::cli::numbers::grouped;
-use crate::statistics::change_points::{SIDE_MIN, change_points};
-use crate::statistics::trends::{Throughput, collapses, drift};
-use crate::statistics::{median, tenths};
+use corral_measure::load::intervals::IntervalSample;
+use corral_measure::numbers::grouped;
+use corral_measure::statistics::change_points::{SIDE_MIN, change_points};
+use corral_measure::statistics::trends::{collapses, drift};
+use corral_measure::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 
 /// The run is summed up in this number of parts at most.
@@ -36,17 +36,6 @@ pub(crate) struct Steadiness {
     pub collapses: usize,
     /// The start of the interval with the highest mean latency, in seconds, and that latency in µs.
     pub worst_interval: Option<(f64, f64)>,
-}
-
-impl IntervalSample {
-    /// The throughput of the measured intervals of a run that ends at `end_s`.
-    pub(crate) fn throughput(intervals: &[IntervalSample], end_s: f64) -> Vec<Throughput> {
-        let ends = intervals.iter().skip(1).map(|next| next.at_s).chain([end_s]);
-        let of = |(it, until_s): (&IntervalSample, f64)| {
-            Some(Throughput { at_s: it.at_s, seconds: until_s - it.at_s, ops_per_s: it.ops_per_s? })
-        };
-        intervals.iter().zip(ends).filter(|(it, _)| it.at_s >= 0.0).filter_map(of).collect()
-    }
 }
 
 impl Steadiness {

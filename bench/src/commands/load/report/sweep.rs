@@ -2,12 +2,13 @@
 
 use super::checks::Check;
 use super::members::{self, Member};
-use super::{Environment, Latency, LoadReport, Parameters};
+use super::{Environment, LoadReport, Parameters};
 use crate::cli::command_line;
-use crate::cli::numbers::{cell, grouped, listed, rate};
 use crate::cli::output::SCHEMA;
 use crate::commands::load::observe::Server;
 use crate::commands::load::threshold::Objective;
+use corral_measure::load::latency::Latency;
+use corral_measure::numbers::{cell, grouped, listed, rate};
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;

@@ -1,11 +1,11 @@
 //! The terminal report of a load.
 
-use super::latency::Latency;
 use super::{Errors, LoadReport};
 use super::{long_stalls, members};
-use crate::cli::numbers::{cell, counted, grouped, rate};
-use crate::commands::load::measure::Kinds;
 use crate::commands::load::slow_writes;
+use corral_measure::load::latency::Latency;
+use corral_measure::load::measure::Kinds;
+use corral_measure::numbers::{cell, counted, grouped, rate};
 use corral_table::Table;
 use std::fmt::Write;
 

@@ -1,9 +1,9 @@
 //! Estimates how reproducible the tail latency of a load is, from the number of separate stalls behind it.
 //!
-//! **Not here**: telling stalls apart ([`crate::commands::load::stalls`]); loads in rounds ([`crate::statistics::latencies`]).
+//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]); loads in rounds ([`corral_measure::statistics::latencies`]).
 
-use super::Latency;
-use crate::commands::load::stalls::{ENOUGH, behind, length_needed};
+use corral_measure::load::latency::Latency;
+use corral_measure::load::stalls::{ENOUGH, behind, length_needed};
 use serde::{Deserialize, Serialize};
 
 /// The number of separate stalls behind each percentile; `None` if there is no such percentile.
@@ -38,8 +38,8 @@ impl Stalls {
 mod tests {
     use super::super::tests::report;
     use super::*;
-    use crate::commands::load::measure::InFlight;
-    use crate::commands::load::workload::Operation;
+    use corral_measure::load::measure::InFlight;
+    use corral_measure::load::workload::Operation;
 
     #[test]
     fn one_stall_can_be_the_whole_tail_of_an_open_loop() {

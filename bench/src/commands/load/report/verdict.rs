@@ -5,9 +5,10 @@
 //! **Not here**: the exit codes ([`crate::commands::load`]).
 
 use super::members::{self, Member};
-use super::{Latency, LoadReport, Parameters};
-use crate::cli::numbers::{grouped, rate};
-use crate::commands::load::measure::Requests;
+use super::{LoadReport, Parameters};
+use corral_measure::load::latency::Latency;
+use corral_measure::load::measure::Requests;
+use corral_measure::numbers::{grouped, rate};
 use serde::{Deserialize, Serialize};
 
 /// The generator cannot do more when its busiest thread used this share of a core.
@@ -267,8 +268,8 @@ pub(super) fn shared_cores(report: &LoadReport) -> Option<String> {
 mod tests {
     use super::super::tests::report;
     use super::*;
-    use crate::commands::load::measure::{InFlight, Tally, ThreadTime};
-    use crate::commands::load::workload::Operation;
+    use corral_measure::load::measure::{InFlight, Tally, ThreadTime};
+    use corral_measure::load::workload::Operation;
 
     const MS: u64 = 1_000_000;
 

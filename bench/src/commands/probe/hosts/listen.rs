@@ -3,13 +3,14 @@
 //! **Invariants**: only one host is served at a time, because two would distort each other's results. Every connection has a
 //! maximum duration and an idle timeout.
 //!
-//! **Not here**: the protocol ([`super::wire`]).
+//! **Not here**: the protocol ([`corral_measure::probe::wire`]).
 
 #![expect(clippy::disallowed_methods, reason = "a conversation has a time limit")]
 
-use super::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
-use crate::cli::output::{print, print_stderr};
+use crate::cli::output::print;
 use crate::host::NetworkInfo;
+use corral_measure::messages::print_stderr;
+use corral_measure::probe::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
 use std::io::{BufReader, ErrorKind};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};

@@ -8,17 +8,14 @@
 //!
 //! **Not here**: disks; what the network means for servers ([`crate::commands::predict`]).
 
-mod link;
 mod listen;
 mod report;
-mod round_trips;
-mod wire;
 
-pub(crate) use link::Link;
 pub(super) use listen::listen;
 
 use crate::cli::output::Output;
 use crate::host::NetworkInfo;
+use corral_measure::probe::round_trips;
 use report::NetworkReport;
 use std::path::Path;
 use std::time::Duration;

@@ -2,14 +2,14 @@
 //!
 //! **Not here**: measuring.
 
-use super::link::Link;
-use super::round_trips::{ITEMS, Item, SIZES};
-use crate::cli::numbers::{cell, grouped};
 use crate::cli::output::SCHEMA;
-use crate::commands::probe::plan::size_name;
 use crate::host::finding::Finding;
 use crate::host::{Machine, NetworkInfo};
-use crate::statistics::latencies::Latencies;
+use corral_measure::numbers::{cell, grouped};
+use corral_measure::probe::link::Link;
+use corral_measure::probe::plan::size_name;
+use corral_measure::probe::round_trips::{ITEMS, Item, SIZES};
+use corral_measure::statistics::latencies::Latencies;
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
@@ -124,7 +124,7 @@ impl NetworkReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statistics::histogram::histogram;
+    use corral_measure::statistics::histogram::histogram;
 
     #[test]
     fn the_table_has_all_round_trips_and_both_hosts() {

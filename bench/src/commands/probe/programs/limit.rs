@@ -1,11 +1,11 @@
 //! Decides whether the commits of a log meet a limit for their p99 latency.
 //!
-//! **Invariants**: no I/O. A stall counts by its duration ([`crate::statistics::omission`]). Too few commits never pass.
+//! **Invariants**: no I/O. A stall counts by its duration ([`corral_measure::statistics::omission`]). Too few commits never pass.
 //!
-//! **Not here**: which programs have a limit ([`super::table`]).
+//! **Not here**: which programs have a limit ([`corral_measure::probe::programs`]).
 
-use crate::statistics::omission::corrected;
-use crate::statistics::percentiles::ABOVE_MIN;
+use corral_measure::statistics::omission::corrected;
+use corral_measure::statistics::percentiles::ABOVE_MIN;
 use hdrhistogram::Histogram;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statistics::histogram::histogram;
+    use corral_measure::statistics::histogram::histogram;
 
     #[test]
     fn stalls_count_by_their_duration_and_few_commits_do_not_pass() {

@@ -10,25 +10,24 @@
 //! **Not here**: comparing I/O modes ([`crate::commands::probe`]).
 
 mod limit;
-mod log;
 mod report;
-mod table;
 
-pub(crate) use table::Program;
+use corral_measure::probe::programs::Program;
 
-use super::files::Files;
 use super::progress;
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::{Output, print_stderr};
+use crate::cli::output::Output;
 use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
-use crate::statistics::histogram::histogram;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::messages::print_stderr;
+use corral_measure::probe::files::Files;
+use corral_measure::probe::program_log::Writer;
+use corral_measure::statistics::histogram::histogram;
 use hdrhistogram::Histogram;
 use limit::Decision;
-use log::Writer;
 use report::{Measured, ProgramReport};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

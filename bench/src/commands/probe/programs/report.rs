@@ -5,12 +5,12 @@
 //! **Not here**: measuring.
 
 use super::limit::{Decision, P99_COMMITS};
-use super::table::Needs;
-use crate::cli::numbers::grouped;
 use crate::cli::output::SCHEMA;
 use crate::host::Machine;
-use crate::statistics::omission::corrected;
-use crate::statistics::tenths;
+use corral_measure::numbers::grouped;
+use corral_measure::probe::programs::Needs;
+use corral_measure::statistics::omission::corrected;
+use corral_measure::statistics::tenths;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -180,9 +180,9 @@ impl ProgramReport {
 
 #[cfg(test)]
 mod tests {
-    use super::super::table::Program;
     use super::*;
-    use crate::statistics::histogram::histogram;
+    use corral_measure::probe::programs::Program;
+    use corral_measure::statistics::histogram::histogram;
 
     /// The report of `count` commits of `us` each.
     fn report(count: u64, us: u64, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {

@@ -19,7 +19,6 @@ pub(crate) use agent::run as run_agent;
 
 use super::availability::skip_unavailable_on;
 use super::member::Seat;
-use crate::cli::output::print_stderr;
 use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::analysis::hosts::{HostReport, MemberSample, of_quorum};
 use crate::commands::disks::analysis::ranking::CellReport;
@@ -27,8 +26,9 @@ use crate::commands::disks::plan::ensemble::EnsembleOptions;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::{Cell, Plan, Scenario, Server, once};
 use crate::commands::load::report::Outcome;
-use crate::host::origin::Record;
 use agent::{Action, HostInfo, Request, reach};
+use corral_measure::host::origin::Record;
+use corral_measure::messages::print_stderr;
 use corral_table::printable;
 use jiff::Timestamp;
 use serde::de::{DeserializeOwned, IgnoredAny};

@@ -9,9 +9,9 @@
 
 use super::agent::{GREETING, Request};
 use super::channel::{Channel, Loss, POLL_INTERVAL, read_lines, spawn};
-use crate::cli::output::print_stderr;
 use crate::commands::disks::plan::ensemble::EnsembleOptions;
 use crate::commands::disks::run::process::own_program;
+use corral_measure::messages::print_stderr;
 use corral_table::printable;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

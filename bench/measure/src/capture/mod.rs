@@ -1,0 +1,6 @@
+//! The proxy that records the requests of a service's clients.
+
+pub mod log;
+pub mod proxy;
+pub mod replies;
+pub mod tap;

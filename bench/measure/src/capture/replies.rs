@@ -1,0 +1,151 @@
+//! Extracts from replies what a replay needs to reproduce their sizes.
+//!
+//! **Invariants**: neither values nor the names of children are recorded. Memory is bounded: past a limit, replies go
+//! unrecorded, which `replay` reports, or are recorded more than once.
+//!
+//! **Not here**: framing ([`super::tap`]).
+
+use crate::load::replay::record::{Observation, Op};
+use corral_proto::jute::StrList;
+use corral_proto::response::Response;
+use corral_proto::{Decoder, ErrorCode, MultiResult, OpCode, ReplyHeader, Xid};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The memory for the unanswered requests of all connections, and the same again for recent observations.
+const BYTES_MAX: usize = 64 << 20;
+/// The approximate memory of an entry besides its path.
+const ENTRY_BYTES: usize = 128;
+
+/// A request whose reply is of interest.
+#[derive(Debug)]
+pub(super) struct Pending {
+    xid: Xid,
+    op: OpCode,
+    /// One for each result, as it is recorded.
+    paths: Vec<Option<String>>,
+}
+
+impl Pending {
+    fn bytes(&self) -> usize {
+        ENTRY_BYTES + self.paths.iter().map(|path| ENTRY_BYTES + path.as_ref().map_or(0, String::len)).sum::<usize>()
+    }
+}
+
+/// The state that all connections share. Each connection has its own queue of [`Pending`] requests.
+#[derive(Debug, Default)]
+pub struct Replies {
+    pending_bytes: usize,
+    /// The last observation by path, and by whether it is a list. Repetitions are not recorded.
+    recent: BTreeMap<(String, bool), Observation>,
+    recent_bytes: usize,
+}
+
+impl Replies {
+    /// Adds a request to `queue` if its reply can reveal something.
+    pub(super) fn on_request(&mut self, queue: &mut VecDeque<Pending>, xid: Xid, request: &Op<'_>, parts: &[Op<'_>]) {
+        let Some(op) = OpCode::from_code(request.code) else { return };
+        let targets = match op {
+            OpCode::MultiRead => parts,
+            OpCode::GetData
+            | OpCode::GetChildren
+            | OpCode::GetChildren2
+            | OpCode::Exists
+            | OpCode::Create
+            | OpCode::Create2
+            | OpCode::CreateContainer
+            | OpCode::CreateTtl => std::slice::from_ref(request),
+            _ => return,
+        };
+
+        let paths = targets.iter().map(|target| target.path.as_deref().map(str::to_owned)).collect();
+        let pending = Pending { xid, op, paths };
+        if self.pending_bytes + pending.bytes() <= BYTES_MAX {
+            self.pending_bytes += pending.bytes();
+            queue.push_back(pending);
+        }
+    }
+
+    /// Returns the new observations in a reply, with their paths.
+    pub(super) fn on_reply(
+        &mut self,
+        queue: &mut VecDeque<Pending>,
+        header: ReplyHeader,
+        body: &[u8],
+    ) -> Vec<(String, Observation)> {
+        let Some(pending) = queue.pop_front_if(|pending| pending.xid == header.xid) else { return Vec::new() };
+        self.pending_bytes -= pending.bytes();
+
+        let mut new = Vec::new();
+        for pair in pending.paths.into_iter().zip(observe(pending.op, header.error, body)) {
+            if let (Some(path), Some(observation)) = pair
+                && self.remember(&path, observation)
+            {
+                new.push((path, observation));
+            }
+        }
+        new
+    }
+
+    /// Releases the budget of a connection that has ended.
+    pub(super) fn on_close(&mut self, queue: &VecDeque<Pending>) {
+        self.pending_bytes -= queue.iter().map(Pending::bytes).sum::<usize>();
+    }
+
+    /// Returns true if the observation must be recorded.
+    fn remember(&mut self, path: &str, observation: Observation) -> bool {
+        // A replay counts the failed creates.
+        if observation == Observation::Duplicate {
+            return true;
+        }
+        if self.recent_bytes > BYTES_MAX {
+            self.recent.clear();
+            self.recent_bytes = 0;
+        }
+
+        let is_list = matches!(observation, Observation::Children { .. });
+        let previous = self.recent.insert((path.to_owned(), is_list), observation);
+        if previous.is_none() {
+            self.recent_bytes += ENTRY_BYTES + path.len();
+        }
+        previous != Some(observation)
+    }
+}
+
+/// What each result of a reply reveals.
+fn observe(op: OpCode, error: i32, body: &[u8]) -> Vec<Option<Observation>> {
+    if error != 0 {
+        return vec![of_error(ErrorCode::from_code(error))];
+    }
+
+    let of_result = |result: &MultiResult<'_>| match result {
+        MultiResult::Data { data, .. } => Some(of_data(*data)),
+        MultiResult::Children(names) => Some(of_children(names)),
+        MultiResult::Error(error) => of_error(*error),
+        _ => None,
+    };
+    match Response::decode(op, &mut Decoder::new(body)) {
+        Ok(Response::Data(data, _)) => vec![Some(of_data(data))],
+        Ok(Response::Children(names) | Response::ChildrenStat(names, _)) => vec![Some(of_children(&names))],
+        Ok(Response::Multi(results)) => results.iter().map(of_result).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn of_error(error: Option<ErrorCode>) -> Option<Observation> {
+    match error? {
+        ErrorCode::NoNode => Some(Observation::Absent),
+        ErrorCode::NodeExists => Some(Observation::Duplicate),
+        _ => None,
+    }
+}
+
+fn of_data(data: Option<&[u8]>) -> Observation {
+    Observation::Data(data.unwrap_or_default().len() as u32)
+}
+
+fn of_children(names: &StrList<'_>) -> Observation {
+    Observation::Children {
+        count: names.iter().count() as u32,
+        bytes: names.iter().map(|name| name.len() as u32).sum(),
+    }
+}

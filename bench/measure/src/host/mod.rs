@@ -1,0 +1,7 @@
+//! The kernel's counters that are sampled during a measurement, and scratch directories.
+
+pub mod disk_stat;
+pub mod idle;
+pub mod origin;
+pub mod root;
+pub mod scratch;

@@ -1,0 +1,122 @@
+//! Reads the kernel's counters again and again while a load runs.
+//!
+//! **Invariants**: the readings take at most a hundredth of a core, and their memory has a bound: in a long run they are farther
+//! apart. The thread ends with its [`Watch`].
+//!
+//! **Not here**: which counters there are ([`super::counters`]).
+
+#![expect(clippy::disallowed_methods, reason = "the readings come from another thread")]
+
+use super::counters::Counters;
+use super::{Counts, Record, Watched};
+use rustix::time::{ClockId, clock_gettime};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+/// Time between two readings, unless one takes more than a hundredth of it.
+const PERIOD: Duration = Duration::from_millis(10);
+const COST_SHARE: u32 = 100;
+/// Most readings of a run. They take 6 MiB for each server.
+const READINGS_MAX: usize = 1 << 16;
+
+/// The readings of a load that runs.
+#[derive(Debug)]
+pub struct Watch {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<Record>>,
+}
+
+impl Watch {
+    /// Begins to read the counters of `servers`, whose leader is the first. `now` is the time in seconds. If no thread can be
+    /// started, the record is empty.
+    pub fn start(servers: &[Watched], now: impl Fn() -> f64 + Send + 'static) -> Watch {
+        let (counters, count) = (Counters::open(servers), servers.len());
+        let stop = Arc::new(AtomicBool::new(false));
+        let has_ended = stop.clone();
+        let work = move || record(counters, count, now, &has_ended);
+        Watch { stop, thread: thread::Builder::new().name("watch".to_owned()).spawn(work).ok() }
+    }
+
+    /// Stops reading.
+    pub fn end(mut self) -> Record {
+        self.join().unwrap_or_default()
+    }
+
+    fn join(&mut self) -> Option<Record> {
+        self.stop.store(true, Relaxed);
+        let thread = self.thread.take()?;
+        thread.thread().unpark();
+        thread.join().ok()
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.join();
+    }
+}
+
+fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_ended: &AtomicBool) -> Record {
+    let (mut readings, mut period) = (vec![Vec::new(); servers], PERIOD);
+    loop {
+        // Looked at first, so that there is a reading after the end.
+        let is_last = has_ended.load(Relaxed);
+        let (begin, cpu_before) = (now(), cpu_time());
+        readings.iter_mut().zip(counters.read()).for_each(|(server, counts)| server.push((begin, counts)));
+        if is_last {
+            return readings.into_iter().map(Record::new).collect();
+        }
+        if readings.first().is_some_and(|server| server.len() == READINGS_MAX) {
+            readings.iter_mut().for_each(thin_out);
+            period *= 2;
+        }
+        // The elapsed time would include preemption, and leave long gaps just when the machine is busy.
+        let cost = cpu_time().saturating_sub(cpu_before);
+        thread::park_timeout(period.max(cost * COST_SHARE));
+    }
+}
+
+/// The CPU time that this thread has used.
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// Leaves out every second reading. The counts are sums, so nothing is lost but precision.
+fn thin_out(readings: &mut Vec<(f64, Counts)>) {
+    let mut nth = 0;
+    readings.retain(|_| {
+        nth += 1;
+        nth % 2 == 1
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::AtomicU64;
+
+    #[test]
+    fn there_is_a_reading_before_and_after_everything() {
+        let clock = Arc::new(AtomicU64::new(1_000));
+        let ticks = clock.clone();
+        // A tick is a microsecond.
+        let server = Watched { pid: u32::MAX, log_dir: None, data_dir: None, syncs_log: true };
+        let watch = Watch::start(&[server], move || ticks.fetch_add(1, Relaxed) as f64 / 1e6);
+        while clock.load(Relaxed) < 1_002 {
+            thread::yield_now();
+        }
+        let now = clock.load(Relaxed) as f64 / 1e6;
+        let record = watch.end();
+        assert!(record.between(1e-3, now).is_some(), "{record:?}");
+        assert_eq!(record.between(0.9e-3, now), None);
+    }
+
+    #[test]
+    fn a_long_run_keeps_every_second_reading() {
+        let mut readings: Vec<(f64, Counts)> = (0..7).map(|at| (f64::from(at), Counts::default())).collect();
+        thin_out(&mut readings);
+        assert_eq!(readings.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [0.0, 2.0, 4.0, 6.0]);
+    }
+}

@@ -1,0 +1,179 @@
+//! Measures the longest time without a reply over all connections. It shows how long an election took for the
+//! clients.
+//!
+//! Each thread sets one bit per millisecond in which a reply came. The gaps in the union of all threads are
+//! the silence.
+//!
+//! **Invariants**: recording does not allocate. The result is at most two milliseconds too short, and never
+//! too long.
+//!
+//! **Not here**: latencies. A request that waited through a gap has a high latency as well.
+
+use serde::{Deserialize, Serialize};
+
+const MS: u64 = 1_000_000;
+
+/// The milliseconds in which replies came.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Silence {
+    from: u64,
+    end: u64,
+    record_reply: Vec<u64>,
+}
+
+impl Silence {
+    /// For the time from `from` to `end`, in ns.
+    pub fn new(from: u64, end: u64) -> Silence {
+        let ms = end.saturating_sub(from).div_ceil(MS) as usize;
+        Silence { from, end, record_reply: vec![0; ms.div_ceil(64)] }
+    }
+
+    /// Records a reply at `now`. A reply after the end is ignored.
+    pub fn on_reply(&mut self, now: u64) {
+        let ms = now.saturating_sub(self.from) / MS;
+        if let Some(word) = self.record_reply.get_mut(ms as usize / 64) {
+            *word |= 1 << (ms % 64);
+        }
+    }
+
+    /// Moves the end to an earlier time.
+    pub fn cut(&mut self, end: u64) {
+        self.end = self.end.min(end);
+    }
+
+    /// Adds the replies of another thread for the same time. If that one was interrupted, the sum ends where it ended: what would
+    /// have come later is no silence.
+    pub fn add(&mut self, other: &Silence) {
+        // Other workers have clocks of their own.
+        self.end = self.end.min(self.from + other.end.saturating_sub(other.from));
+        self.record_reply.iter_mut().zip(&other.record_reply).for_each(|(mine, theirs)| *mine |= theirs);
+    }
+
+    /// The longest time without a reply, in ms.
+    pub fn longest_ms(&self) -> u64 {
+        let (mut longest, mut current) = (0, 0);
+        for ms in 0..self.end.saturating_sub(self.from) / MS {
+            current = if self.record_reply[ms as usize / 64] >> (ms % 64) & 1 == 1 { 0 } else { current + 1 };
+            longest = current.max(longest);
+        }
+        longest
+    }
+}
+
+/// The milliseconds in which one server had a request in flight and sent no reply. An idle server is not unresponsive.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Unresponsiveness {
+    replies: Silence,
+    /// One bit for each millisecond in which a request was in flight.
+    in_flight: Vec<u64>,
+    /// Pings are kept apart from requests, because a server whose log has stalled still answers them.
+    longest_ping_ms: u64,
+}
+
+impl Unresponsiveness {
+    /// For the time from `from` to `end`, in ns.
+    pub fn new(from: u64, end: u64) -> Unresponsiveness {
+        let replies = Silence::new(from, end);
+        Unresponsiveness { in_flight: vec![0; replies.record_reply.len()], replies, longest_ping_ms: 0 }
+    }
+
+    /// Records a reply at `now`.
+    pub fn on_reply(&mut self, now: u64) {
+        self.replies.on_reply(now);
+    }
+
+    /// Records that a request was in flight from `sent` to `now`.
+    pub(crate) fn on_wait(&mut self, sent: u64, now: u64) {
+        // Most requests do not span a whole millisecond.
+        if now < sent + MS {
+            return;
+        }
+
+        let mut ms = sent.saturating_sub(self.replies.from).div_ceil(MS);
+        let end_ms = now.min(self.replies.end).saturating_sub(self.replies.from) / MS;
+
+        while ms < end_ms {
+            let bits = (64 - ms % 64).min(end_ms - ms);
+            self.in_flight[ms as usize / 64] |= (u64::MAX >> (64 - bits)) << (ms % 64);
+            ms += bits;
+        }
+    }
+
+    /// Records that a ping was in flight from `sent` to `now`.
+    pub(crate) fn on_ping(&mut self, sent: u64, now: u64) {
+        let waited = now.min(self.replies.end).saturating_sub(sent.max(self.replies.from));
+        self.longest_ping_ms = self.longest_ping_ms.max(waited / MS);
+    }
+
+    /// The longest wait for the reply to a ping.
+    pub fn longest_ping_ms(&self) -> u64 {
+        self.longest_ping_ms
+    }
+
+    /// Adds the requests of another thread for the same time.
+    pub fn add(&mut self, other: &Unresponsiveness) {
+        self.replies.add(&other.replies);
+        self.longest_ping_ms = self.longest_ping_ms.max(other.longest_ping_ms);
+        for (mine, theirs) in self.in_flight.iter_mut().zip(&other.in_flight) {
+            *mine |= theirs;
+        }
+    }
+
+    /// The longest unresponsive period, in ms.
+    pub fn longest_ms(&self) -> u64 {
+        let mut responsive = self.replies.clone();
+        for (word, in_flight) in responsive.record_reply.iter_mut().zip(&self.in_flight) {
+            *word |= !in_flight;
+        }
+        responsive.longest_ms().max(self.longest_ping_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_is_where_no_thread_had_a_reply() {
+        let (from, end) = (5 * MS, 1005 * MS);
+        let mut one = Silence::new(from, end);
+        let mut other = one.clone();
+        assert_eq!(one.longest_ms(), 1000);
+        for ms in (0..1000).filter(|ms| !(300..420).contains(ms)) {
+            if ms % 2 == 0 { one.on_reply(from + ms * MS) } else { other.on_reply(from + ms * MS + 999_999) }
+        }
+        assert_eq!((one.longest_ms(), other.longest_ms()), (121, 121));
+        one.add(&other);
+        assert_eq!(one.longest_ms(), 120);
+        one.cut(from + 350 * MS);
+        assert_eq!(one.longest_ms(), 50, "replies after the end do not count");
+        let mut sum = Silence::new(from + 7 * MS, end + 7 * MS);
+        sum.add(&one);
+        assert_eq!(sum.longest_ms(), 50, "the rest of an interrupted run is no silence");
+        one.on_reply(end + 10_000 * MS);
+        assert_eq!(Silence::new(7, 7).longest_ms(), 0);
+    }
+
+    #[test]
+    fn overlapping_pings_to_a_distant_server_are_no_long_gap() {
+        let mut gaps = Unresponsiveness::new(0, 3000 * MS);
+        for sent_ms in (0..3000).step_by(100) {
+            gaps.on_ping(sent_ms * MS, (sent_ms + 150) * MS);
+        }
+        assert_eq!(gaps.longest_ms(), 150);
+    }
+
+    #[test]
+    fn a_server_is_unresponsive_only_while_a_request_waits_and_no_thread_gets_a_reply() {
+        let mut gaps = Unresponsiveness::new(0, 1000 * MS);
+        assert_eq!(gaps.longest_ms(), 0);
+
+        gaps.on_wait(300 * MS, 5000 * MS);
+        assert_eq!(gaps.longest_ms(), 700);
+
+        let mut other = Unresponsiveness::new(0, 1000 * MS);
+        other.on_reply(800 * MS);
+        gaps.add(&other);
+        assert_eq!(gaps.longest_ms(), 500);
+    }
+}

@@ -1,0 +1,511 @@
+//! One client of the load: its session, its current connection, and its requests in flight.
+//!
+//! **Invariants**: at most `outstanding` requests are in flight, and none after a closeSession. Replies are
+//! matched to requests in order, and a reply with an unexpected xid ends the connection. Every request that was
+//! taken from the source is counted once: when it is answered, when its connection is lost, or at the end of the
+//! run. The exception is a background read that succeeds ([`Workload::is_background`]).
+//!
+//! **Not here**: waiting. The worker calls the client when its socket has an event, when an arrival is due,
+//! and at the time that [`Client::check_at`] returns.
+
+#![expect(clippy::disallowed_methods, reason = "latency is measured here")]
+
+use super::hosts::Hosts;
+use super::intervals::Window;
+use super::measure::{InFlight, Tally};
+use super::recipe::Recipe;
+use super::source::Source;
+use super::workload::generator::due_time;
+use super::workload::{Operation, Workload};
+use corral_net::client::{ClientError, Connection, Session, is_drained};
+use corral_proto::{Decoder, ErrorCode, EventType, MultiResult, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
+use mio::event::Event;
+use mio::{Registry, Token};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// All clients together try to reconnect about once in this time, so a report is that precise about the end
+/// of an outage.
+const RETRY_NS: u64 = 1_000_000;
+/// Limits of the pause between two attempts of one client.
+const PAUSE_NS: std::ops::RangeInclusive<u64> = 10_000_000..=1_000_000_000;
+
+/// A clock in nanoseconds since the start of the run, the same for all threads.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock(Instant);
+
+impl Clock {
+    /// A clock that starts now.
+    pub fn start() -> Clock {
+        Clock(Instant::now())
+    }
+
+    /// Now.
+    pub fn now(&self) -> u64 {
+        self.0.elapsed().as_nanos() as u64
+    }
+}
+
+/// What the clients of one thread share.
+#[derive(Debug)]
+pub struct Context {
+    pub registry: Registry,
+    pub clock: Clock,
+    pub hosts: Hosts,
+    /// Number of clients of all threads.
+    pub connections: usize,
+    pub session_timeout: Duration,
+    /// Maximum number of requests in flight on each connection. 0 means that nothing may be sent any more.
+    pub outstanding: usize,
+    pub workload: Arc<Workload>,
+    /// Before the run starts, its end is 0, so nothing is sent.
+    pub window: Window,
+    pub tally: Tally,
+    /// Buffer for reading sockets.
+    pub scratch: Vec<u8>,
+}
+
+/// The accounting of one client's requests. It uses no socket, and takes the time as an argument.
+#[derive(Debug)]
+pub struct Pipeline {
+    source: Source,
+    in_flight: VecDeque<InFlight>,
+    /// The recipe in progress. It follows all requests in flight, and no other request starts until it is complete.
+    recipe: Option<Recipe>,
+    /// Since when it can send; `u64::MAX` while it cannot.
+    free_since: u64,
+}
+
+impl Pipeline {
+    pub fn new(source: Source, context: &Context) -> Pipeline {
+        Pipeline { source, in_flight: VecDeque::with_capacity(context.outstanding), recipe: None, free_since: u64::MAX }
+    }
+
+    /// True if another request may be in flight.
+    fn has_capacity(&self, context: &Context) -> bool {
+        let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
+        self.in_flight.len() < context.outstanding && !is_closing && self.recipe.is_none()
+    }
+
+    /// True if the server owes no reply.
+    fn is_idle(&self) -> bool {
+        self.in_flight.is_empty() && self.recipe.as_ref().is_none_or(Recipe::awaits_lock)
+    }
+
+    /// Records that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
+    pub fn resume(&mut self, now: u64, context: &Context) {
+        if self.has_capacity(context) {
+            self.free_since = self.free_since.min(now);
+        }
+    }
+
+    /// Passes the requests that are due at `now` to `send`, up to the limit in flight.
+    pub fn fill(&mut self, now: u64, context: &mut Context, mut send: impl FnMut(&Request<'_>) -> Xid) {
+        if now < context.window.begin {
+            return;
+        }
+        if let Some(recipe) = &mut self.recipe
+            && recipe.advance(now, &mut context.tally, &mut send)
+        {
+            self.recipe = None;
+            self.free_since = now;
+        }
+
+        while self.has_capacity(context) {
+            let next = self.source.take(&context.workload, now, context.window.end);
+            let Some((intended, operation, request)) = next else { return };
+            let xid = send(&request).0;
+            context.tally.late(intended, now.saturating_sub(intended.max(self.free_since)));
+            let request = InFlight { intended, sent: now, xid, operation };
+            match operation {
+                Operation::Session | Operation::Lock => self.recipe = Some(Recipe::new(request)),
+                _ => self.in_flight.push_back(request),
+            }
+        }
+        self.free_since = u64::MAX;
+    }
+
+    /// Counts a reply and returns its operation. For a reply out of order, the error is the expected xid.
+    pub fn on_reply(
+        &mut self,
+        header: ReplyHeader,
+        body: &[u8],
+        now: u64,
+        workload: &Workload,
+        tally: &mut Tally,
+    ) -> Result<Operation, Option<i32>> {
+        let Some(request) = self.in_flight.pop_front() else {
+            return self.recipe.as_mut().ok_or(None)?.on_reply(header, body, now, tally);
+        };
+        if request.xid != header.xid.0 {
+            return Err(Some(request.xid));
+        }
+        match error_of(&request, header.error, body) {
+            0 if workload.is_background(request.operation) => {}
+            0 => tally.answered(&request, now),
+            code if self.source.expects(code) => tally.expected(&request, code, now),
+            code => tally.refused(&request, code, now),
+        }
+        Ok(request.operation)
+    }
+
+    /// Counts the requests in flight as lost to an error of this `kind`.
+    pub fn lose(&mut self, kind: &str, now: u64, context: &mut Context) {
+        self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, kind, now));
+        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, &mut context.tally)) {
+            context.tally.lost(&operation, kind, now);
+        }
+        self.source.restart();
+        self.free_since = u64::MAX;
+    }
+
+    /// Counts the requests that are unanswered or unsent when the run ends.
+    pub fn give_up(&mut self, now: u64, context: &mut Context) {
+        let Context { workload, window, tally, .. } = context;
+        self.in_flight.drain(..).for_each(|request| tally.unanswered(&request, now));
+        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, tally)) {
+            tally.unanswered(&operation, now);
+        }
+        self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));
+    }
+}
+
+/// One client.
+#[derive(Debug)]
+pub struct Client {
+    token: Token,
+    /// Its number across all threads.
+    index: usize,
+    /// Its current host, counted on without end.
+    host: usize,
+    session: Session,
+    connection: Option<Connection>,
+    pipeline: Pipeline,
+    /// Number of replies to `auth` and `setWatches` that are missing. Requests wait for them.
+    pending_setup_replies: usize,
+    sent_at: u64,
+    received_at: u64,
+    /// When the oldest unanswered ping was sent.
+    pinged_at: Option<u64>,
+    retry_at: u64,
+    failures: usize,
+}
+
+impl Client {
+    /// Client number `index`, without a connection.
+    pub fn new(token: Token, index: usize, context: &Context) -> Client {
+        Client {
+            token,
+            index,
+            host: index % context.hosts.len(),
+            session: Session::new(context.session_timeout),
+            connection: None,
+            pipeline: Pipeline::new(Source::Idle, context),
+            pending_setup_replies: 0,
+            sent_at: 0,
+            received_at: 0,
+            pinged_at: None,
+            retry_at: 0,
+            failures: 0,
+        }
+    }
+
+    /// True while requests can be sent.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
+    }
+
+    /// The index of its current host.
+    pub fn server(&self, context: &Context) -> usize {
+        self.host % context.hosts.len()
+    }
+
+    /// When it last received anything.
+    pub(crate) fn received_at(&self) -> u64 {
+        self.received_at
+    }
+
+    /// True if it is ready and expects no reply, so that it would not notice a frozen server.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_ready() && self.pinged_at.is_none() && self.pipeline.is_idle()
+    }
+
+    /// Sends a ping. The connection must be ready.
+    pub(crate) fn ping(&mut self, now: u64) -> Result<(), ClientError> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        self.sent_at = now;
+        // A ping that is queued behind requests includes their latency, so it is not timed.
+        if self.pipeline.is_idle() {
+            self.pinged_at.get_or_insert(now);
+        }
+
+        connection.ping();
+        connection.flush()
+    }
+
+    /// Attributes what is counted next to this client's current host, if there are several.
+    pub fn select_server(&self, context: &mut Context) {
+        if context.hosts.len() > 1 {
+            context.tally.select_server(self.server(context));
+        }
+    }
+
+    /// True if there is a connection, ready or not.
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection.is_some()
+    }
+
+    /// How often it has lost its connection or failed to connect since it last got a reply.
+    pub fn failures(&self) -> usize {
+        self.failures
+    }
+
+    /// Starts a connection to the next host.
+    fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
+        let host = &context.hosts[self.server(context)];
+        self.received_at = now;
+        self.connection = Some(Connection::start(&context.registry, self.token, host, self.session)?);
+        Ok(())
+    }
+
+    /// Sets the requests of the load.
+    pub(crate) fn set_source(&mut self, source: Source) {
+        self.pipeline.source = source;
+    }
+
+    /// Handles an event of the socket: reads replies, then sends as many requests as are due and allowed.
+    pub(crate) fn on_event(&mut self, event: &Event, context: &mut Context) -> Result<(), ClientError> {
+        let now = loop {
+            let Client { connection, pipeline, pending_setup_replies, pinged_at, .. } = self;
+            let Some(connection) = connection else { return Ok(()) };
+            let was_open = connection.is_ready();
+            let Context { clock, tally, scratch, workload, .. } = context;
+            let (mut now, mut out_of_order, mut refused, mut is_closed) = (0, None, None, false);
+            let size = connection.receive(scratch, |header, body| {
+                // One clock read for all replies of one socket read. All of them had arrived by then.
+                if now == 0 {
+                    now = clock.now();
+                }
+                if header.xid.0 < 0 {
+                    match header.xid {
+                        Xid::NOTIFICATION if pipeline.source.times_events() => {
+                            created_at(body).into_iter().for_each(|due| tally.event(due, now));
+                        }
+                        Xid::NOTIFICATION => {
+                            if let Some(recipe) = &mut pipeline.recipe {
+                                recipe.on_notification(body);
+                            }
+                        }
+                        Xid::AUTH | Xid::SET_WATCHES => {
+                            *pending_setup_replies = pending_setup_replies.saturating_sub(1);
+                            refused = refused.or(Some(header).filter(|header| header.error != 0));
+                        }
+                        Xid::PING => end_ping(pinged_at, now, tally),
+                        _ => {}
+                    }
+                    return;
+                }
+                match pipeline.on_reply(header, body, now, workload, tally) {
+                    Ok(operation) => is_closed |= operation == Operation::Close,
+                    Err(expected) => out_of_order = out_of_order.or(Some((header.xid.0, expected))),
+                }
+            })?;
+            let address = connection.address();
+            if let Some((xid, expected)) = out_of_order {
+                let why = format!("received xid {xid}, expected {expected:?}");
+                return Err(ClientError::Protocol { address, why });
+            }
+            if let Some(header) = refused {
+                let op = if header.xid == Xid::AUTH { OpCode::Auth } else { OpCode::SetWatches2 };
+                return Err(ClientError::Refused { address, op, code: header.error });
+            }
+            if now == 0 {
+                now = clock.now();
+            }
+            if is_closed {
+                self.begin_session(now, context);
+                return Ok(());
+            }
+            if size > 0 {
+                self.received_at = now;
+                // Not at the handshake: a server may accept connections and close them at once.
+                self.failures = if was_open { 0 } else { self.failures };
+            }
+            if !was_open && connection.is_ready() {
+                (self.session, self.sent_at) = (connection.session(), now);
+                self.pending_setup_replies += context.hosts.authenticate(connection);
+                if let Some(path) = context.workload.watched_by(self.index) {
+                    connection.watch_tree(&path);
+                    self.pending_setup_replies += 1;
+                }
+            }
+            if is_drained(event, size, context.scratch.len()) {
+                break now;
+            }
+        };
+        if self.is_ready() {
+            self.pipeline.resume(now, context);
+        }
+        self.fill(now, context)
+    }
+
+    /// Sends the requests that are due at `now`, up to the limit in flight.
+    pub fn fill(&mut self, now: u64, context: &mut Context) -> Result<(), ClientError> {
+        if self.is_ready()
+            && let Some(connection) = &mut self.connection
+        {
+            self.pipeline.fill(now, context, |request| {
+                self.sent_at = now;
+                connection.send(request)
+            });
+        }
+        self.connection.as_mut().map_or(Ok(()), Connection::flush)
+    }
+
+    /// After the end of a session: prepares the next one, if there are requests for it.
+    fn begin_session(&mut self, now: u64, context: &Context) {
+        (self.connection, self.session) = (None, Session::new(context.session_timeout));
+        self.pinged_at = None;
+        self.pipeline.free_since = u64::MAX;
+        self.pipeline.source.on_session_closed(&context.workload);
+
+        let is_needed = self.pipeline.recipe.is_some() || self.pipeline.source.due(context.window.end).is_some();
+        self.retry_at = if is_needed { now } else { u64::MAX };
+    }
+
+    /// When the next request is due, if the client waits only for that moment.
+    pub fn due(&self, context: &Context) -> Option<u64> {
+        self.pipeline.source.due(context.window.end).filter(|_| self.is_ready() && self.pipeline.has_capacity(context))
+    }
+
+    /// True if nothing is in flight and nothing is left to send, or sending is over.
+    pub(crate) fn is_done(&self, context: &Context) -> bool {
+        self.pipeline.in_flight.is_empty()
+            && self.pipeline.recipe.is_none()
+            && (context.outstanding == 0 || self.pipeline.source.due(context.window.end).is_none())
+    }
+
+    /// When to call [`Client::check`]: at the next attempt to connect, ping or timeout.
+    pub(crate) fn check_at(&self, context: &Context) -> u64 {
+        let (silent_max, idle_max) = self.limits(context);
+        match self.connection {
+            None => self.retry_at,
+            Some(_) if self.is_ready() => (self.received_at + silent_max).min(self.sent_at + idle_max),
+            Some(_) => self.received_at + silent_max,
+        }
+    }
+
+    /// Connects, pings, or gives up a silent connection, if it is time for that.
+    pub fn check(&mut self, now: u64, context: &mut Context) -> Result<(), ClientError> {
+        let (silent_max, idle_max) = self.limits(context);
+        let Some(connection) = &mut self.connection else {
+            return if now >= self.retry_at { self.connect(now, context) } else { Ok(()) };
+        };
+        if now >= self.received_at + silent_max {
+            return Err(ClientError::TimedOut { address: connection.address() });
+        }
+        if connection.is_ready() && now >= self.sent_at + idle_max {
+            return self.ping(now);
+        }
+        connection.flush()
+    }
+
+    /// How long the server may be silent, and how long the client may be, in ns. As in the Java client: two
+    /// thirds and one third of the session timeout, and a share of it for each host while connecting.
+    fn limits(&self, context: &Context) -> (u64, u64) {
+        let timeout = self.session.timeout_ms.max(3) as u64 * 1_000_000;
+        let silent_max = if self.is_ready() { timeout * 2 / 3 } else { timeout / context.hosts.len() as u64 };
+        (silent_max, timeout / 3)
+    }
+
+    /// Drops the connection and counts the requests in flight as lost. Keeps the session, unless it has
+    /// expired. The first attempt to reconnect has no pause.
+    pub fn lose(&mut self, error: &ClientError, context: &mut Context) {
+        let now = context.clock.now();
+        if let Some(connection) = self.connection.take() {
+            if connection.is_ready() {
+                context.tally.reconnects += 1;
+            }
+            self.session = connection.session();
+        }
+        if matches!(error, ClientError::SessionExpired { .. }) {
+            self.session = Session::new(context.session_timeout);
+        }
+        self.pipeline.lose(error.kind(), now, context);
+        end_ping(&mut self.pinged_at, now, &mut context.tally);
+        self.pending_setup_replies = 0;
+        context.tally.connection_failed(error.kind(), now);
+        self.host += 1;
+        self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
+        self.failures += 1;
+    }
+
+    /// Counts the requests that will not be answered or sent any more.
+    pub fn give_up(&mut self, context: &mut Context) {
+        let now = context.clock.now();
+        self.pipeline.give_up(now, context);
+        end_ping(&mut self.pinged_at, now, &mut context.tally);
+    }
+
+    /// Asks the server to close the session.
+    pub(crate) fn close_session(&mut self) {
+        if let Some(connection) = self.connection.as_mut().filter(|connection| connection.is_ready()) {
+            connection.send(&Request::CloseSession);
+            if connection.flush().is_ok() {
+                return;
+            }
+        }
+        self.connection = None;
+    }
+
+    /// After [`Client::close_session`]: drops the connection once the server has closed it.
+    pub(crate) fn on_farewell(&mut self, context: &mut Context) {
+        if let Some(connection) = &mut self.connection {
+            let gone = loop {
+                match connection.receive(&mut context.scratch, |_, _| {}) {
+                    Ok(0) => break connection.flush().is_err(),
+                    Ok(_) => {}
+                    Err(_) => break true,
+                }
+            };
+            if gone {
+                self.connection = None;
+            }
+        }
+    }
+}
+
+/// Records how long a ping has waited.
+fn end_ping(pinged_at: &mut Option<u64>, now: u64, tally: &mut Tally) {
+    if let Some(sent) = pinged_at.take() {
+        tally.gaps().on_ping(sent, now);
+    }
+}
+
+/// The delay in ns before client `index` of `connections` reconnects, after this number of earlier `failures` in a row.
+pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64 {
+    let pause = (connections as u64 * RETRY_NS).clamp(*PAUSE_NS.start(), *PAUSE_NS.end());
+    match failures {
+        0 => 0,
+        // All clients may have lost their connections at the same moment. They take turns from here on.
+        1 => pause * (index as u64 + 1) / connections as u64,
+        _ => pause,
+    }
+}
+
+/// When the creation was due that a watch event reports; `None` for other events.
+fn created_at(event: &[u8]) -> Option<u64> {
+    let event = WatcherEvent::decode(&mut Decoder::new(event)).ok()?;
+    due_time(event.path).filter(|_| event.kind == EventType::NodeCreated)
+}
+
+/// The error code of a reply. A failed multi has none in its header: its results are errors.
+fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
+    if request.operation != Operation::Multi || !body.starts_with(&OpCode::Error.code().to_be_bytes()) {
+        return code;
+    }
+    let results = MultiResult::decode_all(&mut Decoder::new(body)).unwrap_or_default();
+    let errors = results.iter().filter_map(|result| if let MultiResult::Error(error) = result { *error } else { None });
+    errors.map(ErrorCode::code).next().unwrap_or(ErrorCode::MarshallingError.code())
+}

@@ -1,0 +1,504 @@
+//! Counters of a load: what became of every request that was due inside the measured window.
+//!
+//! A request counts if it *was due* inside the window, whenever its reply comes. If no reply comes, the
+//! histogram has the time that it had waited until its connection was lost or the run ended. Leaving it out
+//! would hide the worst cases. Throughput counts the replies that *came* inside the window.
+//!
+//! **Invariants**: every request that was due inside the window is counted once in [`Requests`]. All except
+//! the refused ones are in the latencies. Recording does not allocate, except once for each interval and server.
+//! Latencies are in nanoseconds with three significant digits. Only the report converts them.
+//!
+//! **Not here**: the clock, formatting.
+
+use super::answer_gaps::{Silence, Unresponsiveness};
+use super::intervals::{Interval, IntervalRecorder, Window};
+use super::server_tally::ServerTally;
+use super::stalls::Waits;
+use super::workload::Operation;
+use crate::statistics::histogram::{histogram, text, texts};
+use corral_proto::ErrorCode;
+use hdrhistogram::Histogram;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A request in flight.
+#[derive(Clone, Copy, Debug)]
+pub struct InFlight {
+    /// When it was due.
+    pub intended: u64,
+    /// When it was sent.
+    pub sent: u64,
+    /// The xid of its reply.
+    pub xid: i32,
+    /// Its operation.
+    pub operation: Operation,
+}
+
+/// What became of the requests that were due inside the window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requests {
+    /// All of them. The other numbers add up to this one.
+    pub due: u64,
+    /// Answered without an error.
+    pub answered: u64,
+    /// Answered with an error.
+    pub refused: u64,
+    /// In flight on a connection that was lost.
+    pub lost: u64,
+    /// Sent, but not answered when the run ended. Also watch events that did not come.
+    pub unanswered: u64,
+    /// Not even sent when the run ended, because too many others were in flight. Only in an open loop.
+    pub unsent: u64,
+}
+
+impl Requests {
+    fn add(&mut self, other: &Requests) {
+        let Requests { due, answered, refused, lost, unanswered, unsent } = other;
+        self.due += due;
+        self.answered += answered;
+        self.refused += refused;
+        self.lost += lost;
+        self.unanswered += unanswered;
+        self.unsent += unsent;
+    }
+}
+
+/// Errors by kind.
+pub type Kinds = BTreeMap<String, u64>;
+
+/// How a load thread spent the window.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ThreadTime {
+    /// CPU time.
+    pub cpu_ns: u64,
+    /// Time in which it was ready to run but had no core; `None` if the kernel does not say.
+    pub core_wait_ns: Option<u64>,
+}
+
+impl ThreadTime {
+    /// The difference to an earlier reading.
+    pub fn since(self, before: ThreadTime) -> ThreadTime {
+        let core_wait_ns = self.core_wait_ns.zip(before.core_wait_ns).map(|(now, before)| now - before);
+        ThreadTime { cpu_ns: self.cpu_ns - before.cpu_ns, core_wait_ns }
+    }
+}
+
+/// The counters of one thread, or of all threads together.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tally {
+    window: Window,
+    open_loop: bool,
+    pub requests: Requests,
+    /// Latency from the moment when a request was due, one histogram per [`Operation`].
+    #[serde(with = "texts")]
+    pub from_intended: [Histogram<u64>; Operation::ALL.len()],
+    /// Latency from the moment of sending, for all operations together. It stays empty in a closed loop,
+    /// where it would be the same.
+    #[serde(with = "text")]
+    pub from_send: Histogram<u64>,
+    /// Latency of the refused requests.
+    #[serde(with = "text")]
+    pub refused: Histogram<u64>,
+    /// How late the generator sent each request: the time since the request was due and its connection could
+    /// take it. Only in an open loop.
+    #[serde(with = "text")]
+    pub lateness: Histogram<u64>,
+    /// When the requests in `from_intended` were due that waited long.
+    pub waits: Waits,
+    /// Replies without an error that came inside the window.
+    pub completed: u64,
+    /// Those of them whose request was due before the window.
+    pub carried_over: u64,
+    /// When those replies came.
+    pub silence: Silence,
+    /// Failed requests that were due inside the window.
+    pub errors: Kinds,
+    /// Replies with an error that counts as an answer ([`Tally::expected`]).
+    pub expected: Kinds,
+    /// Lost connections and failed attempts to connect, inside the window.
+    pub connection_errors: Kinds,
+    /// Lost connections, at any time of the run.
+    pub reconnects: u64,
+    /// One entry for each load thread.
+    pub threads: Vec<ThreadTime>,
+    /// The counters of each server, in the order of the hosts. Empty if there is only one.
+    #[serde(default)]
+    pub servers: Vec<ServerTally>,
+    /// The gaps of the only server, which needs no other counters of its own.
+    pub single_server_gaps: Unresponsiveness,
+    /// The index that [`Tally::select_server`] has set.
+    #[serde(skip)]
+    selected_server: usize,
+    #[serde(skip)]
+    intervals: IntervalRecorder,
+}
+
+impl Tally {
+    /// Creates empty counters. `interval` is the length of an [`Interval`] in ns.
+    pub fn new(window: Window, open_loop: bool, interval: u64) -> Tally {
+        Tally {
+            window,
+            open_loop,
+            requests: Requests::default(),
+            from_intended: std::array::from_fn(|_| histogram()),
+            from_send: histogram(),
+            refused: histogram(),
+            lateness: histogram(),
+            waits: Waits::new(window.from, window.end),
+            completed: 0,
+            carried_over: 0,
+            silence: Silence::new(window.from, window.end),
+            errors: Kinds::new(),
+            expected: Kinds::new(),
+            connection_errors: Kinds::new(),
+            reconnects: 0,
+            threads: Vec::new(),
+            servers: Vec::new(),
+            single_server_gaps: Unresponsiveness::new(window.from, window.end),
+            selected_server: 0,
+            intervals: IntervalRecorder::new(window, interval),
+        }
+    }
+
+    /// Attributes everything that is counted from now on to the host with this index.
+    pub fn select_server(&mut self, index: usize) {
+        if index >= self.servers.len() {
+            self.servers.resize_with(index + 1, || ServerTally::new(self.window));
+        }
+        self.selected_server = index;
+    }
+
+    fn server(&mut self) -> Option<&mut ServerTally> {
+        self.servers.get_mut(self.selected_server)
+    }
+
+    /// The gaps of the selected server.
+    pub fn gaps(&mut self) -> &mut Unresponsiveness {
+        match self.servers.get_mut(self.selected_server) {
+            Some(server) => &mut server.gaps,
+            None => &mut self.single_server_gaps,
+        }
+    }
+
+    /// Records that a request has waited for the selected server until `now`.
+    fn record_wait(&mut self, request: &InFlight, now: u64) {
+        // A contender for a lock also waits for other clients, so its recipe records each request separately.
+        if request.operation != Operation::Lock {
+            self.gaps().on_wait(request.sent, now);
+        }
+    }
+
+    /// Counts a request that got no reply for the selected server.
+    fn count_missing_reply(&mut self, request: &InFlight, now: u64) {
+        self.record_wait(request, now);
+
+        let is_measured = self.window.contains(request.intended);
+        if let Some(server) = self.server() {
+            server.errors += u64::from(is_measured);
+        }
+    }
+
+    /// Records that the selected server has replied, with or without an error.
+    fn record_reply(&mut self, request: &InFlight, now: u64) {
+        self.record_wait(request, now);
+        self.gaps().on_reply(now);
+    }
+
+    /// Counts a reply without an error.
+    pub fn answered(&mut self, request: &InFlight, now: u64) {
+        self.record_reply(request, now);
+        if self.window.contains(now) {
+            self.completed += 1;
+            self.carried_over += u64::from(request.intended < self.window.from);
+            self.silence.on_reply(now);
+        }
+        self.intervals.at(now).replies += u64::from(now < self.window.end);
+        if self.window.contains(request.intended) {
+            self.requests.due += 1;
+            self.requests.answered += 1;
+            self.waited(request, now);
+        } else if now < self.window.from {
+            // The live line shows the warm-up, too.
+            self.intervals.at(now).latencies.saturating_record(now.saturating_sub(request.intended));
+        }
+    }
+
+    /// Counts a reply with an error that is as good as a reply without one.
+    pub fn expected(&mut self, request: &InFlight, code: i32, now: u64) {
+        self.answered(request, now);
+        if self.window.contains(request.intended) {
+            count(&mut self.expected, &code_kind(code));
+        }
+    }
+
+    /// Counts the watch event for a node whose creation was due at `due`.
+    pub fn event(&mut self, due: u64, now: u64) {
+        self.answered(&InFlight { intended: due, sent: due, xid: 0, operation: Operation::Event }, now);
+    }
+
+    /// Counts the events that did not come, if each of `watchers` connections was to get one for every created
+    /// node. Their latencies are not known.
+    pub fn missing_events(&mut self, watchers: u64) {
+        let events = self.from_intended[Operation::Event as usize].len();
+        let missing = ((self.requests.answered - events) * watchers).saturating_sub(events);
+        if missing > 0 {
+            self.requests.due += missing;
+            self.requests.unanswered += missing;
+            self.errors.insert("missing_event".to_owned(), missing);
+        }
+    }
+
+    /// Counts a reply with an error code.
+    pub fn refused(&mut self, request: &InFlight, code: i32, now: u64) {
+        self.record_reply(request, now);
+        self.intervals.at(now).errors += 1;
+        if self.window.contains(request.intended) {
+            self.requests.due += 1;
+            self.requests.refused += 1;
+            self.refused.saturating_record(now.saturating_sub(request.intended));
+            count(&mut self.errors, &code_kind(code));
+            if let Some(server) = self.server() {
+                server.requests += 1;
+                server.errors += 1;
+            }
+        }
+    }
+
+    /// Counts a request whose connection was lost because of an error of this `kind`.
+    pub fn lost(&mut self, request: &InFlight, kind: &str, now: u64) {
+        self.count_missing_reply(request, now);
+        self.intervals.at(now).errors += 1;
+        if self.window.contains(request.intended) {
+            self.requests.due += 1;
+            self.requests.lost += 1;
+            self.waited(request, now);
+            count(&mut self.errors, kind);
+        }
+    }
+
+    /// Counts a request that is still in flight when the run ends.
+    pub fn unanswered(&mut self, request: &InFlight, now: u64) {
+        self.count_missing_reply(request, now);
+        if self.window.contains(request.intended) {
+            self.intervals.at(now).errors += 1;
+            self.requests.due += 1;
+            self.requests.unanswered += 1;
+            self.waited(request, now);
+            count(&mut self.errors, "unanswered");
+        }
+    }
+
+    /// Counts requests that were due at `intended`, and that an open loop could not send until `now`. Each is
+    /// recorded with the time that it has waited so far, which is a lower bound for its real latency.
+    pub fn unsent(&mut self, intended: u64, operation: Operation, count: u64, now: u64) {
+        if self.window.contains(intended) {
+            let waited = now.saturating_sub(intended);
+            self.from_intended[operation as usize].saturating_record_n(waited, count);
+            self.intervals.at(now).latencies.saturating_record_n(waited, count);
+            self.waits.record(intended, waited);
+            self.requests.due += count;
+            self.requests.unsent += count;
+            if let Some(server) = self.server() {
+                server.record(operation, waited, count);
+            }
+        }
+    }
+
+    /// Records how late a request was sent that was due at `intended`.
+    pub fn late(&mut self, intended: u64, by: u64) {
+        if self.open_loop && self.window.contains(intended) {
+            self.lateness.saturating_record(by);
+        }
+    }
+
+    /// Counts a lost connection or a failed attempt to connect.
+    pub(crate) fn connection_failed(&mut self, kind: &str, now: u64) {
+        if self.window.contains(now) {
+            count(&mut self.connection_errors, kind);
+            if let Some(server) = self.server() {
+                server.connection_errors += 1;
+            }
+        }
+    }
+
+    fn waited(&mut self, request: &InFlight, now: u64) {
+        let latency = now.saturating_sub(request.intended);
+        self.from_intended[request.operation as usize].saturating_record(latency);
+        self.intervals.at(now).latencies.saturating_record(latency);
+        self.waits.record(request.intended, latency);
+        if let Some(server) = self.server() {
+            server.record(request.operation, latency, 1);
+        }
+        if self.open_loop && request.operation != Operation::Event {
+            self.from_send.saturating_record(now.saturating_sub(request.sent));
+        }
+    }
+
+    /// The intervals that ended before `now` and have not been returned yet.
+    pub fn past_intervals(&mut self, now: u64) -> Vec<Interval> {
+        self.intervals.past(now)
+    }
+
+    /// Ends the window early, after an interrupt.
+    pub fn cut(&mut self, end: u64) {
+        self.window.end = self.window.end.min(end);
+        self.silence.cut(end);
+    }
+
+    /// Adds the counters of another thread, without its intervals.
+    pub fn add(&mut self, other: &Tally) {
+        let same = "all histograms have the same bounds";
+        for (mine, theirs) in self.from_intended.iter_mut().zip(&other.from_intended) {
+            mine.add(theirs).expect(same);
+        }
+        self.from_send.add(&other.from_send).expect(same);
+        self.refused.add(&other.refused).expect(same);
+        self.lateness.add(&other.lateness).expect(same);
+        for (mine, theirs) in [
+            (&mut self.errors, &other.errors),
+            (&mut self.expected, &other.expected),
+            (&mut self.connection_errors, &other.connection_errors),
+        ] {
+            theirs.iter().for_each(|(kind, count)| *mine.entry(kind.clone()).or_default() += count);
+        }
+        self.waits.add(&other.waits);
+        self.requests.add(&other.requests);
+        self.completed += other.completed;
+        self.carried_over += other.carried_over;
+        self.silence.add(&other.silence);
+        self.single_server_gaps.add(&other.single_server_gaps);
+        self.reconnects += other.reconnects;
+        self.threads.extend(&other.threads);
+
+        for (index, server) in other.servers.iter().enumerate() {
+            self.select_server(index);
+            self.servers[index].add(server);
+        }
+    }
+}
+
+fn count(kinds: &mut Kinds, kind: &str) {
+    match kinds.get_mut(kind) {
+        Some(count) => *count += 1,
+        None => drop(kinds.insert(kind.to_owned(), 1)),
+    }
+}
+
+/// The name under which an error code of the server is counted, in snake case.
+fn code_kind(code: i32) -> String {
+    let Some(error) = ErrorCode::from_code(code) else { return format!("code_{code}") };
+    let mut kind = String::new();
+    let mut previous = '_';
+    for letter in error.name().chars() {
+        if letter.is_uppercase() && previous.is_lowercase() {
+            kind.push('_');
+        }
+        kind.push(letter.to_ascii_lowercase());
+        previous = letter;
+    }
+    kind
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::plan::{Arrivals, Plan, Schedule};
+    use super::*;
+
+    const WINDOW: Window = Window { begin: 0, from: 1_000, end: 2_000 };
+
+    fn request(intended: u64) -> InFlight {
+        InFlight { intended, sent: intended + 10, xid: 1, operation: Operation::Set }
+    }
+
+    fn tally() -> Tally {
+        Tally::new(WINDOW, true, 500)
+    }
+
+    #[test]
+    fn latency_counts_by_due_time_and_throughput_by_reply_time() {
+        let mut tally = tally();
+        tally.answered(&request(900), 1_100); // sent during warm-up, answered inside
+        tally.answered(&request(1_500), 1_600);
+        tally.answered(&request(1_900), 2_500); // answered while draining
+        tally.answered(&request(10), 20);
+        assert_eq!((tally.completed, tally.carried_over), (2, 1));
+        let set = &tally.from_intended[Operation::Set as usize];
+        assert_eq!((set.len(), set.min(), set.max()), (2, 100, 600));
+        assert_eq!((tally.from_send.len(), tally.from_send.min()), (2, 90));
+    }
+
+    #[test]
+    fn every_request_that_was_due_is_counted_with_its_end() {
+        let mut tally = tally();
+        tally.answered(&request(1_100), 1_200);
+        tally.refused(&request(1_200), -101, 1_210);
+        tally.lost(&request(1_300), "connection_loss", 1_900);
+        tally.unanswered(&request(1_400), 3_400);
+        for before in [100, 999, 2_000] {
+            tally.lost(&request(before), "connection_loss", 1_900);
+        }
+        let mut sum = Tally::new(WINDOW, true, 500);
+        sum.add(&tally);
+        sum.add(&tally);
+        let expected = Requests { due: 8, answered: 2, refused: 2, lost: 2, unanswered: 2, unsent: 0 };
+        assert_eq!(sum.requests, expected);
+        let kinds = [("connection_loss", 2), ("no_node", 2), ("unanswered", 2)];
+        assert_eq!(sum.errors, kinds.map(|(kind, count)| (kind.to_owned(), count)).into());
+        let set = &sum.from_intended[Operation::Set as usize];
+        assert_eq!((set.len(), set.max() / 10), (6, 200), "a lost request has the time that it waited");
+        assert_eq!((sum.refused.len(), sum.refused.max()), (2, 10), "a quick refusal does not improve the latency");
+    }
+
+    #[test]
+    fn the_intervals_have_the_same_latencies_as_the_whole() {
+        let mut tally = tally();
+        tally.answered(&request(900), 1_001);
+        tally.answered(&request(1_400), 1_499);
+        tally.answered(&request(1_450), 1_700);
+        tally.lost(&request(1_300), "connection_loss", 1_999);
+        tally.unanswered(&request(1_600), 2_600);
+        let (mut sum, mut replies) = (histogram(), 0);
+        for interval in tally.past_intervals(9_999).iter().filter(|interval| interval.from >= WINDOW.from) {
+            sum.add(&interval.latencies).unwrap();
+            replies += interval.replies;
+        }
+        assert_eq!(sum, tally.from_intended[Operation::Set as usize]);
+        assert_eq!(replies, tally.completed);
+    }
+
+    #[test]
+    fn unsent_requests_are_recorded_with_the_time_they_waited() {
+        let mut tally = tally();
+        let mut plan = Plan::Open(Schedule::new(Arrivals::Constant, 1e7, 0, 1, 0, 0));
+        while plan.take(1_499, WINDOW.end).is_some() {}
+        plan.backlog(WINDOW.end, |due, count| tally.unsent(due, Operation::Get, count, 5_000));
+        let get = &tally.from_intended[Operation::Get as usize];
+        assert_eq!((tally.requests.unsent, get.len()), (5, 5));
+        assert!(get.max().abs_diff(3_500) <= 3, "{}", get.max());
+    }
+
+    #[test]
+    fn error_codes_have_names() {
+        assert_eq!(code_kind(-101), "no_node");
+        assert_eq!(code_kind(-114), "invalid_acl");
+        assert_eq!(code_kind(-99), "code_-99");
+    }
+
+    #[test]
+    fn the_counters_of_each_server_survive_the_exchange_between_workers() {
+        let mut worker = tally();
+        worker.select_server(0);
+        worker.answered(&request(1_100), 1_200);
+        worker.select_server(2);
+        worker.refused(&request(1_200), -101, 1_210);
+        worker.lost(&request(1_300), "connection_loss", 1_900);
+        worker.unsent(1_400, Operation::Get, 3, 5_000);
+
+        let mut sum = tally();
+        sum.add(&worker);
+        sum.add(&serde_json::from_str(&serde_json::to_string(&worker).unwrap()).unwrap());
+
+        let counts: Vec<_> = sum.servers.iter().map(|server| (server.requests, server.errors)).collect();
+        assert_eq!(counts, [(2, 0), (0, 0), (10, 4)]);
+    }
+}

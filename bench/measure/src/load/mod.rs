@@ -1,0 +1,33 @@
+//! The load generator. Its threads share no changing data.
+//!
+//! ```text
+//! worker_pool ─ worker × threads
+//!                 └ client × connections
+//!                    ├ source    which request, and when: a workload or a replay
+//!                    └ measure   the result
+//! ```
+
+pub mod client;
+pub mod hdr;
+pub mod hosts;
+pub mod intensity;
+pub mod intervals;
+pub mod latency;
+pub mod measure;
+pub mod plan;
+pub mod progress;
+pub mod replay;
+pub mod result;
+pub mod server_tally;
+pub mod setup;
+pub mod source;
+pub mod stalls;
+pub mod worker;
+pub mod worker_pool;
+pub mod workload;
+
+pub(crate) mod alarm;
+pub(crate) mod answer_gaps;
+pub(crate) mod footprint;
+pub(crate) mod recipe;
+pub(crate) mod timers;

@@ -1,0 +1,394 @@
+//! The file of a capture: a line of text for each record, after a first line with the version.
+//!
+//! ```text
+//! corral-capture 2
+//! 1203 7 connect 30000 5f0c3a11
+//! 1790 7 create /lock/x- 12 flags=3 8e1d0b27
+//! 2104 7 named /lock/x-0000000004 0b94cc5e
+//! 2377 7 multi ; check /a version ; setData /a 100 version 77a01f3c
+//! 2514 7 getChildren /jobs 41c7e0d2
+//! 2790 7 reply /jobs children 2000 28000 9b03a6e1
+//! 9120 7 disconnect 3d5510f8
+//! ```
+//!
+//! A line has the time in µs since the start, the number of the session, what happened, and the CRC-32C of the
+//! text before it. A request has its kind, then what applies of: path, size of the value, `flags=` of a create,
+//! `version` if it expects one, `watch` if it sets one. The parts of a multi follow after `;`. A `reply` line
+//! has a path and an [`Observation`]; version 1 has no such lines.
+//!
+//! **Invariants**: a part of a line is never taken for a whole one. There are no values, identities or
+//! passwords.
+//!
+//! **Not here**: what a client's bytes mean ([`crate::capture::tap`]), writing without delay ([`crate::capture::log`]).
+
+use corral_proto::OpCode;
+use corral_server::config::text;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
+use std::sync::LazyLock;
+
+/// Version of the format. It grows when older readers would misunderstand a file.
+const VERSION: u32 = 2;
+const NAME: &str = "corral-capture ";
+/// Longer frames are not recorded.
+pub(crate) const FRAME_MAX: usize = 64 << 20;
+/// No line is longer: each byte of a frame may be escaped as three.
+const LINE_MAX: u64 = 3 * FRAME_MAX as u64 + 1024;
+
+/// Characters of a path that would end its word or its line.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+
+/// The operations by their names in the file.
+static OPERATIONS: LazyLock<BTreeMap<String, i32>> =
+    LazyLock::new(|| OpCode::ALL.iter().map(|op| (name(op.code()), op.code())).collect());
+
+/// One line.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Record<'a> {
+    /// Time since the start of the capture.
+    pub at_us: u64,
+    /// The number of the session: 1, 2, … in the order in which the capture saw them.
+    pub session: u32,
+    pub what: What<'a>,
+}
+
+/// What happened.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum What<'a> {
+    /// A client connected, to begin or to continue the session.
+    Connect { timeout_ms: i32 },
+    /// The connection ended.
+    Disconnect,
+    /// A request, with the parts of a multi or multiRead.
+    Request(Op<'a>, Vec<Op<'a>>),
+    /// The names of all nodes that the session's next request with a sequential create has created. Empty if it
+    /// was refused.
+    Named(Vec<Cow<'a, str>>),
+    /// This number of records is not in the file, because the disk was too slow.
+    Missing(u64),
+    /// What a reply revealed about the node with this path.
+    Reply(Cow<'a, str>, Observation),
+}
+
+/// What a reply reveals about a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// Its value has this number of bytes.
+    Data(u32),
+    /// It has `count` children, whose names have `bytes` bytes in total.
+    Children { count: u32, bytes: u32 },
+    /// A request failed with NoNode.
+    Absent,
+    /// A create failed with NodeExists.
+    Duplicate,
+}
+
+impl Observation {
+    fn parse(words: &[&str]) -> Option<Observation> {
+        match words {
+            ["data", size] => Some(Observation::Data(size.parse().ok()?)),
+            ["children", count, bytes] => {
+                Some(Observation::Children { count: count.parse().ok()?, bytes: bytes.parse().ok()? })
+            }
+            ["absent"] => Some(Observation::Absent),
+            ["duplicate"] => Some(Observation::Duplicate),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Observation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Observation::Data(size) => write!(f, "data {size}"),
+            Observation::Children { count, bytes } => write!(f, "children {count} {bytes}"),
+            Observation::Absent => f.write_str("absent"),
+            Observation::Duplicate => f.write_str("duplicate"),
+        }
+    }
+}
+
+/// A request or a part of one.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Op<'a> {
+    /// The operation's number on the wire. It may be unknown.
+    pub code: i32,
+    /// Its path, if it has one that a server can accept.
+    pub path: Option<Cow<'a, str>>,
+    /// Bytes of the value.
+    pub size: Option<usize>,
+    /// The flags of a create, or the mode of an addWatch.
+    pub flags: i32,
+    /// It expects a certain version.
+    pub version: bool,
+    /// It sets a watch.
+    pub watch: bool,
+}
+
+/// The name of an operation in the file; its number if it is unknown.
+pub fn name(code: i32) -> String {
+    let Some(op) = OpCode::from_code(code) else { return code.to_string() };
+    let mut name = format!("{op:?}");
+    name[..1].make_ascii_lowercase();
+    name
+}
+
+/// The first line of a file.
+pub fn head() -> String {
+    format!("{NAME}{VERSION}\n")
+}
+
+impl<'a> Record<'a> {
+    /// Appends the line.
+    pub(crate) fn put(&self, out: &mut String) {
+        let start = out.len();
+        write!(out, "{} {}", self.at_us, self.session).expect("a string grows");
+        match &self.what {
+            What::Connect { timeout_ms } => write!(out, " connect {timeout_ms}"),
+            What::Disconnect => write!(out, " disconnect"),
+            What::Missing(count) => write!(out, " missing {count}"),
+            What::Reply(path, observation) => {
+                write!(out, " reply {} {observation}", utf8_percent_encode(path, ESCAPED))
+            }
+            What::Named(paths) => {
+                out.push_str(" named");
+                paths.iter().try_for_each(|path| write!(out, " {}", utf8_percent_encode(path, ESCAPED)))
+            }
+            What::Request(op, parts) => {
+                op.put(out);
+                for part in parts {
+                    out.push_str(" ;");
+                    part.put(out);
+                }
+                Ok(())
+            }
+        }
+        .expect("a string grows");
+        let sum = crc32c::crc32c(&out.as_bytes()[start..]);
+        writeln!(out, " {sum:08x}").expect("a string grows");
+    }
+
+    /// Reads a line with its end. `None` if it is damaged or incomplete.
+    pub(crate) fn parse(line: &'a [u8]) -> Option<Record<'a>> {
+        let line = str::from_utf8(line).ok()?.strip_suffix('\n')?;
+        // Some programs save every line with a carriage return or trailing spaces.
+        let (text, sum) = line.trim_ascii_end().rsplit_once(' ')?;
+        if sum.len() != 8 || u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(text.as_bytes())) {
+            return None;
+        }
+        let mut words = text.split(' ');
+        let (at_us, session) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let first = words.next()?;
+        let what = match first {
+            "connect" => What::Connect { timeout_ms: words.next()?.parse().ok()? },
+            "disconnect" => What::Disconnect,
+            "missing" => What::Missing(words.next()?.parse().ok()?),
+            "reply" => What::Reply(path(words.next()?)?, Observation::parse(&words.collect::<Vec<_>>())?),
+            "named" => What::Named(words.map(path).collect::<Option<_>>()?),
+            _ => {
+                let op = Op::parse(first, &mut words)?;
+                let mut parts = Vec::new();
+                while let Some(first) = words.next() {
+                    parts.push(Op::parse(first, &mut words)?);
+                }
+                What::Request(op, parts)
+            }
+        };
+        Some(Record { at_us, session, what })
+    }
+}
+
+impl<'a> Op<'a> {
+    fn put(&self, out: &mut String) {
+        out.push(' ');
+        out.push_str(&name(self.code));
+        self.path.iter().for_each(|path| {
+            out.push(' ');
+            out.extend(utf8_percent_encode(path, ESCAPED));
+        });
+        self.size.iter().for_each(|size| write!(out, " {size}").expect("a string grows"));
+        if self.flags != 0 {
+            write!(out, " flags={}", self.flags).expect("a string grows");
+        }
+        out.push_str(if self.version { " version" } else { "" });
+        out.push_str(if self.watch { " watch" } else { "" });
+    }
+
+    /// Reads an operation up to the next `;`.
+    fn parse(first: &'a str, words: &mut std::str::Split<'a, char>) -> Option<Op<'a>> {
+        let code = OPERATIONS.get(first).copied().or_else(|| first.parse().ok())?;
+        let mut op = Op { code, ..Op::default() };
+        for word in words.take_while(|word| *word != ";") {
+            match word {
+                "version" => op.version = true,
+                "watch" => op.watch = true,
+                _ if word.starts_with('/') => op.path = Some(path(word)?),
+                _ => match word.strip_prefix("flags=") {
+                    Some(flags) => op.flags = flags.parse().ok()?,
+                    None => op.size = Some(word.parse().ok()?),
+                },
+            }
+        }
+        Some(op)
+    }
+}
+
+fn path(word: &str) -> Option<Cow<'_, str>> {
+    percent_decode_str(word).decode_utf8().ok().filter(|path| path.starts_with('/'))
+}
+
+/// Where a file stops to be readable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// The number of lines before it.
+    pub lines: u64,
+    /// Its offset in the file.
+    pub offset: u64,
+}
+
+/// Passes the records of a file to `each`, up to the first one that is damaged or incomplete.
+///
+/// # Errors
+/// One line: why this is not a capture that can be read.
+pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Option<Cut>, String> {
+    let failed = |error| format!("cannot read {}: {error}", file.display());
+    let mut input = BufReader::new(File::open(file).map_err(failed)?);
+    let mut line = Vec::new();
+    let mut next = |line: &mut Vec<u8>, max: u64| {
+        line.clear();
+        (&mut input).take(max).read_until(b'\n', line).map_err(failed)
+    };
+    // An editor may have put a mark and blank lines before the first one.
+    let mut at = 0;
+    while next(&mut line, 64)? > 0 && text::decode(&line).trim().is_empty() {
+        at += line.len() as u64;
+    }
+    let unreadable = |what: &str| Err(format!("{} {what}: save it as UTF-8 with ordinary line ends", file.display()));
+    if line.contains(&0) {
+        return unreadable("is UTF-16");
+    }
+    let first = text::decode(&line);
+    let first = first.trim_start();
+    if first.starts_with(NAME) && line.contains(&b'\r') && !line.contains(&b'\n') {
+        return unreadable("has the line ends of classic Mac OS (CR)");
+    }
+    match first.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) {
+        Some(version) if version.trim().parse().is_ok_and(|version: u32| (1..=VERSION).contains(&version)) => {}
+        Some(version) => {
+            let file = file.display();
+            return Err(format!(
+                "{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}"
+            ));
+        }
+        None => return Err(format!("{} was not written by corral-bench capture", file.display())),
+    }
+    at += line.len() as u64;
+    let mut end = Cut { lines: 0, offset: at };
+    while next(&mut line, LINE_MAX)? > 0 {
+        at += line.len() as u64;
+        if !line.trim_ascii().is_empty() {
+            let Some(record) = Record::parse(&line) else { return Ok(Some(end)) };
+            each(record);
+            end = Cut { lines: end.lines + 1, offset: at };
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_testkit::editors;
+    use proptest::prelude::*;
+    use std::fs;
+
+    fn op() -> impl Strategy<Value = Op<'static>> {
+        let path = prop::option::of("(/[a-z %;\\n\u{e9}=-]{0,9}){1,3}".prop_map(Cow::Owned));
+        let code = prop_oneof![prop::sample::select(&OpCode::ALL[..]).prop_map(OpCode::code), 200..999i32];
+        (code, path, any::<Option<usize>>(), any::<i32>(), any::<bool>(), any::<bool>())
+            .prop_map(|(code, path, size, flags, version, watch)| Op { code, path, size, flags, version, watch })
+    }
+
+    fn records() -> impl Strategy<Value = Vec<Record<'static>>> {
+        let what = prop_oneof![
+            any::<i32>().prop_map(|timeout_ms| What::Connect { timeout_ms }),
+            Just(What::Disconnect),
+            any::<(u32, u32)>()
+                .prop_map(|(count, bytes)| What::Reply("/a b".into(), Observation::Children { count, bytes })),
+            any::<u64>().prop_map(What::Missing),
+            prop::collection::vec("/[a-z ]{0,9}".prop_map(Cow::Owned), 0..3).prop_map(What::Named),
+            (op(), prop::collection::vec(op(), 0..3)).prop_map(|(op, parts)| What::Request(op, parts)),
+        ];
+        let record = (any::<u64>(), any::<u32>(), what);
+        prop::collection::vec(record.prop_map(|(at_us, session, what)| Record { at_us, session, what }), 0..5)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(40))]
+
+        #[test]
+        fn a_file_is_read_up_to_the_last_whole_record_wherever_it_is_cut(records in records(), damage in 1..=255u8) {
+            let mut text = head();
+            let mut ends = vec![text.len()];
+            for record in &records {
+                record.put(&mut text);
+                ends.push(text.len());
+            }
+            let dir = tempfile::tempdir().unwrap();
+            let file = dir.path().join("capture");
+            let read = |bytes: &[u8]| {
+                fs::write(&file, bytes).unwrap();
+                let mut found = 0;
+                let cut = read(&file, |record| {
+                    assert_eq!(record, records[found]);
+                    found += 1;
+                });
+                cut.map(|cut| (found, cut))
+            };
+            for size in ends[0]..=text.len() {
+                let whole = ends.iter().filter(|end| **end <= size).count() - 1;
+                let cut = (ends[whole] < size).then_some(Cut { lines: whole as u64, offset: ends[whole] as u64 });
+                prop_assert_eq!(read(&text.as_bytes()[..size]), Ok((whole, cut)));
+            }
+            for size in 0..ends[0] {
+                prop_assert!(read(&text.as_bytes()[..size]).is_err());
+            }
+            if let Some(last) = records.len().checked_sub(1) {
+                let mut bytes = text.into_bytes();
+                bytes[ends[last]] ^= damage;
+                let cut = Cut { lines: last as u64, offset: ends[last] as u64 };
+                prop_assert_eq!(read(&bytes), Ok((last, Some(cut))));
+            }
+        }
+    }
+
+    #[test]
+    fn a_capture_that_an_editor_has_saved_is_the_same() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("capture");
+        let mut text = head();
+        Record { at_us: 5, session: 1, what: What::Disconnect }.put(&mut text);
+        let count = |bytes: Vec<u8>| {
+            fs::write(&path, bytes).unwrap();
+            let mut count = 0;
+            read(&path, |_| count += 1).map(|cut| (count, cut))
+        };
+        assert_eq!(count(text.replace('\n', " \n").into_bytes()), Ok((1, None)));
+        for saved in editors::saved(&text) {
+            let is_wide = saved.contains(&0);
+            let is_old = saved.contains(&b'\r') && !saved.contains(&b'\n');
+            match count(saved) {
+                Ok(read) => assert!(read == (1, None) && !is_wide && !is_old, "{read:?}"),
+                Err(why) if is_wide => assert!(why.contains("capture is UTF-16: save it as UTF-8"), "{why}"),
+                Err(why) => {
+                    assert!(is_old && why.contains("has the line ends of classic Mac OS (CR): save it"), "{why}")
+                }
+            }
+        }
+    }
+}

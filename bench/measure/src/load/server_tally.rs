@@ -1,0 +1,72 @@
+//! The counters of the requests that one of several servers received.
+//!
+//! **Invariant**: recording allocates only for the first request of each operation.
+//!
+//! **Not here**: comparing the servers (`load::report` in the program).
+
+use super::answer_gaps::Unresponsiveness;
+use super::intervals::Window;
+use super::workload::Operation;
+use crate::statistics::histogram::{histogram, text};
+use hdrhistogram::Histogram;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Latencies(#[serde(with = "text")] Histogram<u64>);
+
+/// One server's part of a load.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ServerTally {
+    /// Requests that were due inside the window.
+    pub requests: u64,
+    /// Those of them that were refused, lost or never answered.
+    pub errors: u64,
+    /// Lost connections and failed attempts to connect.
+    pub connection_errors: u64,
+    /// True if it did not serve clients after the run.
+    pub down_at_end: bool,
+    pub gaps: Unresponsiveness,
+    latencies: [Option<Latencies>; Operation::ALL.len()],
+}
+
+impl ServerTally {
+    pub fn new(window: Window) -> ServerTally {
+        ServerTally {
+            requests: 0,
+            errors: 0,
+            connection_errors: 0,
+            down_at_end: false,
+            gaps: Unresponsiveness::new(window.from, window.end),
+            latencies: Default::default(),
+        }
+    }
+
+    /// Counts `count` requests with a latency of `ns`.
+    pub fn record(&mut self, operation: Operation, ns: u64, count: u64) {
+        self.requests += count;
+        self.histogram(operation).saturating_record_n(ns, count);
+    }
+
+    /// The latencies of each operation that occurred.
+    pub fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
+        let all = Operation::ALL.into_iter().zip(&self.latencies);
+        all.filter_map(|(operation, latencies)| Some((operation, &latencies.as_ref()?.0)))
+    }
+
+    /// Adds the counters of another thread or worker.
+    pub fn add(&mut self, other: &ServerTally) {
+        self.requests += other.requests;
+        self.errors += other.errors;
+        self.connection_errors += other.connection_errors;
+        self.down_at_end |= other.down_at_end;
+        self.gaps.add(&other.gaps);
+
+        for (operation, latencies) in other.latencies() {
+            self.histogram(operation).add(latencies).expect("all histograms have the same bounds");
+        }
+    }
+
+    fn histogram(&mut self, operation: Operation) -> &mut Histogram<u64> {
+        &mut self.latencies[operation as usize].get_or_insert_with(|| Latencies(histogram())).0
+    }
+}

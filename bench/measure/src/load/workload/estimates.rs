@@ -1,0 +1,107 @@
+//! Estimates how large a workload's tree and requests become.
+//!
+//! **Not here**: the memory that a node takes on a server ([`Footprint`]).
+
+use super::Workload;
+use super::layout::PATH_BYTES;
+use super::model::{Action, OperationSpec};
+use super::values::ValueSizes;
+use crate::load::footprint::Footprint;
+
+/// The number of nodes for which unbounded growth is quoted.
+const GROWTH_NODES: usize = 100_000;
+/// The approximate bytes of an operation in a multi, besides its path and its value.
+const MULTI_OP_BYTES: usize = 40;
+
+impl Workload {
+    /// The size that the tree can reach, apart from its [unbounded growth](Workload::growth).
+    pub fn footprint(&self, connections: usize) -> Footprint {
+        let mut footprint = Footprint::default();
+        let writes = self.operations.iter().filter(|spec| matches!(spec.action, Action::Set | Action::Multi));
+        footprint.add(self.keys(), self.path_bytes(), self.mean_size(writes).max(self.shape.values.mean()));
+
+        if let Some(limit) = self.operations.iter().filter_map(|spec| spec.max_nodes).max() {
+            let creates = self.operations.iter().filter(|spec| spec.creates_named_nodes());
+            footprint.add(limit.saturating_mul(connections), self.path_bytes(), self.mean_size(creates));
+        }
+        if let Some(recording) = self.recording() {
+            for (path, size) in &recording.nodes {
+                footprint.add(1, self.root().len() + path.len(), *size as f64);
+            }
+        }
+        footprint
+    }
+
+    /// The size of [`GROWTH_NODES`] created nodes, if the load keeps creating more nodes than it removes.
+    pub fn growth(&self) -> Option<Footprint> {
+        if !is_unbounded(&self.operations) {
+            return None;
+        }
+
+        let creates = self.operations.iter().filter(|spec| spec.action == Action::Create);
+        let mut footprint = Footprint::default();
+        footprint.add(GROWTH_NODES, self.path_bytes(), self.mean_size(creates));
+        Some(footprint)
+    }
+
+    /// The approximate size of the largest value or generated multi.
+    pub fn request_size_max(&self) -> usize {
+        let multis = self.operations.iter().filter(|spec| spec.action == Action::Multi);
+        let sizes = multis.map(|spec| {
+            self.values_per_request(spec) * self.sizes(spec).max()
+                + spec.multi_size * (self.path_bytes() + MULTI_OP_BYTES)
+        });
+        sizes.fold(self.shape.value_size_max(), usize::max)
+    }
+
+    /// The mean size of the values that these operations write; 0 if there are none.
+    fn mean_size<'a>(&self, operations: impl Iterator<Item = &'a OperationSpec>) -> f64 {
+        let mut values = 0.0;
+        let mut bytes = 0.0;
+        for spec in operations {
+            let weight = spec.weight * self.values_per_request(spec) as f64;
+            values += weight;
+            bytes += weight * self.sizes(spec).mean();
+        }
+        if values > 0.0 { bytes / values } else { 0.0 }
+    }
+
+    fn values_per_request(&self, spec: &OperationSpec) -> usize {
+        match spec.action {
+            // The other half are checks and deletes.
+            Action::Multi if self.is_deep() => spec.multi_size.div_ceil(2),
+            Action::Multi => spec.multi_size,
+            _ => 1,
+        }
+    }
+
+    fn sizes<'a>(&'a self, spec: &'a OperationSpec) -> &'a ValueSizes {
+        spec.values.as_ref().unwrap_or(&self.shape.values)
+    }
+
+    fn path_bytes(&self) -> usize {
+        if self.is_deep() { PATH_BYTES } else { self.paths.key(0).len() }
+    }
+}
+
+/// True if the number of nodes grows in proportion to the number of requests.
+fn is_unbounded(operations: &[OperationSpec]) -> bool {
+    let closes_sessions = operations.iter().any(|spec| spec.action == Action::Session);
+    // After such a session, the generator no longer deletes the persistent nodes that it created in it.
+    let forgets_nodes = closes_sessions && operations.iter().any(|spec| spec.ephemeral && spec.creates_named_nodes());
+
+    let mut creates = 0.0;
+    let mut deletes = 0.0;
+    for spec in operations {
+        match spec.action {
+            Action::Create if spec.ephemeral && closes_sessions => {}
+            Action::Create if spec.sequential || forgets_nodes => return true,
+            Action::Create if spec.max_nodes.is_none() => creates += spec.weight,
+            // A create becomes a delete at its limit.
+            Action::Create | Action::Delete => deletes += spec.weight,
+            _ => {}
+        }
+    }
+    // The margin allows for rounding in the sums.
+    creates > deletes * (1.0 + 1e-9)
+}

@@ -1,0 +1,224 @@
+//! Reads workload files.
+//!
+//! **Invariants**: an accepted file has at least one operation, all with positive weights, and creates at least as
+//! many nodes as it deletes. An error is one line, which names the line of the mistake and what is allowed there.
+//!
+//! **Not here**: what the operations do ([`super::generator`]).
+
+use super::layout::{KEYS_MAX, Layout};
+use super::model::{Action, KeyChoice, MULTI_SIZE_MAX, OperationSpec};
+use super::values::ValueSizes;
+use clap::ValueEnum;
+use corral_server::config::text;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use toml::{Spanned, Value};
+
+const BYTES_MAX: u64 = 1 << 20;
+const OPERATIONS_MAX: usize = 100;
+const LOCKS_MAX: usize = 10_000;
+const WEIGHT_MAX: f64 = 1e12;
+const STRUCTURE: &str = "a workload is TOML with a [tree] table and [[operation]] tables, as --print-workload shows";
+
+/// The contents of a workload file. Settings of the tree that it omits are `None`.
+#[derive(Debug, Default, PartialEq)]
+pub struct WorkloadFile {
+    pub tree: Option<Layout>,
+    pub keys: Option<usize>,
+    pub values: Option<ValueSizes>,
+    pub key_choice: Option<KeyChoice>,
+    pub operations: Vec<OperationSpec>,
+}
+
+type Table = BTreeMap<String, Spanned<Value>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Document {
+    tree: Table,
+    operation: Vec<Spanned<Table>>,
+}
+
+/// An error, and its byte offset in the text.
+struct Mistake {
+    offset: usize,
+    message: String,
+}
+
+impl Mistake {
+    fn at<T>(place: &Spanned<T>, message: String) -> Mistake {
+        Mistake { offset: place.span().start, message }
+    }
+
+    fn in_setting(key: &str, value: &Spanned<Value>, why: &str) -> Mistake {
+        Mistake::at(value, format!("{}: {why}", key.escape_debug()))
+    }
+}
+
+impl WorkloadFile {
+    /// Reads and validates an open file.
+    pub fn read(file: File) -> Result<WorkloadFile, String> {
+        let mut bytes = Vec::new();
+        file.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| format!("cannot read the file: {error}"))?;
+        if bytes.len() as u64 > BYTES_MAX {
+            return Err(format!("the file is larger than {} MiB; {STRUCTURE}", BYTES_MAX >> 20));
+        }
+
+        // Text that is copied from a web page often has no-break spaces.
+        WorkloadFile::parse(&text::decode(&bytes).replace('\u{a0}', " "))
+    }
+
+    fn parse(text: &str) -> Result<WorkloadFile, String> {
+        parse_document(text).map_err(|Mistake { offset, message }| {
+            let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+            format!("line {line}: {}", message.replace(char::is_control, " "))
+        })
+    }
+}
+
+fn parse_document(text: &str) -> Result<WorkloadFile, Mistake> {
+    let document: Document = toml::from_str(text).map_err(|error| Mistake {
+        offset: error.span().map_or(0, |span| span.start),
+        message: format!("{}; {STRUCTURE}", error.message()),
+    })?;
+    if let Some(table) = document.operation.get(OPERATIONS_MAX) {
+        return Err(Mistake::at(table, format!("a workload can have at most {OPERATIONS_MAX} operations")));
+    }
+
+    let mut file = WorkloadFile::default();
+    for (key, value) in &document.tree {
+        set_in_tree(&mut file, key, value.get_ref()).map_err(|why| Mistake::in_setting(key, value, &why))?;
+    }
+    file.operations = document.operation.iter().map(parse_operation).collect::<Result<_, _>>()?;
+    check_deletes(&file.operations, &document.operation)?;
+
+    file.operations.retain(|spec| spec.weight > 0.0);
+    if file.operations.is_empty() {
+        let offset = document.operation.first().map_or(0, |table| table.span().start);
+        return Err(Mistake { offset, message: format!("there is no operation with a weight above 0; {STRUCTURE}") });
+    }
+    Ok(file)
+}
+
+fn check_deletes(operations: &[OperationSpec], tables: &[Spanned<Table>]) -> Result<(), Mistake> {
+    let creates: f64 = operations.iter().filter(|spec| spec.creates_named_nodes()).map(|spec| spec.weight).sum();
+    let mut deletes = 0.0;
+    for (spec, table) in operations.iter().zip(tables) {
+        if spec.action == Action::Delete {
+            deletes += spec.weight;
+        }
+        // The margin allows for rounding in the sums.
+        if deletes > creates * (1.0 + 1e-9) {
+            let advice = format!("give non-sequential creates a weight of at least {deletes}");
+            return Err(Mistake::at(table, format!("delete removes the nodes that create adds: {advice}")));
+        }
+    }
+    Ok(())
+}
+
+fn set_in_tree(file: &mut WorkloadFile, key: &str, value: &Value) -> Result<(), String> {
+    match key {
+        "shape" => file.tree = Some(variant(value)?),
+        "keys" => file.keys = Some(count(value, KEYS_MAX)?),
+        "value_size" => file.values = Some(sizes(value)?),
+        "distribution" => file.key_choice = Some(variant(value)?),
+        _ => return Err("not a setting of [tree], which takes shape, keys, value_size, distribution".to_owned()),
+    }
+    Ok(())
+}
+
+fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
+    let Some(name) = table.get_ref().get("type") else {
+        return Err(Mistake::at(table, format!("the operation needs a `type`, one of {}", names::<Action>())));
+    };
+    let action = variant(name.get_ref()).map_err(|why| Mistake::in_setting("type", name, &why))?;
+
+    let mut spec = OperationSpec::new(action, 1.0);
+    for (key, value) in table.get_ref() {
+        set_in_operation(&mut spec, key, value.get_ref()).map_err(|why| Mistake::in_setting(key, value, &why))?;
+    }
+    if spec.sequential
+        && let Some(value) = table.get_ref().get("max_nodes")
+    {
+        return Err(Mistake::in_setting("max_nodes", value, "allowed only if sequential is false"));
+    }
+    Ok(spec)
+}
+
+fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Result<(), String> {
+    let allowed: &[&str] = match spec.action {
+        Action::Get | Action::Exists | Action::List => &["type", "weight", "watch", "distribution"],
+        Action::Set => &["type", "weight", "value_size", "distribution"],
+        Action::Multi => &["type", "weight", "size", "value_size", "distribution"],
+        Action::Create => &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes"],
+        Action::Delete | Action::Session => &["type", "weight"],
+        Action::Lock => &["type", "weight", "locks", "value_size"],
+    };
+    if !allowed.contains(&key) {
+        return Err(format!("not a setting of {}, which takes {}", spec.action.name(), allowed.join(", ")));
+    }
+
+    match key {
+        "weight" => spec.weight = number(value, WEIGHT_MAX)?,
+        "watch" => spec.watch = probability(value)?,
+        "value_size" => spec.values = Some(sizes(value)?),
+        "distribution" => spec.key_choice = Some(variant(value)?),
+        "size" => spec.multi_size = count(value, MULTI_SIZE_MAX)?,
+        "ephemeral" => spec.ephemeral = boolean(value)?,
+        "sequential" => spec.sequential = boolean(value)?,
+        "max_nodes" => spec.max_nodes = Some(count(value, KEYS_MAX)?),
+        "locks" => spec.locks = count(value, LOCKS_MAX)?,
+        _ => {} // The type has been read already.
+    }
+    Ok(())
+}
+
+/// The text of a scalar, whether or not it is quoted. Other values give an empty text, which no setting accepts.
+fn scalar(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.trim().to_ascii_lowercase(),
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number) => number.to_string(),
+        Value::Boolean(flag) => flag.to_string(),
+        _ => String::new(),
+    }
+}
+
+/// The names of all variants, separated by commas.
+pub(super) fn names<T: ValueEnum>() -> String {
+    let values = T::value_variants().iter().filter_map(T::to_possible_value);
+    values.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ")
+}
+
+fn variant<T: ValueEnum>(value: &Value) -> Result<T, String> {
+    T::from_str(&scalar(value), false).map_err(|_| format!("expected one of {}", names::<T>()))
+}
+
+fn count(value: &Value, max: usize) -> Result<usize, String> {
+    let count = scalar(value).parse::<usize>().ok().filter(|count| (1..=max).contains(count));
+    count.ok_or_else(|| format!("expected a whole number from 1 to {max}"))
+}
+
+fn number(value: &Value, max: f64) -> Result<f64, String> {
+    let number = scalar(value).parse::<f64>().ok().filter(|number| (0.0..=max).contains(number));
+    number.ok_or_else(|| format!("expected a number from 0 to {max}"))
+}
+
+fn probability(value: &Value) -> Result<f64, String> {
+    boolean(value).map(f64::from).or_else(|_| number(value, 1.0))
+}
+
+fn boolean(value: &Value) -> Result<bool, String> {
+    scalar(value).parse().map_err(|_| "expected true or false".to_owned())
+}
+
+fn sizes(value: &Value) -> Result<ValueSizes, String> {
+    let text = scalar(value).replace(' ', "");
+    // Otherwise "1,500" would be a list of two sizes.
+    if text.contains(',') && !text.split(',').all(|part| part.contains(':')) {
+        return Err("write 1000 without a comma, or give each size of a list a weight, as in 100:9,1000:1".to_owned());
+    }
+    text.parse()
+}

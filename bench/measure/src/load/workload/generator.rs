@@ -1,0 +1,370 @@
+//! Generates the requests of one connection.
+//!
+//! Each connection has its own random generator. So the seed decides its requests, whichever thread it
+//! belongs to and however fast it gets replies.
+//!
+//! **Invariants**: [`RequestGenerator::next`] allocates only while its buffers grow. No two generators of a run create nodes
+//! with the same name. No request depends on what other connections do: versions are not compared, and a multi that deletes a
+//! key creates it again, so every key exists at all times.
+
+use super::layout::TABLE_KEYS;
+use super::model::{Action, OperationSpec};
+use super::{LOCK_PREFIX, Mix, Operation, Workload};
+use corral_proto::request::{PathVersion, PathWatch, SetDataRequest};
+use corral_proto::{MultiOp, MultiRequest, Request};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::io::Write;
+
+const EPHEMERAL: i32 = 1;
+const SEQUENTIAL: i32 = 2;
+
+/// The requests of one connection.
+#[derive(Debug)]
+pub struct RequestGenerator {
+    rng: SmallRng,
+    /// The path of the last request.
+    path: Vec<u8>,
+    /// The start of a created node's path. In the deep tree, it follows the path of a random directory.
+    stem: String,
+    /// The number of nodes that this connection has created, without sequential ones.
+    created: u64,
+    /// How many of them, from the oldest on, have been deleted or may not exist.
+    deleted: u64,
+    /// With the number of a created node, it determines the node's directory in the deep tree.
+    directory_seed: u64,
+    /// The encoded operations of a multi.
+    multi: Vec<u8>,
+    value: Vec<u8>,
+}
+
+impl RequestGenerator {
+    /// The generator of connection `index`.
+    pub fn new(workload: &Workload, index: usize, seed: u64) -> RequestGenerator {
+        // The seed differs between the loads of a run.
+        let stem = match workload.is_deep() {
+            true => format!("/{seed:x}-{index}-"),
+            false => format!("{}/{seed:x}-", workload.connection_parent(index)),
+        };
+        let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
+        let directory_seed = rng.clone().random();
+        RequestGenerator {
+            rng,
+            path: Vec::new(),
+            stem,
+            created: 0,
+            deleted: 0,
+            directory_seed,
+            multi: Vec::new(),
+            value: Vec::new(),
+        }
+    }
+
+    /// Returns the next request, with its operation. `intended` is the time when it was due.
+    pub fn next<'a>(&'a mut self, workload: &'a Workload, intended: u64) -> (Operation, Request<'a>) {
+        let spec = workload.some_operation(&mut self.rng);
+        match spec.action {
+            Action::Get => (Operation::Get, Request::GetData(self.read(workload, spec))),
+            Action::Exists => (Operation::Exists, Request::Exists(self.read(workload, spec))),
+            Action::List => (Operation::List, Request::GetChildren(self.read(workload, spec))),
+            Action::Set => {
+                let RequestGenerator { rng, path, value, .. } = self;
+                let key = workload.some_key(spec.key_choice, rng);
+                (Operation::Set, Request::SetData(write(workload, spec, key, rng, path, value)))
+            }
+            Action::Multi => {
+                self.multi.clear();
+                if workload.is_deep() {
+                    self.encode_table_update(workload, spec);
+                } else {
+                    self.encode_sets(workload, spec);
+                }
+                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi)))
+            }
+            Action::Create if spec.max_nodes.is_some_and(|max| self.created - self.deleted >= max as u64) => {
+                self.delete(workload)
+            }
+            Action::Create => self.create(workload, spec, intended),
+            Action::Delete if self.deleted < self.created => self.delete(workload),
+            Action::Delete => {
+                let create = workload.operations.iter().find(|spec| spec.creates_named_nodes());
+                self.create(workload, create.unwrap_or(spec), intended)
+            }
+            Action::Session => (Operation::Session, Request::CloseSession),
+            Action::Lock => (Operation::Lock, self.enqueue_for_lock(workload, spec)),
+        }
+    }
+
+    #[inline]
+    fn read(&mut self, workload: &Workload, spec: &OperationSpec) -> PathWatch<'_> {
+        let key = workload.some_key(spec.key_choice, &mut self.rng);
+        if spec.action == Action::List {
+            workload.paths.put_directory(key, &mut self.path);
+        } else {
+            workload.paths.put_key(key, &mut self.path);
+        }
+
+        let watch = spec.watch > 0.0 && self.rng.random_bool(spec.watch);
+        PathWatch { path: text(&self.path), watch }
+    }
+
+    /// The first request of the lock recipe.
+    fn enqueue_for_lock<'a>(&'a mut self, workload: &'a Workload, spec: &OperationSpec) -> Request<'a> {
+        let lock = self.rng.random_range(0..spec.locks);
+        self.path.clear();
+        write!(self.path, "{}/{LOCK_PREFIX}{lock}/contender-", workload.root()).expect("a vector grows");
+
+        let value = workload.some_value(spec, &mut self.rng, &mut self.value);
+        Request::Create(workload.create_as(text(&self.path), value, EPHEMERAL | SEQUENTIAL))
+    }
+
+    /// Encodes a multi that sets keys anywhere in the tree.
+    fn encode_sets(&mut self, workload: &Workload, spec: &OperationSpec) {
+        let RequestGenerator { rng, path, multi, value, .. } = self;
+        for _ in 0..spec.multi_size {
+            let key = workload.some_key(spec.key_choice, rng);
+            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
+        }
+    }
+
+    /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set, and a
+    /// size of one has only the set.
+    fn encode_table_update(&mut self, workload: &Workload, spec: &OperationSpec) {
+        let RequestGenerator { rng, path, multi, value, .. } = self;
+        let paths = &workload.paths;
+        let size = spec.multi_size;
+        let key = workload.some_key(spec.key_choice, rng);
+        let checks = usize::from(size > 1);
+        let pairs = size.saturating_sub(2) / 2;
+
+        if checks > 0 {
+            paths.put_directory(key, path);
+            MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
+        }
+        for _ in 0..size - checks - 2 * pairs {
+            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
+        }
+        for _ in 0..pairs {
+            paths.put_key(paths.in_same_table(key, rng.random_range(0..TABLE_KEYS)), path);
+            let path = text(path);
+            MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
+            MultiOp::Create(workload.create_as(path, workload.some_value(spec, rng, value), 0)).encode_into(multi);
+        }
+    }
+
+    fn create<'a>(&'a mut self, workload: &'a Workload, spec: &OperationSpec, due: u64) -> (Operation, Request<'a>) {
+        let mut flags = if spec.ephemeral { EPHEMERAL } else { 0 };
+        if spec.sequential {
+            flags |= SEQUENTIAL;
+            let number = self.rng.random();
+            self.put_stem(workload, number);
+            // The server appends its own number. The letter keeps the name apart from those that are numbered here.
+            self.path.push(b's');
+        } else {
+            self.created += 1;
+            self.put_created(workload, self.created);
+        }
+        if workload.shape.mix == Mix::Watch {
+            write!(self.path, "-{due}").expect("a vector grows");
+        }
+
+        let value = workload.some_value(spec, &mut self.rng, &mut self.value);
+        (Operation::Create, Request::Create(workload.create_as(text(&self.path), value, flags)))
+    }
+
+    /// Deletes the oldest node that this connection has created.
+    fn delete(&mut self, workload: &Workload) -> (Operation, Request<'_>) {
+        self.deleted += 1;
+        self.put_created(workload, self.deleted);
+        (Operation::Delete, Request::Delete(PathVersion { path: text(&self.path), version: -1 }))
+    }
+
+    /// Sets the path to that of the created node with this number. It is computed, so no paths need to be stored.
+    fn put_created(&mut self, workload: &Workload, number: u64) {
+        self.put_stem(workload, number);
+        write!(self.path, "{number:010}").expect("a vector grows");
+    }
+
+    fn put_stem(&mut self, workload: &Workload, number: u64) {
+        self.path.clear();
+        if workload.is_deep() {
+            let mut rng = SmallRng::seed_from_u64(self.directory_seed ^ number);
+            workload.paths.put_directory(workload.some_key(None, &mut rng), &mut self.path);
+        }
+        self.path.extend_from_slice(self.stem.as_bytes());
+    }
+
+    /// Forgets the created nodes if some of them may have ended with the session.
+    pub(crate) fn on_session_closed(&mut self, workload: &Workload) {
+        if workload.operations.iter().any(|spec| spec.ephemeral && spec.creates_named_nodes()) {
+            self.restart();
+        }
+    }
+
+    /// Continues on a new connection. Nobody knows whether the last requests were carried out.
+    pub fn restart(&mut self) {
+        self.deleted = self.created;
+    }
+}
+
+/// When the creation of a node was due that [`Mix::Watch`] has created at `path`.
+pub(crate) fn due_time(path: &str) -> Option<u64> {
+    path.rsplit_once('-')?.1.parse().ok()
+}
+
+fn write<'a>(
+    workload: &'a Workload,
+    spec: &OperationSpec,
+    key: usize,
+    rng: &mut SmallRng,
+    path: &'a mut Vec<u8>,
+    value: &'a mut Vec<u8>,
+) -> SetDataRequest<'a> {
+    workload.paths.put_key(key, path);
+    SetDataRequest { path: text(path), data: Some(workload.some_value(spec, rng, value)), version: -1 }
+}
+
+fn text(path: &[u8]) -> &str {
+    str::from_utf8(path).expect("digits are UTF-8")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Shape;
+    use super::super::layout::Layout;
+    use super::super::tests::shape;
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn requests(workload: &Workload, count: u64, index: usize, seed: u64) -> Vec<(Operation, String)> {
+        let mut generator = RequestGenerator::new(workload, index, seed);
+        let request = |at| {
+            let (operation, request) = generator.next(workload, at);
+            let path = match request {
+                Request::Create(create) => create.path.to_owned(),
+                Request::Delete(delete) => delete.path.to_owned(),
+                Request::GetChildren(list) => list.path.to_owned(),
+                Request::Multi(multi) => format!("{} writes", multi.iter().count()),
+                other => format!("{other:?}"),
+            };
+            (operation, path)
+        };
+        (0..count).map(request).collect()
+    }
+
+    #[test]
+    fn a_mixed_workload_has_its_read_ratio() {
+        let gets = |read_ratio| {
+            let workload = Workload::new(Shape { read_ratio, ..shape(Mix::Mixed, 10) }, "/r");
+            requests(&workload, 10_000, 0, 1).iter().filter(|(operation, _)| *operation == Operation::Get).count()
+        };
+        assert_eq!((gets(0.0), gets(1.0)), (0, 10_000));
+        assert!(gets(0.8).abs_diff(8_000) < 200, "{}", gets(0.8));
+    }
+
+    #[test]
+    fn sets_reach_every_key_with_values_of_the_right_size() {
+        let workload = Workload::new(shape(Mix::Set, 7), "/r");
+        let mut generator = RequestGenerator::new(&workload, 3, 1);
+        let (mut paths, mut values) = (BTreeSet::new(), BTreeSet::new());
+        for _ in 0..1000 {
+            let (Operation::Set, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
+            assert_eq!(set.data.unwrap().len(), 33);
+            paths.insert(set.path.to_owned());
+            values.insert(set.data.unwrap().to_owned());
+        }
+        assert_eq!(paths.len(), 7);
+        assert_eq!(paths.first().unwrap(), "/r/00000/00000");
+        assert!(values.len() > 900, "values differ from each other");
+    }
+
+    #[test]
+    fn no_byte_sequence_repeats_across_values() {
+        let workload = Workload::new(shape(Mix::Set, 2_000), "/r");
+        let mut bytes: Vec<u8> = workload.nodes(2).flat_map(|(_, value)| value).collect();
+        for index in 0..2 {
+            let mut generator = RequestGenerator::new(&workload, index, 1);
+            for _ in 0..1_000 {
+                let (_, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
+                bytes.extend_from_slice(set.data.unwrap());
+            }
+        }
+
+        let distinct: BTreeSet<&[u8]> = bytes.windows(6).collect();
+        assert_eq!(distinct.len(), bytes.windows(6).len());
+    }
+
+    #[test]
+    fn created_paths_are_unique() {
+        let workload = Workload::new(shape(Mix::Create, 0), "/r");
+        let mut paths = BTreeSet::new();
+        for (index, seed) in [(0, 1), (1, 1), (0, 2)] {
+            paths.extend(requests(&workload, 100, index, seed).into_iter().map(|(_, path)| path));
+        }
+        assert_eq!((paths.len(), &**paths.first().unwrap()), (300, "/r/c00000/1-0000000001"));
+    }
+
+    #[test]
+    fn each_workload_has_its_operations() {
+        let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), 3, 0, 1);
+        let [create, delete, next] = &of(Mix::Ephemeral)[..] else { panic!("three requests") };
+        assert_eq!((create.0, delete.0, next.0), (Operation::Create, Operation::Delete, Operation::Create));
+        assert!(create.1 == delete.1 && create.1 != next.1);
+        assert_eq!(of(Mix::Multi)[0], (Operation::Multi, "3 writes".to_owned()));
+        assert_eq!(of(Mix::List)[0], (Operation::List, "/r/00000".to_owned()));
+        assert_eq!(of(Mix::Sequential)[1], (Operation::Create, "/r/c00000/1-s".to_owned()));
+        assert_eq!(
+            of(Mix::Watch).iter().map(|(_, path)| due_time(path)).collect::<Vec<_>>(),
+            [Some(0), Some(1), Some(2)]
+        );
+    }
+
+    #[test]
+    fn a_multi_on_the_deep_tree_creates_each_key_that_it_deletes() {
+        for (multi_size, expected) in [(1, "s"), (2, "vs"), (3, "vss"), (5, "vssdc"), (10, "vsdcdcdcdc")] {
+            let workload = Workload::new(Shape { tree: Layout::Deep, multi_size, ..shape(Mix::Multi, 5_000) }, "/r");
+            let mut generator = RequestGenerator::new(&workload, 0, 1);
+            let (_, Request::Multi(multi)) = generator.next(&workload, 0) else { panic!("only multis") };
+            let mut deleted = "";
+            let letter = |operation| match operation {
+                MultiOp::Check(_) => 'v',
+                MultiOp::SetData(_) => 's',
+                MultiOp::Delete(delete) => {
+                    deleted = delete.path;
+                    'd'
+                }
+                MultiOp::Create(create) if create.path == deleted => 'c',
+                _ => '?',
+            };
+            assert_eq!(multi.iter().map(letter).collect::<String>(), expected);
+        }
+    }
+
+    #[test]
+    fn the_production_mix_has_its_shares_and_its_lists_set_watches() {
+        let workload = Workload::new(Shape { tree: Layout::Deep, ..shape(Mix::Production, 5_000) }, "/r");
+        let mut generator = RequestGenerator::new(&workload, 0, 1);
+        let mut counts = [0_usize; 3];
+        for _ in 0..10_000 {
+            match generator.next(&workload, 0) {
+                (Operation::Multi, Request::Multi(_)) => counts[0] += 1,
+                (Operation::Get, Request::GetData(get)) if !get.watch => counts[1] += 1,
+                (Operation::List, Request::GetChildren(list)) if list.watch && list.path.ends_with("/parts") => {
+                    counts[2] += 1;
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        assert!(
+            counts.iter().zip([2_000, 6_000, 2_000]).all(|(count, share)| count.abs_diff(share) < 200),
+            "{counts:?}"
+        );
+    }
+
+    #[test]
+    fn the_seed_decides_the_requests() {
+        let workload = Workload::new(shape(Mix::Mixed, 1000), "/r");
+        assert_eq!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 4));
+        assert_ne!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 5));
+    }
+}

@@ -1,0 +1,515 @@
+//! The requests of a load: which operation, on which node, with which value.
+//!
+//! All threads share one [`Workload`], which never changes. It has the [`layout`] of the tree, and the [`payload`]
+//! from which incompressible values are derived. Each connection has its own [`generator`].
+//!
+//! **Not here**: the time of a request ([`super::plan`]), creating and removing the nodes ([`super::setup`]).
+
+pub mod generator;
+pub mod layout;
+pub mod model;
+pub mod values;
+
+mod estimates;
+mod file;
+mod payload;
+
+use super::replay::Recording;
+use clap::ValueEnum;
+use corral_proto::acl::{encode_acls, perms};
+use corral_proto::request::CreateRequest;
+use corral_proto::{Acl, AclList, Request};
+use file::WorkloadFile;
+use layout::{Layout, Paths};
+use model::{Action, KeyChoice, OperationSpec};
+use payload::Payloads;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use rand_distr::{Distribution, Zipf};
+use std::fs::File;
+use std::sync::Arc;
+use values::ValueSizes;
+
+/// The operations of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Mix {
+    /// Write new values to existing nodes.
+    Set,
+    /// Read existing nodes.
+    Get,
+    /// Get and set, in the proportion given by --read-ratio.
+    Mixed,
+    /// Write several existing nodes as one transaction.
+    Multi,
+    /// List the children of a node.
+    List,
+    /// Create new nodes.
+    Create,
+    /// Create sequential nodes.
+    Sequential,
+    /// Alternately create and delete ephemeral nodes.
+    Ephemeral,
+    /// One connection creates nodes, and all others watch for them.
+    Watch,
+    /// Multis, gets, and lists with watches, on the deep tree.
+    Production,
+    /// Close the session and open a new one.
+    Session,
+    /// Acquire and release one lock, for which all connections contend.
+    Lock,
+}
+
+/// The fractions of multis and of lists in [`Mix::Production`]. The other requests are gets.
+pub const PRODUCTION_MULTIS: f64 = 0.2;
+const PRODUCTION_LISTS: f64 = 0.2;
+
+impl Mix {
+    /// Its name on the command line and in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Mix::Set => "set",
+            Mix::Get => "get",
+            Mix::Mixed => "mixed",
+            Mix::Multi => "multi",
+            Mix::List => "list",
+            Mix::Create => "create",
+            Mix::Sequential => "sequential",
+            Mix::Ephemeral => "ephemeral",
+            Mix::Watch => "watch",
+            Mix::Production => "production",
+            Mix::Session => "session",
+            Mix::Lock => "lock",
+        }
+    }
+}
+
+/// The value of `--workload`.
+#[derive(Clone, Debug)]
+pub enum Definition {
+    BuiltIn(Mix),
+    File(Arc<WorkloadFile>),
+}
+
+impl Definition {
+    /// Takes the name of a built-in mix, or reads the file at this path.
+    pub fn parse(text: &str) -> Result<Definition, String> {
+        if let Ok(mix) = Mix::from_str(text, false) {
+            return Ok(mix.into());
+        }
+
+        let file = File::open(text)
+            .map_err(|error| format!("expected one of {}, or a workload file: {error}", file::names::<Mix>()))?;
+        Ok(Definition::File(Arc::new(WorkloadFile::read(file)?)))
+    }
+
+    /// Its name in reports. A file is named by a checksum of its operations, which is the same for all copies.
+    pub fn name(&self) -> String {
+        match self {
+            Definition::BuiltIn(mix) => mix.name().to_owned(),
+            Definition::File(file) => {
+                format!("file-{:08x}", crc32c::crc32c(model::describe(&file.operations).as_bytes()))
+            }
+        }
+    }
+
+    /// Describes the operations of a file; `None` for a built-in mix.
+    pub fn description(&self) -> Option<String> {
+        match self {
+            Definition::BuiltIn(_) => None,
+            Definition::File(file) => Some(model::describe(&file.operations)),
+        }
+    }
+}
+
+impl From<Mix> for Definition {
+    fn from(mix: Mix) -> Definition {
+        Definition::BuiltIn(mix)
+    }
+}
+
+impl PartialEq<Mix> for Definition {
+    fn eq(&self, other: &Mix) -> bool {
+        matches!(self, Definition::BuiltIn(mix) if mix == other)
+    }
+}
+
+/// One operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum Operation {
+    Set,
+    Get,
+    Multi,
+    List,
+    Create,
+    Delete,
+    Exists,
+    Sync,
+    /// The end of a session.
+    Close,
+    /// Any other recorded request.
+    Other,
+    /// The arrival of a watch event. It has no request of its own.
+    Event,
+    /// Closing a session and opening the next.
+    Session,
+    /// Acquiring and releasing a lock.
+    Lock,
+}
+
+impl Operation {
+    /// All operations, in the order of their discriminants.
+    pub const ALL: [Operation; 13] = [
+        Operation::Set,
+        Operation::Get,
+        Operation::Multi,
+        Operation::List,
+        Operation::Create,
+        Operation::Delete,
+        Operation::Exists,
+        Operation::Sync,
+        Operation::Close,
+        Operation::Other,
+        Operation::Event,
+        Operation::Session,
+        Operation::Lock,
+    ];
+
+    /// Its name in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Operation::Set => "set",
+            Operation::Get => "get",
+            Operation::Multi => "multi",
+            Operation::List => "list",
+            Operation::Create => "create",
+            Operation::Delete => "delete",
+            Operation::Exists => "exists",
+            Operation::Sync => "sync",
+            Operation::Close => "close",
+            Operation::Other => "other",
+            Operation::Event => "event",
+            Operation::Session => "session",
+            Operation::Lock => "lock",
+        }
+    }
+}
+
+/// The name of a lock's node, before its number.
+const LOCK_PREFIX: &str = "mutex-";
+/// The exponent of the Zipf distribution, as in YCSB.
+const ZIPF_EXPONENT: f64 = 0.99;
+
+/// The options of a workload.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "they are the options")]
+pub struct Shape {
+    pub mix: Definition,
+    pub read_ratio: f64,
+    pub tree: Layout,
+    pub keys: usize,
+    pub key_choice: KeyChoice,
+    pub values: ValueSizes,
+    /// Operations in each multi.
+    pub multi_size: usize,
+    /// `user:password` of the clients, if they authenticate. Then only they may access the nodes.
+    pub identity: Option<String>,
+    pub seed: u64,
+    /// Successful reads are left out of the results.
+    pub measures_writes_only: bool,
+    /// Replaces all generated requests.
+    pub recording: Option<Arc<Recording>>,
+}
+
+impl Shape {
+    /// The weighted operations. There is at least one, and all weights are positive.
+    fn operations(&self) -> Vec<OperationSpec> {
+        let mix = match &self.mix {
+            Definition::BuiltIn(mix) => *mix,
+            Definition::File(file) => return file.operations.clone(),
+        };
+
+        let plain = OperationSpec::new;
+        let multi = |weight| OperationSpec { multi_size: self.multi_size, ..plain(Action::Multi, weight) };
+        let list =
+            |weight| OperationSpec { watch: f64::from(self.tree == Layout::Deep), ..plain(Action::List, weight) };
+        let create = plain(Action::Create, 100.0);
+        let mut operations = match mix {
+            Mix::Set => vec![plain(Action::Set, 100.0)],
+            Mix::Get => vec![plain(Action::Get, 100.0)],
+            Mix::Mixed => {
+                let gets = 100.0 * self.read_ratio;
+                vec![plain(Action::Get, gets), plain(Action::Set, 100.0 - gets)]
+            }
+            Mix::Multi => vec![multi(100.0)],
+            Mix::List => vec![list(100.0)],
+            Mix::Create | Mix::Watch => vec![create],
+            Mix::Sequential => vec![OperationSpec { sequential: true, ..create }],
+            Mix::Ephemeral => vec![OperationSpec { ephemeral: true, max_nodes: Some(1), ..create }],
+            Mix::Production => {
+                let multis = 100.0 * PRODUCTION_MULTIS;
+                let lists = 100.0 * PRODUCTION_LISTS;
+                vec![multi(multis), list(lists), plain(Action::Get, 100.0 - multis - lists)]
+            }
+            Mix::Session => vec![plain(Action::Session, 100.0)],
+            Mix::Lock => vec![plain(Action::Lock, 100.0)],
+        };
+        operations.retain(|spec| spec.weight > 0.0);
+        operations
+    }
+
+    /// The size of the largest value.
+    pub fn value_size_max(&self) -> usize {
+        self.operations()
+            .iter()
+            .filter_map(|spec| spec.values.as_ref())
+            .map(ValueSizes::max)
+            .fold(self.values.max(), usize::max)
+    }
+
+    /// True if the load leaves the tree with the nodes and the value sizes that it had before.
+    pub fn preserves_tree(&self) -> bool {
+        self.operations().iter().all(|spec| {
+            let adds_nodes = matches!(spec.action, Action::Create | Action::Lock);
+            !adds_nodes && spec.values.as_ref().is_none_or(|sizes| *sizes == self.values)
+        })
+    }
+
+    /// The workload file that generates the same requests.
+    pub fn to_toml(&self) -> String {
+        let mut lines = vec![
+            "# Run this file with: corral-bench load --workload FILE".to_owned(),
+            format!("# Types of operations: {}. Weights are relative.", file::names::<Action>()),
+            "\n[tree]".to_owned(),
+            format!("shape = \"{}\"", self.tree.name()),
+            format!("keys = {}", self.keys),
+            format!("value_size = \"{}\"", self.values),
+            format!("distribution = \"{}\"", self.key_choice.name()),
+        ];
+        for spec in self.operations() {
+            lines.push(format!("\n[[operation]]\ntype = \"{}\"\nweight = {}", spec.action.name(), spec.weight));
+            lines.extend(spec.settings());
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+/// The part of the load that all connections share.
+#[derive(Debug)]
+pub struct Workload {
+    shape: Shape,
+    operations: Vec<OperationSpec>,
+    total_weight: f64,
+    paths: Paths,
+    zipf: Option<Zipf<f64>>,
+    payloads: Payloads,
+    /// The encoded ACL of the nodes.
+    acl: Vec<u8>,
+}
+
+impl Workload {
+    /// A workload on nodes below `root`.
+    pub fn new(shape: Shape, root: &str) -> Workload {
+        let operations = shape.operations();
+        let total_weight = operations.iter().map(|spec| spec.weight).sum();
+
+        let has_keys = operations.iter().any(|spec| spec.action.uses_keys()) || shape.tree == Layout::Deep;
+        let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
+        let payloads = Payloads::new(shape.value_size_max(), shape.seed);
+        let acl = match &shape.identity {
+            None => AclList::OPEN.encoded().to_vec(),
+            Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
+        };
+        let zipf = (paths.keys > 0).then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
+        Workload { shape, operations, total_weight, paths, zipf, payloads, acl }
+    }
+
+    /// The recording that is played, if one is.
+    pub fn recording(&self) -> Option<&Arc<Recording>> {
+        self.shape.recording.as_ref()
+    }
+
+    /// `user:password` of the clients; `None` if they do not authenticate.
+    pub fn identity(&self) -> Option<&str> {
+        self.shape.identity.as_deref()
+    }
+
+    /// The parent of all nodes.
+    pub fn root(&self) -> &str {
+        &self.paths.root
+    }
+
+    /// Number of keys; 0 if the workload creates its own nodes in the flat tree.
+    pub fn keys(&self) -> usize {
+        self.paths.keys
+    }
+
+    /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
+    pub fn tree_description(&self) -> String {
+        let access = if self.identity().is_some() { "restricted" } else { "open" };
+        format!(
+            "{}, incompressible values of {} bytes, {access}",
+            self.shape.tree.in_words(self.keys()),
+            self.shape.values
+        )
+    }
+
+    /// True if a successful reply to this operation is left out of the results.
+    pub(crate) fn is_background(&self, operation: Operation) -> bool {
+        self.shape.measures_writes_only && matches!(operation, Operation::Get | Operation::List)
+    }
+
+    fn is_deep(&self) -> bool {
+        self.shape.tree == Layout::Deep
+    }
+
+    /// Number of connections that send requests. The others watch.
+    pub fn senders(&self, connections: usize) -> usize {
+        if self.shape.mix == Mix::Watch { 1 } else { connections }
+    }
+
+    /// The node that connection `index` watches, with everything below it; `None` if it sends requests instead.
+    pub(crate) fn watched_by(&self, index: usize) -> Option<String> {
+        let parent = || if self.is_deep() { self.root().to_owned() } else { self.connection_parent(0) };
+        (index >= self.senders(usize::MAX)).then(parent)
+    }
+
+    /// Generates a value of `size` bytes in `buffer`.
+    pub fn value<'a>(&self, size: usize, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        self.payloads.generate(size, rng, buffer)
+    }
+
+    /// The value with which node number `nth` is created before the load.
+    fn initial_value(&self, nth: usize, size: usize) -> Vec<u8> {
+        // These seeds are far from those of the connections.
+        let mut rng = SmallRng::seed_from_u64(nth as u64 | 1 << 63);
+        let mut value = Vec::new();
+        self.value(size, &mut rng, &mut value);
+        value.truncate(size);
+        value
+    }
+
+    /// The nodes below the root that must exist before the load, with their values, parents first: those of a recording; the
+    /// keys and their ancestors; or one node for each of `connections`, which creates its nodes below that. With its own node,
+    /// a list of children stays short enough to remove them.
+    pub fn nodes(&self, connections: usize) -> impl Iterator<Item = (String, Vec<u8>)> {
+        let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
+        let recorded =
+            recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.initial_value(nth, *size)));
+        let creates = self.operations.iter().any(|spec| spec.action == Action::Create);
+        let own = if creates && !self.is_deep() { self.senders(connections) } else { 0 };
+        let locks = self.operations.iter().filter(|spec| spec.action == Action::Lock).map(|spec| spec.locks).max();
+        let locks = (0..locks.unwrap_or(0)).map(|lock| format!("{}/{LOCK_PREFIX}{lock}", self.root()));
+        let parents = self.paths.inner_nodes().chain((0..own).map(|index| self.connection_parent(index)));
+        let keys = (0..self.keys()).map(|key| {
+            let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
+            (self.paths.key(key), self.initial_value(key, size))
+        });
+        recorded.chain(parents.chain(locks).map(|path| (path, Vec::new()))).chain(keys)
+    }
+
+    fn connection_parent(&self, index: usize) -> String {
+        format!("{}/c{index:05}", self.root())
+    }
+
+    /// An operation, chosen at random by weight.
+    fn some_operation(&self, rng: &mut SmallRng) -> &OperationSpec {
+        let (last, others) = self.operations.split_last().expect("a workload has an operation");
+        if others.is_empty() {
+            return last;
+        }
+
+        let mut draw = rng.random::<f64>() * self.total_weight;
+        for spec in others {
+            draw -= spec.weight;
+            if draw < 0.0 {
+                return spec;
+            }
+        }
+        last
+    }
+
+    /// The number of a key, chosen at random. `choice` overrides the distribution of the tree.
+    fn some_key(&self, choice: Option<KeyChoice>, rng: &mut SmallRng) -> usize {
+        match (choice.unwrap_or(self.shape.key_choice), &self.zipf) {
+            // The distribution begins with 1.
+            (KeyChoice::Zipf, Some(zipf)) => (zipf.sample(rng) as usize).clamp(1, self.keys()) - 1,
+            _ => rng.random_range(0..self.keys()),
+        }
+    }
+
+    fn some_value<'a>(&self, spec: &OperationSpec, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        let sizes = spec.values.as_ref().unwrap_or(&self.shape.values);
+        self.value(sizes.choose(rng), rng, buffer)
+    }
+
+    /// A request that creates a persistent node with the workload's access rights.
+    pub fn create<'a>(&'a self, path: &'a str, value: &'a [u8]) -> Request<'a> {
+        Request::Create(self.create_as(path, value, 0))
+    }
+
+    fn create_as<'a>(&'a self, path: &'a str, value: &'a [u8], flags: i32) -> CreateRequest<'a> {
+        let acl = AclList::from_encoded(&self.acl).expect("encoded here");
+        CreateRequest { path, data: Some(value), acl, flags }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn shape(mix: Mix, keys: usize) -> Shape {
+        let values = ValueSizes::from(33);
+        Shape {
+            mix: mix.into(),
+            read_ratio: 0.5,
+            tree: Layout::Flat,
+            keys,
+            key_choice: KeyChoice::Uniform,
+            values,
+            multi_size: 3,
+            identity: None,
+            seed: 1,
+            measures_writes_only: false,
+            recording: None,
+        }
+    }
+
+    #[test]
+    fn few_keys_get_most_requests_of_a_zipf_distribution() {
+        let workload = Workload::new(Shape { key_choice: KeyChoice::Zipf, ..shape(Mix::Get, 1000) }, "/r");
+        let mut rng = SmallRng::seed_from_u64(1);
+        let mut counts = vec![0; 1000];
+        for _ in 0..100_000 {
+            counts[workload.some_key(None, &mut rng)] += 1;
+        }
+        // The first key has 1 / sum(n^-0.99) of the requests.
+        let share = 1.0 / (1..=1000).map(|n| f64::from(n).powf(-ZIPF_EXPONENT)).sum::<f64>();
+        assert!((f64::from(counts[0]) / 1e5 / share - 1.0).abs() < 0.05, "{} and {share}", counts[0]);
+        assert!(counts[..100].iter().sum::<i32>() > 60_000 && counts[999] < 200);
+    }
+
+    #[test]
+    fn keys_have_parents_that_can_be_listed() {
+        let workload = Workload::new(shape(Mix::Set, 100_001), "/r");
+        let nodes =
+            |workload: &Workload, connections| workload.nodes(connections).map(|(path, _)| path).collect::<Vec<_>>();
+        let all = nodes(&workload, 7);
+        assert_eq!(all[..3], ["/r/00000", "/r/00001", "/r/00000/00000"]);
+        assert_eq!(all[100_001..], ["/r/00000/99999", "/r/00001/00000"]);
+        let workload = Workload::new(shape(Mix::Create, 1000), "/r");
+        assert_eq!((workload.keys(), nodes(&workload, 2)), (0, vec!["/r/c00000".into(), "/r/c00001".into()]));
+    }
+
+    #[test]
+    fn nodes_of_authenticated_clients_are_theirs_alone() {
+        let open = Workload::new(shape(Mix::Set, 1), "/r");
+        let theirs = Workload::new(Shape { identity: Some("user:secret".into()), ..shape(Mix::Set, 1) }, "/r");
+        let schemes = |workload: &Workload| match workload.create("/r/a", &[]) {
+            Request::Create(create) => create.acl.iter().map(|acl| acl.scheme.unwrap_or_default().to_owned()).collect(),
+            other => vec![format!("{other:?}")],
+        };
+        assert_eq!((schemes(&open), open.identity()), (vec!["world".to_owned()], None));
+        assert_eq!((schemes(&theirs), theirs.identity()), (vec!["auth".to_owned()], Some("user:secret")));
+    }
+}

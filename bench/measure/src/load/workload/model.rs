@@ -1,0 +1,131 @@
+//! The weighted operations of a workload. Built-in mixes and workload files are both lists of these.
+//!
+//! **Not here**: reading a file ([`super::file`]), generating requests ([`super::generator`]).
+
+use super::values::ValueSizes;
+use clap::ValueEnum;
+
+/// The default and the largest number of operations in a multi.
+pub const MULTI_SIZE: usize = 10;
+pub const MULTI_SIZE_MAX: usize = 10_000;
+
+/// How the keys of requests are chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum KeyChoice {
+    /// All keys are equally likely.
+    Uniform,
+    /// Few keys get most of the requests.
+    Zipf,
+}
+
+impl KeyChoice {
+    /// Its name on the command line and in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            KeyChoice::Uniform => "uniform",
+            KeyChoice::Zipf => "zipf",
+        }
+    }
+}
+
+/// The `type` of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Action {
+    Get,
+    Exists,
+    List,
+    Set,
+    Create,
+    Delete,
+    Multi,
+    Session,
+    Lock,
+}
+
+impl Action {
+    /// Its name in a workload file.
+    pub fn name(self) -> String {
+        self.to_possible_value().expect("no variant is skipped").get_name().to_owned()
+    }
+
+    /// True if it reads or writes the keys of the tree.
+    pub(super) fn uses_keys(self) -> bool {
+        matches!(self, Action::Get | Action::Exists | Action::List | Action::Set | Action::Multi)
+    }
+}
+
+/// One operation of a mix. Settings that do not apply to its action keep their defaults.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OperationSpec {
+    pub action: Action,
+    pub weight: f64,
+    /// The probability that a read sets a watch.
+    pub watch: f64,
+    /// Overrides the value sizes of the tree.
+    pub values: Option<ValueSizes>,
+    /// Overrides the key distribution of the tree.
+    pub key_choice: Option<KeyChoice>,
+    pub multi_size: usize,
+    pub ephemeral: bool,
+    pub sequential: bool,
+    /// A connection that has this many nodes deletes its oldest instead of creating another.
+    pub max_nodes: Option<usize>,
+    /// The number of locks for which the connections contend.
+    pub locks: usize,
+}
+
+impl OperationSpec {
+    /// An operation with the default settings.
+    pub fn new(action: Action, weight: f64) -> OperationSpec {
+        OperationSpec {
+            action,
+            weight,
+            watch: 0.0,
+            values: None,
+            key_choice: None,
+            multi_size: MULTI_SIZE,
+            ephemeral: false,
+            sequential: false,
+            max_nodes: None,
+            locks: 1,
+        }
+    }
+
+    /// True if it creates nodes whose names the generator knows, so that it can delete them.
+    pub(super) fn creates_named_nodes(&self) -> bool {
+        self.action == Action::Create && !self.sequential
+    }
+
+    /// Its settings other than the type and the weight, as lines of TOML.
+    pub fn settings(&self) -> Vec<String> {
+        let settings = [
+            (self.watch > 0.0).then(|| format!("watch = {}", self.watch)),
+            self.values.as_ref().map(|sizes| format!("value_size = \"{sizes}\"")),
+            self.key_choice.map(|choice| format!("distribution = \"{}\"", choice.name())),
+            (self.action == Action::Multi).then(|| format!("size = {}", self.multi_size)),
+            self.ephemeral.then(|| "ephemeral = true".to_owned()),
+            self.sequential.then(|| "sequential = true".to_owned()),
+            self.max_nodes.map(|count| format!("max_nodes = {count}")),
+            (self.action == Action::Lock).then(|| format!("locks = {}", self.locks)),
+        ];
+        settings.into_iter().flatten().collect()
+    }
+}
+
+/// Describes a mix, such as `75 % get (watch = 0.1), 25 % set`, whatever its order and the scale of its weights.
+pub fn describe(operations: &[OperationSpec]) -> String {
+    let total: f64 = operations.iter().map(|spec| spec.weight).sum();
+    let mut parts = Vec::new();
+    for spec in operations {
+        let percent = (spec.weight / total * 1e6).round() / 1e4;
+        let mut text = format!("{percent} % {}", spec.action.name());
+        let settings = spec.settings();
+        if !settings.is_empty() {
+            text += &format!(" ({})", settings.join(", ").replace('"', ""));
+        }
+        parts.push((percent, text));
+    }
+
+    parts.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
+    parts.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", ")
+}

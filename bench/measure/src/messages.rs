@@ -1,0 +1,15 @@
+//! One-line messages for the user.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::path::Path;
+
+/// Prints one line to standard error. Unlike `eprintln!`, it does not panic if nobody can read it.
+pub fn print_stderr(line: &str) {
+    let _ = writeln!(io::stderr(), "corral-bench: {line}");
+}
+
+/// The message for a file that cannot be written.
+pub fn cannot_write(file: &Path, error: &dyn Display) -> String {
+    format!("cannot write {}: {error}", file.display())
+}

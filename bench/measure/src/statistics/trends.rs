@@ -1,0 +1,90 @@
+//! The changes in a time series that are no level shifts: a gradual drift, and collapses that are too short to be a phase.
+//!
+//! **Invariants**: no I/O, no randomness.
+//!
+//! **Not here**: level shifts ([`super::change_points`]).
+
+use super::change_points::{SIDE_MIN, ranks};
+use super::median;
+use serde::{Deserialize, Serialize};
+
+/// How many standard deviations Spearman's correlation with time must be from zero. Chance exceeds it in 1.2 % of all series.
+const DEVIATIONS: f64 = 2.5;
+/// The throughput has collapsed if it is below this share of the usual one.
+const COLLAPSED_SHARE: f64 = 0.5;
+/// A collapse that costs fewer requests may be chance, because a short interval of a slow disk has only a few.
+const MISSING_MIN: f64 = 25.0;
+
+/// The medians of the first and of the last tenth, if they differ by the factor `least` and the trend is significant.
+pub fn drift(values: &[f64], least: f64) -> Option<(f64, f64)> {
+    if values.len() < 2 * SIDE_MIN {
+        return None;
+    }
+    let (count, tenth) = (values.len() as f64, (values.len() / 10).max(SIDE_MIN - 1));
+    let [first, last] = [&values[..tenth], &values[values.len() - tenth..]].map(|part| median(part.to_vec()));
+    let middle = (count + 1.0) / 2.0;
+    let products = ranks(values).into_iter().zip(1..).map(|(rank, at)| (rank - middle) * (f64::from(at) - middle));
+    let correlation = products.sum::<f64>() / (count * (count * count - 1.0) / 12.0);
+    let is_significant = correlation * (last - first).signum() * (count - 1.0).sqrt() >= DEVIATIONS;
+    (is_significant && first.max(last) >= first.min(last) * least).then_some((first, last))
+}
+
+/// The throughput in one interval of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Throughput {
+    /// The start of the interval, in seconds since the start of the measured time.
+    pub at_s: f64,
+    /// Its length.
+    pub seconds: f64,
+    pub ops_per_s: f64,
+}
+
+/// The number of times that the throughput of a closed loop fell below half of its usual level. That level is the upper quartile,
+/// so that it holds for a disk that is frozen half the time.
+pub fn collapses(intervals: &[Throughput]) -> usize {
+    let mut rates: Vec<f64> = intervals.iter().map(|it| it.ops_per_s).collect();
+    rates.sort_by(f64::total_cmp);
+    let Some(usual) = rates.get(rates.len() * 3 / 4) else { return 0 };
+    let is_low = |it: &Throughput| it.ops_per_s < usual * COLLAPSED_SHARE;
+    let missing = |episode: &[Throughput]| episode.iter().map(|it| (usual - it.ops_per_s) * it.seconds).sum::<f64>();
+    let episodes = intervals.chunk_by(|a, b| is_low(a) == is_low(b));
+    episodes.filter(|episode| is_low(&episode[0]) && missing(episode) >= MISSING_MIN).count()
+}
+
+/// The interval with the lowest throughput. A short rest at the end of a run does not count.
+pub fn slowest(intervals: &[Throughput]) -> Option<Throughput> {
+    let length = intervals.first()?.seconds;
+    let whole = intervals.iter().filter(|it| it.seconds >= length / 2.0);
+    whole.min_by(|a, b| a.ops_per_s.total_cmp(&b.ops_per_s)).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    #[test]
+    fn an_even_decline_is_found_and_noise_is_not() {
+        let found = |end: f64| {
+            let is_found = |seed: &u64| {
+                let mut random = SmallRng::seed_from_u64(*seed);
+                let value = |at: u32| (1.0 + (end - 1.0) * f64::from(at) / 179.0) * random.random_range(0.8..1.2);
+                drift(&(0..180).map(value).collect::<Vec<_>>(), 1.3).is_some()
+            };
+            (0..100).filter(is_found).count()
+        };
+        assert!(found(0.6) >= 97 && found(1.0) <= 1, "{} and {}", found(0.6), found(1.0));
+        assert_eq!([drift(&[], 1.3), drift(&[0.0; 50], 1.3), drift(&[f64::NAN; 50], 1.3)], [None; 3]);
+    }
+
+    #[test]
+    fn collapses_are_counted_unless_they_are_a_few_requests() {
+        let of = |rates: &[f64], seconds| {
+            let interval = |ops_per_s: &f64| Throughput { at_s: 0.0, seconds, ops_per_s: *ops_per_s };
+            collapses(&rates.iter().map(interval).collect::<Vec<_>>())
+        };
+        assert_eq!(of(&[900.0, 0.0, 0.0, 1_000.0].repeat(5), 1.0), 5);
+        assert_eq!([of(&[10.0, 0.0, 10.0, 10.0].repeat(5), 0.1), of(&[], 1.0)], [0, 0]);
+    }
+}
