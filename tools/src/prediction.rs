@@ -279,7 +279,7 @@ impl Outcome {
                     let state = if *is_corrupt { "corrupt" } else { "missing" };
                     start.warnings.push(format!("the identity file in {} is {state}", dir.display()));
                 }
-                Step::Seed(_) => start.warnings.push(step.to_string()),
+                Step::Seed(_) | Step::KeepCopy => start.warnings.push(step.to_string()),
                 Step::ClaimLog(dir) => start.warnings.push(format!("{} was copied from another server", dir.display())),
                 _ => {}
             }

@@ -152,6 +152,13 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
             Probe::SnapshotInstallResumed.hit();
         }
         Step::KeepCorruptFile(corruption) => scrub::keep(&**files, corruption),
+        Step::KeepCopy => match quarantine::copy(&**files, layout) {
+            Ok(log) => {
+                tracing::error!("{step}. A copy of the log and the snapshots is quarantined as {}", log.display())
+            }
+            // A full disk must not prevent the start.
+            Err(error) => tracing::error!("{step}; {error}"),
+        },
         Step::Quarantine(corruption) => {
             Probe::CorruptHistorySetAside.hit();
             let log = quarantine::damaged(files, layout, corruption.clone().into())?;

@@ -287,8 +287,8 @@ pub const ENTRIES: &[Entry] = &[
         names: &["corral-log.given-up-*", "corral-snapshots.given-up-*"],
         locations: HOMES,
         class: Class::Quarantined,
-        purpose: "A member's whole history, which had diverged from the leader's. **It may hold the only copy of \
-                  committed writes**, so [inspect it first](../troubleshooting.md#foreign-server)",
+        purpose: "A whole history that had diverged from the leader's, or from its own digests. **It may hold the only \
+                  copy of committed writes**, so [inspect it first](../troubleshooting.md#foreign-server)",
     },
     Entry {
         names: &["corral-log.superseded-*", "corral-snapshots.superseded-*"],

@@ -46,7 +46,8 @@ impl StartPlan {
                 let why = restored.tree.check_whole().err()?.to_string();
                 Some(Corruption { file: file.clone(), offset: 0, why })
             });
-            Contents { log: &restored.recovered, unneeded: restored.damage(), partial_tree }
+            let has_digest_mismatch = restored.tree.differences() > 0;
+            Contents { log: &restored.recovered, unneeded: restored.damage(), partial_tree, has_digest_mismatch }
         })
     }
 
@@ -60,7 +61,7 @@ impl StartPlan {
 
         self.conclude(verified, |Verified { selection, recovered }| {
             let unneeded = restore::distinct_files(&selection.corrupt, &recovered.covered);
-            Contents { log: recovered, unneeded, partial_tree: None }
+            Contents { log: recovered, unneeded, partial_tree: None, has_digest_mismatch: false }
         })
     }
 

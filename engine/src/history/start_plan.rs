@@ -61,6 +61,8 @@ pub enum Step {
     FinishAdoption(Zxid),
     /// Quarantines a corrupt file that recovery does not need.
     KeepCorruptFile(Corruption),
+    /// Keeps a copy of a history whose replay found a digest mismatch, before purging deletes what could correct it.
+    KeepCopy,
     /// Quarantines the log and the snapshots, so that a leader replaces them.
     Quarantine(Corruption),
     /// Deletes the high-water mark of a history whose loss is already recorded.
@@ -75,6 +77,8 @@ pub(super) struct Contents<'a> {
     pub(super) unneeded: Vec<Corruption>,
     /// Why the tree is not a state that ever existed.
     pub(super) partial_tree: Option<Corruption>,
+    /// The tree differed from a digest in the log.
+    pub(super) has_digest_mismatch: bool,
 }
 
 impl StartPlan {
@@ -322,7 +326,7 @@ impl StartPlan {
     /// # Errors
     /// Acknowledged writes are missing, and no other members can supply them.
     pub(super) fn check_contents(&self, contents: Result<Contents<'_>, Corruption>) -> Result<Vec<Step>, Refusal> {
-        let Contents { log, unneeded, partial_tree } = match contents {
+        let Contents { log, unneeded, partial_tree, has_digest_mismatch } = match contents {
             Ok(contents) => contents,
             Err(corruption) => return self.quarantine(corruption),
         };
@@ -339,6 +343,9 @@ impl StartPlan {
         let adopted = self.inventory.adopted.as_ref().and_then(|staged| staged.newest());
         let mut steps = Vec::from_iter(adopted.map(Step::FinishAdoption));
         steps.extend(unneeded.into_iter().map(Step::KeepCorruptFile));
+        if has_digest_mismatch && !self.layout.has_others {
+            steps.push(Step::KeepCopy);
+        }
 
         let log_dir = &self.inventory.log_dir;
         if let Some(loss) = self.missing_end(log.last) {
@@ -473,6 +480,10 @@ impl fmt::Display for Step {
                 write!(f, "finishing the interrupted installation of the leader's snapshot of {zxid}")
             }
             Step::KeepCorruptFile(corruption) => write!(f, "{corruption}; the server does not need that part"),
+            Step::KeepCopy => write!(
+                f,
+                "the tree differs from the log's digests, so the log was salvaged, or files of two servers are mixed"
+            ),
             Step::Quarantine(corruption) => write!(
                 f,
                 "{corruption}. The member quarantines its log and snapshots, and {NO_VOTE}, which requires a quorum of \

@@ -246,13 +246,21 @@ fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
     assert_eq!(Identity::read(&layout.log_dir()).unwrap(), Some(Identity(7)));
 }
 
+/// Version 0.1 served such a log, and gave the snapshots no identity.
+fn released_member_with_a_copied_log() -> TempDir {
+    let home = member();
+    let layout = layout(home.path());
+    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
+    fs::remove_file(layout.snapshot_dir().join(identity::FILE)).unwrap();
+    home
+}
+
 #[test]
 fn a_copied_log_opens_after_a_power_loss_at_any_step_of_claiming_it() {
     for seed in 0..8 {
         for step in 0.. {
-            let home = member();
+            let home = released_member_with_a_copied_log();
             let layout = layout(home.path());
-            Identity(8).write(&*real(), &layout.log_dir()).unwrap();
 
             let disk = SimulatedDisk::new(home.path(), seed);
             disk.cut_power_after(Some(step));
@@ -270,9 +278,8 @@ fn a_copied_log_opens_after_a_power_loss_at_any_step_of_claiming_it() {
 
 #[test]
 fn a_copied_log_opens_on_a_full_disk() {
-    let home = member();
+    let home = released_member_with_a_copied_log();
     let layout = layout(home.path());
-    Identity(8).write(&*real(), &layout.log_dir()).unwrap();
 
     let disk = SimulatedDisk::new(home.path(), 1);
     disk.set_room(0);

@@ -433,6 +433,7 @@ fn a_snapshot_file_of_another_server_is_refused() {
     fs::copy(foreign, &copy).unwrap();
     dirs.refuses(&[copy.to_str().unwrap(), "the digest of this snapshot differs"]);
     dirs.start_with(&["snapCount=100000", "digest.enabled=false"]).kill();
+    assert!(dirs.log.join("corral-log.given-up-1").is_dir());
 
     fs::remove_file(copy).unwrap();
     assert!(get(&mut dirs.start().client(), "/own0").is_some());
