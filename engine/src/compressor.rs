@@ -18,6 +18,8 @@ impl Compressor {
     pub(crate) fn compress(&mut self, input: &[u8], yielder: &mut Yielder) -> io::Result<Vec<u8>> {
         let mut encoder = Encoder::with_context(Vec::with_capacity(input.len()), &mut self.context);
         encoder.set_parameter(CParameter::CompressionLevel(1))?;
+        // A window that holds a whole snapshot block never wraps around, which would select a slower search.
+        encoder.set_parameter(CParameter::WindowLog(21))?;
         encoder.set_pledged_src_size(Some(input.len() as u64))?;
 
         for (number, step) in input.chunks(STEP_BYTES).enumerate() {

@@ -2,3 +2,4 @@
 
 mod clients;
 mod crowds;
+mod snapshots;
