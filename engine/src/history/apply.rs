@@ -152,6 +152,7 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
             Probe::SnapshotInstallResumed.hit();
         }
         Step::KeepCorruptFile(corruption) => scrub::keep(&**files, corruption),
+        Step::KeepCopy if quarantine::has_copy(layout)? => tracing::error!("{step}"),
         Step::KeepCopy => match quarantine::copy(&**files, layout) {
             Ok(log) => {
                 tracing::error!("{step}. A copy of the log and the snapshots is quarantined as {}", log.display())

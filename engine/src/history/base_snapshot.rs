@@ -9,7 +9,7 @@ use crate::snapshot::format::Footer;
 use crate::snapshot::{self, reader};
 use crate::txnlog::recovery::follow;
 use crate::txnlog::{LogRecord, Recovered};
-use corral_proto::{TreeDigest, Txn, Zxid};
+use corral_proto::{Txn, Zxid};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,8 @@ pub struct Selection {
 #[derive(Debug)]
 pub(super) struct Continuation {
     pub(super) log: Recovered,
-    /// The base snapshot, if the log shows that it was taken of another tree.
-    pub(super) foreign_base: Option<PathBuf>,
+    /// The digest in the snapshot's footer differs from the one that was logged with the same transaction.
+    pub(super) contradicts_base: bool,
 }
 
 impl Snapshots {
@@ -139,7 +139,7 @@ impl Selection {
     ) -> Result<Continuation, StorageError> {
         let start = self.start();
         let Some(log_dir) = log_dir else {
-            return Ok(Continuation { log: Recovered::empty(start), foreign_base: None });
+            return Ok(Continuation { log: Recovered::empty(start), contradicts_base: false });
         };
 
         let end = self.base.as_ref().map(|(_, footer)| footer.end);
@@ -161,21 +161,9 @@ impl Selection {
         });
 
         let log = log.map_err(|error| self.attribute(error))?;
-        let foreign_base = digest_at_end.and_then(|logged| self.contradicted_base(&log, logged));
-        Ok(Continuation { log, foreign_base })
-    }
-
-    /// Compares the digest in the base snapshot's footer with the one that was `logged` with the same transaction.
-    fn contradicted_base(&self, log: &Recovered, logged: TreeDigest) -> Option<PathBuf> {
-        let (path, footer) = self.base.as_ref()?;
-        let stored = footer.digest?;
-        let was_disabled = stored == TreeDigest::default();
-
-        // A salvaged or imported log may differ from its tree. It ends with a segment, and the server that continues it
-        // logs the digests of its own tree.
-        let ends_segment = log.used.iter().any(|(_, last)| *last == footer.end);
-
-        (stored != logged && !was_disabled && !ends_segment).then(|| path.clone())
+        let stored = self.base.as_ref().and_then(|(_, footer)| footer.digest);
+        let contradicts_base = stored.zip(digest_at_end).is_some_and(|(stored, logged)| stored != logged);
+        Ok(Continuation { log, contradicts_base })
     }
 
     /// Checks that the log in `log_dir`, recovered after [`Selection::start`], reaches every transaction of which the

@@ -12,8 +12,11 @@ use super::layout::DataLayout;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
+use crate::snapshot;
+use crate::txnlog::segment;
 use corral_proto::Zxid;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -55,6 +58,15 @@ pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> 
 pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
     link_to_quarantine(files, &layout.snapshot_dir())?;
     link_to_quarantine(files, &layout.log_dir())
+}
+
+/// Returns true if the newest snapshot and the first segment have other hard links, as after a [`copy`].
+pub(super) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
+    let is_linked = |path: &Path| fs::metadata(path).is_ok_and(|metadata| metadata.nlink() > 1);
+
+    let has_snapshot = snapshot::list(&layout.snapshot_dir())?.first().is_none_or(|(_, path)| is_linked(path));
+    let has_log = segment::list(&layout.log_dir())?.first().is_none_or(|(_, path)| is_linked(path));
+    Ok(has_snapshot && has_log)
 }
 
 /// Creates a directory beside `dir` with hard links to all its files.

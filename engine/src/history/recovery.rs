@@ -51,8 +51,8 @@ impl StartPlan {
         })
     }
 
-    /// Like [`StartPlan::recover`], in constant memory. It cannot detect a snapshot whose checksums are right, but
-    /// whose nodes contradict each other or the log.
+    /// Like [`StartPlan::recover`], but it builds the tree only if the snapshot's digest differs from the log's. It
+    /// cannot detect a snapshot whose checksums are right, but whose nodes contradict each other.
     ///
     /// # Errors
     /// As for [`StartPlan::recover`].
@@ -80,8 +80,13 @@ impl StartPlan {
         let snapshots = self.snapshots();
         let selection = snapshots.select(|_, path| snapshots.verify(path).map(Some))?;
 
-        let Continuation { log: recovered, foreign_base } = selection.read_log(self.log(), |_| ())?;
+        let Continuation { log: recovered, contradicts_base } = selection.read_log(self.log(), |_| ())?;
         selection.check_log(&self.inventory.log_dir.path, &recovered)?;
+
+        let mut foreign_base = None;
+        if contradicts_base {
+            (_, foreign_base) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
+        }
         Ok((Verified { selection, recovered }, foreign_base))
     }
 

@@ -79,8 +79,8 @@ pub fn restore(
     Ok(restored)
 }
 
-/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns the snapshot if it is
-/// [foreign](Continuation::foreign_base).
+/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns the snapshot if it was
+/// taken of another tree than the log's.
 pub(super) fn restore_from(
     snapshots: &Snapshots,
     log: Option<&Path>,
@@ -97,7 +97,7 @@ pub(super) fn restore_from(
     Probe::CorruptSnapshotSkipped.hit_if(!selection.corrupt.is_empty());
 
     let mut tree = loaded.unwrap_or_else(|| Tree::new(seed));
-    let (Continuation { log: recovered, foreign_base }, newest) = match log {
+    let (Continuation { log: recovered, contradicts_base }, newest) = match log {
         Some(log) => replay(&selection, log, &mut tree, |replayed| progress(Progress::Replayed(replayed)))?,
         None => (selection.read_log(None, |_| ())?, Vec::new()),
     };
@@ -113,6 +113,13 @@ pub(super) fn restore_from(
         let file = snapshot.map_or_else(|| log_dir.to_owned(), |(path, _)| path);
         return Err(StorageError::Corrupt { file, offset: 0, why: partial.to_string() });
     }
+
+    // A salvaged log also differs from its tree, but never on both sides of a snapshot: the server that continues it
+    // logs the digests of its own tree.
+    let foreign_base = match &snapshot {
+        Some((path, _)) if contradicts_base && tree.difference().is_some() => Some(path.clone()),
+        _ => None,
+    };
     Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, foreign_base))
 }
 

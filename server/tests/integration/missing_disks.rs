@@ -422,6 +422,8 @@ fn a_snapshot_file_of_another_server_is_refused() {
     let (_, foreign) = snapshot::list(&other.data.join("corral-snapshots")).unwrap().remove(0);
 
     let dirs = Dirs::new();
+    // The log gets an earlier segment, which recovery skips.
+    create(&mut dirs.start_with(&["preAllocSize=8192"]).client(), "/first", b"").unwrap();
     let server = dirs.start_with(&["snapCount=100000", "preAllocSize=8192"]);
     let mut client = server.client();
     for number in 0..400 {
@@ -432,7 +434,11 @@ fn a_snapshot_file_of_another_server_is_refused() {
     let copy = dirs.data.join("corral-snapshots").join(foreign.file_name().unwrap());
     fs::copy(foreign, &copy).unwrap();
     dirs.refuses(&[copy.to_str().unwrap(), "the digest of this snapshot differs"]);
-    dirs.start_with(&["snapCount=100000", "digest.enabled=false"]).kill();
+
+    for _ in 0..2 {
+        dirs.start_with(&["snapCount=100000", "digest.enabled=false"]).kill();
+    }
+    assert!(!dirs.log.join("corral-log.given-up-2").exists());
     assert!(dirs.log.join("corral-log.given-up-1").is_dir());
 
     fs::remove_file(copy).unwrap();
@@ -456,4 +462,19 @@ fn a_server_that_is_seeded_with_snapshots_warns_of_the_missing_log() {
 
     let server = seeded.start();
     eventually("the server warns", || server.log_text().contains("snapshots are here without their log").then_some(()));
+}
+
+#[test]
+fn a_snapshot_without_a_digest_is_no_mismatch() {
+    let dirs = Dirs::new();
+    let server = dirs.start_with(&["digest.enabled=false"]);
+    let mut client = server.client();
+    for number in 0..150 {
+        create(&mut client, &format!("/n{number}"), b"").unwrap();
+    }
+    eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
+    server.kill();
+
+    assert_eq!(dirs.start().metric("zk_digest_mismatches_count"), 0.0);
+    assert!(!dirs.log.join("corral-log.given-up-1").exists());
 }
