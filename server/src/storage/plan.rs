@@ -43,15 +43,7 @@ pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config
         Conversion::Finish(interrupted) => return Ok(Decision::Finish(interrupted)),
         Conversion::Import => plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?,
         Conversion::Nothing => {
-            let mut evidence = inventory.clone();
-            evidence.trusts_digests = config.rules.digests;
-
-            // An unsynced log may lose its end, which is also why it has no high-water mark.
-            if config.log.sync.only() == Some(LogSync::None) {
-                evidence.committed = None;
-            }
-
-            let plan = StartPlan::new(evidence, layout.clone())?;
+            let plan = start_plan(inventory, layout, config)?;
             let warning = policy::check_member_data(inventory, config).err().map(|refusal| refusal.to_string());
             (DataPlan::Recover(Box::new(plan)), warning)
         }
@@ -64,6 +56,18 @@ pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config
     membership.check_not_replaced(is_local).map_err(StorageError::from)?;
 
     Ok(Decision::Start(Box::new(Plan { data, membership, warning })))
+}
+
+/// The engine's plan, from the evidence that counts with this configuration.
+pub(super) fn start_plan(inventory: &Inventory, layout: &DataLayout, config: &Config) -> Result<StartPlan, Refusal> {
+    let mut evidence = inventory.clone();
+    evidence.trusts_digests = config.rules.digests;
+
+    // An unsynced log may lose its end, which is also why it has no high-water mark.
+    if config.log.sync.only() == Some(LogSync::None) {
+        evidence.committed = None;
+    }
+    Ok(StartPlan::new(evidence, layout.clone())?)
 }
 
 fn plan_import(

@@ -78,7 +78,7 @@ impl Prepared {
             }
             DataPlan::Import(source) => {
                 let (staged, tree) = stage(&source, &directories.layout, config)?;
-                let inventory = verify_staged(&staged, &directories.layout)?;
+                let inventory = verify_staged(&staged, &directories.layout, config)?;
                 (Data::Staged(staged), missing_voters(&membership, &inventory, Some(&tree)))
             }
         };
@@ -117,7 +117,7 @@ impl Prepared {
             }
             Data::Staged(staged) => {
                 staged.commit().map_err(|error| ImportRefusal::failed(error).at(&config.data_dir))?;
-                recover(StartPlan::new(Inventory::read(layout)?, layout.clone())?, self.seed)?
+                recover(plan::start_plan(&Inventory::read(layout)?, layout, config)?, self.seed)?
             }
         };
 
@@ -186,7 +186,7 @@ fn stage(source: &Source, layout: &DataLayout, config: &Config) -> Result<(Stage
 }
 
 /// Runs the engine's checks on a staged import, without loading its tree again. Returns its inventory.
-fn verify_staged(staged: &Staged, target: &DataLayout) -> Result<Inventory, Refusal> {
+fn verify_staged(staged: &Staged, target: &DataLayout, config: &Config) -> Result<Inventory, Refusal> {
     let layout = staged.layout();
     let mut inventory = Inventory::read(&layout)?;
 
@@ -197,7 +197,7 @@ fn verify_staged(staged: &Staged, target: &DataLayout) -> Result<Inventory, Refu
         inventory.epochs = Inventory::read(&DataLayout { data_dir: layout.data_dir.clone(), ..target.clone() })?.epochs;
     }
 
-    StartPlan::new(inventory.clone(), layout)?.verify()?;
+    plan::start_plan(&inventory, &layout, config)?.verify()?;
     Ok(inventory)
 }
 

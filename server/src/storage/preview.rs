@@ -1,7 +1,7 @@
 //! Predicts what a start would do with the data, for `--check-config`.
 //!
-//! **Invariants**: nothing is written or locked, and no tree is built. Files that change or that this user cannot read
-//! are never reported as a refusal.
+//! **Invariants**: nothing is written or locked. Files that change or that this user cannot read are never
+//! reported as a refusal.
 //!
 //! **Not here**: the checks that write or need the tree (`prepared`).
 

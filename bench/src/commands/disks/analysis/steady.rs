@@ -7,7 +7,8 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]); measuring ([`crate::commands::disks::run::measurement`]).
+//! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]); measuring
+//! ([`crate::commands::disks::run::measurement`]).
 
 use crate::commands::disks::plan::Scenario;
 use crate::commands::load::report::{LongStall, Outcome};
