@@ -7,6 +7,11 @@
 //! compile that function without optimization.
 
 #![expect(missing_docs, reason = "items are public only because the program is a separate crate")]
+#![expect(clippy::len_without_is_empty, reason = "the program needs no `is_empty`, and nothing else uses this crate")]
+#![expect(
+    rustdoc::private_intra_doc_links,
+    reason = "this documentation is for maintainers, who read private items too"
+)]
 
 pub mod messages;
 pub mod numbers;
