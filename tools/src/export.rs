@@ -86,7 +86,7 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
 fn read(server: &Server, notes: &mut dyn FnMut(&str)) -> Result<Export, Failure> {
     server.predict(Depth::Metadata)?.check()?;
 
-    let error = match Export::read(&server.files, server.member, |_| (), notes) {
+    let error = match Export::read(&server.files, server.member, None, |_| (), notes) {
         Ok(export) => return Ok(export),
         Err(error) => error,
     };

@@ -7,6 +7,7 @@
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::format::Footer;
 use crate::snapshot::{self, reader};
+use crate::tree::digest;
 use crate::txnlog::recovery::follow;
 use crate::txnlog::{LogRecord, Recovered};
 use corral_proto::{Txn, Zxid};
@@ -131,6 +132,11 @@ impl Selection {
         self.base.as_ref().map_or(Zxid::ZERO, |(_, footer)| footer.start)
     }
 
+    /// The last transaction of which the base may hold parts.
+    pub(super) fn end(&self) -> Zxid {
+        self.base.as_ref().map_or(Zxid::ZERO, |(_, footer)| footer.end)
+    }
+
     /// Passes the transactions after [`Selection::start`] to `each`. Without a `log_dir`, the log counts as empty.
     pub(super) fn read_log(
         &self,
@@ -143,17 +149,17 @@ impl Selection {
         };
 
         let end = self.base.as_ref().map(|(_, footer)| footer.end);
-        let mut digest = None;
+        let mut last_digest = None;
         let mut digest_at_end = None;
         let log = follow(log_dir, start, |_, record| {
             // A failed request changes nothing, and has no digest.
             if !matches!(record.entry.txn, Txn::Error(_)) {
-                digest = record.entry.digest;
+                last_digest = record.entry.digest;
             }
 
             let zxid = record.entry.header.zxid;
             if Some(zxid) == end {
-                digest_at_end = digest;
+                digest_at_end = last_digest;
             }
             if zxid > start {
                 each(record);
@@ -161,7 +167,7 @@ impl Selection {
         });
 
         let log = log.map_err(|error| self.attribute(error))?;
-        let stored = self.base.as_ref().and_then(|(_, footer)| footer.digest);
+        let stored = self.base.as_ref().and_then(|(_, footer)| digest::of_image(footer.digest));
         let contradicts_base = stored.zip(digest_at_end).is_some_and(|(stored, logged)| stored != logged);
         Ok(Continuation { log, contradicts_base })
     }

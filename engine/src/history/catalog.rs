@@ -285,7 +285,7 @@ pub const ENTRIES: &[Entry] = &[
     },
     Entry {
         names: &["corral-log.given-up-*", "corral-snapshots.given-up-*"],
-        locations: HOMES,
+        locations: &[DataDir, LogHome, Log, Snapshots],
         class: Class::Quarantined,
         purpose: "A whole history that had diverged from the leader's, or from its own digests. **It may hold the only \
                   copy of committed writes**, so [inspect it first](../troubleshooting.md#foreign-server)",

@@ -9,6 +9,7 @@
 use super::epochs::{Epochs, StoredEpochs};
 use super::high_water_mark::HighWaterMark;
 use super::layout::DataLayout;
+use super::linked_copy;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
@@ -56,8 +57,8 @@ pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> 
 /// # Errors
 /// Any [`StorageError`]; the history is unchanged.
 pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
-    link_to_quarantine(files, &layout.snapshot_dir())?;
-    link_to_quarantine(files, &layout.log_dir())
+    let snapshots = link_to_quarantine(files, &layout.snapshot_dir())?;
+    link_to_quarantine(files, &layout.log_dir()).inspect_err(|_| _ = linked_copy::remove(files, &snapshots))
 }
 
 /// Returns true if the newest snapshot and the first segment have other hard links, as after a [`copy`].
@@ -69,31 +70,26 @@ pub(super) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
     Ok(has_snapshot && has_log)
 }
 
-/// Creates a directory beside `dir` with hard links to all its files.
+/// Makes a copy of all files in `dir`.
 fn link_to_quarantine(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageError> {
-    let quarantined = free_name(dir, "given-up");
-    let link = || {
-        files.make_dir(&quarantined)?;
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            // Directories are not part of the history: the one in which a leader's snapshot was adopted, or
-            // `lost+found`.
-            if entry.file_type()?.is_file() {
-                files.link(&entry.path(), &quarantined.join(entry.file_name()))?;
-            }
+    let io = StorageError::io("list", dir);
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(dir).map_err(io)? {
+        let entry = entry.map_err(io)?;
+        // Directories are not part of the history: the one in which a leader's snapshot was adopted, or `lost+found`.
+        if entry.file_type().map_err(io)?.is_file() {
+            paths.push(entry.path());
         }
-        files.sync_dir(&quarantined)
-    };
-    link().map_err(StorageError::io("keep a copy of", dir))?;
-    sync_dir(files, dir.parent().unwrap_or(dir))?;
-    Ok(quarantined)
+    }
+
+    linked_copy::create(files, dir, &paths, &free_name(dir, "given-up"))
 }
 
-/// An unused name beside `dir` that contains the reason. No server reads such a directory.
-fn free_name(dir: &Path, why: &str) -> PathBuf {
-    let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut names = (1..).map(|number| dir.with_file_name(format!("{name}.{why}-{number}")));
-    names.find(|path| !path.exists()).expect("there is always another number")
+/// A name that contains the reason, and is unused both beside and inside `dir`. No server reads such a directory.
+fn free_name(dir: &Path, why: &str) -> String {
+    let name = dir.file_name().unwrap_or_default().display();
+    let is_free = |name: &String| !dir.with_file_name(name).exists() && !dir.join(name).exists();
+    (1..).map(|number| format!("{name}.{why}-{number}")).find(is_free).expect("there is always another number")
 }
 
 /// Renames a directory so that its name says why, and creates an empty one in its place.
@@ -106,7 +102,7 @@ fn move_to_quarantine(files: &dyn Files, dir: &Path, why: &str) -> Result<PathBu
         );
     }
 
-    let quarantined = free_name(dir, why);
+    let quarantined = dir.with_file_name(free_name(dir, why));
     files.rename(dir, &quarantined).map_err(StorageError::io("quarantine", dir))?;
     files.make_dir(dir).map_err(|error| {
         // On a full disk this is tried again.

@@ -5,13 +5,14 @@
 //! **Not here**: the rules (`start_plan`, `base_snapshot`).
 
 use super::base_snapshot::{Continuation, Selection, Snapshots};
+use super::provenance::Provenance;
 use super::refusal::Refusal;
 use super::restore::{self, Progress, Restored};
 use super::start_plan::{Contents, StartPlan, Step};
 use crate::coverage::Probe;
 use crate::error::{Corruption, StorageError};
 use crate::txnlog::Recovered;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// A plan that has passed both phases, with the data that the server starts from.
 #[derive(Debug)]
@@ -41,27 +42,37 @@ impl StartPlan {
     pub fn recover(self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Recovery, Refusal> {
         let restored = Corruption::catch(restore::restore_from(&self.snapshots(), self.log(), seed, progress))?;
 
-        self.conclude(restored, |restored| {
+        self.conclude(restored, |restored, provenance| {
             let partial_tree = restored.snapshot.as_ref().and_then(|(file, _)| {
                 let why = restored.tree.check_whole().err()?.to_string();
                 Some(Corruption { file: file.clone(), offset: 0, why })
             });
-            let has_digest_mismatch = restored.tree.differences() > 0;
-            Contents { log: &restored.recovered, unneeded: restored.damage(), partial_tree, has_digest_mismatch }
+            Contents {
+                log: &restored.recovered,
+                base: restored.snapshot.as_ref().map(|(path, _)| path.as_path()),
+                provenance,
+                unneeded: restored.damage(),
+                partial_tree,
+                has_digest_mismatch: restored.tree.differences() > 0,
+            }
         })
     }
 
     /// Like [`StartPlan::recover`], but it builds the tree only if the snapshot's digest differs from the log's. It
-    /// cannot detect a snapshot whose checksums are right, but whose nodes contradict each other.
+    /// cannot detect a snapshot whose checksums are right, but whose nodes contradict each other or the later digests.
     ///
     /// # Errors
     /// As for [`StartPlan::recover`].
     pub fn verify(self) -> Result<Recovery<Verified>, Refusal> {
         let verified = Corruption::catch(self.verify_files())?;
 
-        self.conclude(verified, |Verified { selection, recovered }| {
-            let unneeded = restore::distinct_files(&selection.corrupt, &recovered.covered);
-            Contents { log: recovered, unneeded, partial_tree: None, has_digest_mismatch: false }
+        self.conclude(verified, |Verified { selection, recovered }, provenance| Contents {
+            log: recovered,
+            base: selection.base.as_ref().map(|(path, _)| path.as_path()),
+            provenance,
+            unneeded: restore::distinct_files(&selection.corrupt, &recovered.covered),
+            partial_tree: None,
+            has_digest_mismatch: false,
         })
     }
 
@@ -76,35 +87,36 @@ impl StartPlan {
         (log_dir.exists && self.inventory.adopted.is_none()).then_some(&log_dir.path)
     }
 
-    fn verify_files(&self) -> Result<(Verified, Option<PathBuf>), StorageError> {
+    fn verify_files(&self) -> Result<(Verified, Provenance), StorageError> {
         let snapshots = self.snapshots();
         let selection = snapshots.select(|_, path| snapshots.verify(path).map(Some))?;
 
         let Continuation { log: recovered, contradicts_base } = selection.read_log(self.log(), |_| ())?;
         selection.check_log(&self.inventory.log_dir.path, &recovered)?;
 
-        let mut foreign_base = None;
+        let mut provenance = Provenance::Own;
         if contradicts_base {
-            (_, foreign_base) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
+            (_, provenance) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
         }
-        Ok((Verified { selection, recovered }, foreign_base))
+        Ok((Verified { selection, recovered }, provenance))
     }
 
     fn conclude<T>(
         self,
-        data: Result<(T, Option<PathBuf>), Corruption>,
-        describe: fn(&T) -> Contents<'_>,
+        data: Result<(T, Provenance), Corruption>,
+        describe: fn(&T, Provenance) -> Contents<'_>,
     ) -> Result<Recovery<T>, Refusal> {
-        if let Ok((_, Some(foreign_base))) = &data {
-            self.check_foreign_base(foreign_base)?;
-        }
-
-        let data = data.map(|(data, _)| data);
-        let contents = data.as_ref().map(describe).map_err(Corruption::clone);
+        let contents = match &data {
+            Ok((data, provenance)) => Ok(describe(data, *provenance)),
+            Err(corruption) => Err(corruption.clone()),
+        };
         Probe::LogEndMissing.hit_if(contents.as_ref().is_ok_and(|found| self.missing_end(found.log.last).is_some()));
 
         let steps = self.check_contents(contents)?;
-        let data = if matches!(steps[..], [Step::Quarantine(_)]) { None } else { data.ok() };
+        let data = match data {
+            Ok((data, _)) if !matches!(steps[..], [Step::Quarantine(_)]) => Some(data),
+            _ => None,
+        };
         Ok(Recovery { plan: self, steps, data })
     }
 }

@@ -6,6 +6,7 @@
 //! deleted ([`super::retention`]).
 
 use super::base_snapshot::{Continuation, Selection, Snapshots};
+use super::provenance::{LaterDigests, Provenance};
 use crate::coverage::Probe;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::reader::{self, ReadProgress};
@@ -79,14 +80,14 @@ pub fn restore(
     Ok(restored)
 }
 
-/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns the snapshot if it was
-/// taken of another tree than the log's.
+/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns where the base snapshot comes
+/// from.
 pub(super) fn restore_from(
     snapshots: &Snapshots,
     log: Option<&Path>,
     seed: u64,
     mut progress: impl FnMut(Progress<'_>),
-) -> Result<(Restored, Option<PathBuf>), StorageError> {
+) -> Result<(Restored, Provenance), StorageError> {
     let mut loaded = None;
     let selection = snapshots.select(|_, path| {
         progress(Progress::Snapshot(path, ReadProgress::default()));
@@ -97,8 +98,10 @@ pub(super) fn restore_from(
     Probe::CorruptSnapshotSkipped.hit_if(!selection.corrupt.is_empty());
 
     let mut tree = loaded.unwrap_or_else(|| Tree::new(seed));
+    let mut later = LaterDigests::new(selection.end());
+    let report = |replayed| progress(Progress::Replayed(replayed));
     let (Continuation { log: recovered, contradicts_base }, newest) = match log {
-        Some(log) => replay(&selection, log, &mut tree, |replayed| progress(Progress::Replayed(replayed)))?,
+        Some(log) => replay(&selection, log, &mut tree, &mut later, report)?,
         None => (selection.read_log(None, |_| ())?, Vec::new()),
     };
     Probe::TornTail.hit_if(recovered.torn.is_some());
@@ -114,13 +117,8 @@ pub(super) fn restore_from(
         return Err(StorageError::Corrupt { file, offset: 0, why: partial.to_string() });
     }
 
-    // A salvaged log also differs from its tree, but never on both sides of a snapshot: the server that continues it
-    // logs the digests of its own tree.
-    let foreign_base = match &snapshot {
-        Some((path, _)) if contradicts_base && tree.difference().is_some() => Some(path.clone()),
-        _ => None,
-    };
-    Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, foreign_base))
+    let provenance = later.provenance(contradicts_base);
+    Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, provenance))
 }
 
 /// How far the reader thread may be ahead of the replay: bytes of a piece, and number of pieces.
@@ -134,6 +132,7 @@ fn replay(
     selection: &Selection,
     log: &Path,
     tree: &mut Tree,
+    later: &mut LaterDigests,
     mut progress: impl FnMut(u64),
 ) -> Result<(Continuation, Newest), StorageError> {
     std::thread::scope(|scope| {
@@ -159,7 +158,9 @@ fn replay(
             while records.len() > 0 {
                 let covered = tree.prefetch_txns(records.clone());
                 for record in records.by_ref().take(covered) {
-                    tree.apply(&TxnEntry::decode(record).expect("the reader has decoded it before"), None);
+                    let entry = TxnEntry::decode(record).expect("the reader has decoded it before");
+                    tree.apply(&entry, None);
+                    later.observe(&entry, tree.digest());
                 }
             }
             drop(records);

@@ -15,6 +15,7 @@ use super::high_water_mark;
 use super::identity::{self, Identity};
 use super::inventory::{Directory, Inventory};
 use super::layout::{DataLayout, SNAPSHOT_DIR};
+use super::provenance::Provenance;
 use super::refusal::{Loss, Reason, Refusal};
 use crate::error::Corruption;
 use crate::txnlog::Recovered;
@@ -73,6 +74,9 @@ pub enum Step {
 #[derive(Debug)]
 pub(super) struct Contents<'a> {
     pub(super) log: &'a Recovered,
+    /// The base snapshot, and where it comes from.
+    pub(super) base: Option<&'a Path>,
+    pub(super) provenance: Provenance,
     /// The corrupt files that recovery could do without.
     pub(super) unneeded: Vec<Corruption>,
     /// Why the tree is not a state that ever existed.
@@ -272,13 +276,22 @@ impl StartPlan {
         Ok(())
     }
 
-    /// Judges a base snapshot that was taken of another tree than the log's. A member that is not a quorum by itself
-    /// compares digests with its leader, and resynchronizes if they differ.
-    pub(super) fn check_foreign_base(&self, snapshot: &Path) -> Result<(), Refusal> {
-        if self.layout.has_others || !self.inventory.trusts_digests {
-            return Ok(());
+    /// Judges what the digests show. A member that is not a quorum by itself compares digests with its leader instead,
+    /// and resynchronizes if they differ.
+    fn check_digests(&self, contents: &Contents<'_>) -> Result<Option<Step>, Refusal> {
+        if self.layout.has_others {
+            return Ok(None);
         }
-        Err(Reason::DigestMismatch.at(snapshot))
+
+        if let Some(base) = contents.base
+            && contents.provenance == Provenance::Foreign
+            && self.inventory.trusts_digests
+        {
+            return Err(Reason::DigestMismatch.at(base));
+        }
+
+        let may_be_mixed = contents.has_digest_mismatch || contents.provenance != Provenance::Own;
+        Ok(may_be_mixed.then_some(Step::KeepCopy))
     }
 
     /// Plans to go on without a volume, if the operator has accepted that.
@@ -326,11 +339,13 @@ impl StartPlan {
     /// # Errors
     /// Acknowledged writes are missing, and no other members can supply them.
     pub(super) fn check_contents(&self, contents: Result<Contents<'_>, Corruption>) -> Result<Vec<Step>, Refusal> {
-        let Contents { log, unneeded, partial_tree, has_digest_mismatch } = match contents {
+        let contents = match contents {
             Ok(contents) => contents,
             Err(corruption) => return self.quarantine(corruption),
         };
+        let keep_copy = self.check_digests(&contents)?;
 
+        let Contents { log, unneeded, partial_tree, .. } = contents;
         self.check_standalone(log.log_last)?;
 
         // A leader can still complete the tree of a member that was in the middle of a synchronization.
@@ -343,9 +358,7 @@ impl StartPlan {
         let adopted = self.inventory.adopted.as_ref().and_then(|staged| staged.newest());
         let mut steps = Vec::from_iter(adopted.map(Step::FinishAdoption));
         steps.extend(unneeded.into_iter().map(Step::KeepCorruptFile));
-        if has_digest_mismatch && !self.layout.has_others {
-            steps.push(Step::KeepCopy);
-        }
+        steps.extend(keep_copy);
 
         let log_dir = &self.inventory.log_dir;
         if let Some(loss) = self.missing_end(log.last) {

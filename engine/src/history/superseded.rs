@@ -7,13 +7,11 @@
 //! **Invariant**: the history itself is not changed, so a crash leaves at most a redundant copy.
 
 use super::layout::DataLayout;
+use super::linked_copy;
 use crate::disk::files::{Files, RealFiles};
-use crate::disk::removal;
-use crate::disk::replace_file::{make_dir, sync_dir};
 use crate::error::StorageError;
 use crate::snapshot::{self, fuzzy_range};
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The name of the copies of `dir`, before their number.
@@ -45,33 +43,11 @@ pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Res
     let number = list(layout).iter().map(|(number, _)| number.saturating_add(1)).max().unwrap_or(1);
     let dir = layout.snapshot_dir();
     let snapshots = snapshot::list(&dir)?.into_iter().map(|(_, path)| path).chain([dir.join(fuzzy_range::FILE)]);
-    let first = copy(files, &dir, &Vec::from_iter(snapshots), number)?;
-    copy(files, &layout.log_dir(), segments, number).inspect_err(|_| _ = remove(files, &first))
-}
 
-fn copy(files: &dyn Files, dir: &Path, paths: &[PathBuf], number: u32) -> Result<PathBuf, StorageError> {
-    let fill = |to: PathBuf| {
-        make_dir(files, &to)?;
-        let linked = paths.iter().try_for_each(|path| link(files, path, &to).map_err(StorageError::io("keep", path)));
-        linked.and_then(|()| sync_dir(files, &to)).inspect_err(|_| _ = remove(files, &to)).map(|()| to)
-    };
-    let name = format!("{}{number}", prefix(dir));
-    match fill(dir.with_file_name(&name)) {
-        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => fill(dir.join(name)),
-        filled => filled,
-    }
-}
-
-/// Links a file into `dir` if it exists, or copies it on a file system without hard links.
-fn link(files: &dyn Files, path: &Path, dir: &Path) -> io::Result<()> {
-    let to = dir.join(path.file_name().unwrap_or_default());
-    files.link(path, &to).or_else(|error| match error.kind() {
-        ErrorKind::NotFound => Ok(()),
-        ErrorKind::PermissionDenied | ErrorKind::Unsupported => {
-            fs::copy(path, &to).and_then(|_| files.sync(&File::open(&to)?))
-        }
-        _ => Err(error),
-    })
+    let copy =
+        |dir: &Path, paths: &[PathBuf]| linked_copy::create(files, dir, paths, &format!("{}{number}", prefix(dir)));
+    let first = copy(&dir, &Vec::from_iter(snapshots))?;
+    copy(&layout.log_dir(), segments).inspect_err(|_| _ = linked_copy::remove(files, &first))
 }
 
 /// Deletes all copies.
@@ -96,7 +72,7 @@ pub(super) fn expire(files: &dyn Files, snapshot_dir: &Path, log_dir: &Path, kee
         if retained.contains(number) {
             continue;
         }
-        match remove(files, copy) {
+        match linked_copy::remove(files, copy) {
             Ok(()) => {
                 tracing::info!("purged {}", copy.display());
                 has_deleted = true;
@@ -105,14 +81,4 @@ pub(super) fn expire(files: &dyn Files, snapshot_dir: &Path, log_dir: &Path, kee
         }
     }
     has_deleted
-}
-
-fn remove(files: &dyn Files, copy: &Path) -> io::Result<()> {
-    let mut paths = fs::read_dir(copy)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
-    for path in paths {
-        // An incremental deletion begins with a rename, which can fail on a full disk.
-        removal::remove(files, &path).or_else(|_| files.remove(&path))?;
-    }
-    files.remove_dir(copy)
 }

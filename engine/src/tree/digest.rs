@@ -63,6 +63,11 @@ pub fn number_after(path: &str, number: u32, before: &StatPersisted, after: &Sta
     number ^ !crc.finalize()
 }
 
+/// The digest that was stored with an image, if it is one. A tree whose digests are switched off stores zero.
+pub(crate) fn of_image(stored: Option<TreeDigest>) -> Option<TreeDigest> {
+    stored.filter(|digest| *digest != TreeDigest::default())
+}
+
 /// Returns true if the node at `path` is part of the digest.
 fn counts(path: &str) -> bool {
     !path.starts_with("/zookeeper/")

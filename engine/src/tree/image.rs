@@ -294,8 +294,7 @@ impl Builder {
         assert!(start <= end, "a walk does not end before it begins");
         self.tree.last_applied = start;
         self.tree.fuzzy_until = end;
-        // A tree whose digests are switched off stores zero.
-        self.tree.at_fuzzy_end = digest.filter(|digest| *digest != TreeDigest::default());
+        self.tree.at_fuzzy_end = super::digest::of_image(digest);
         self.tree.digests.is_unconfirmed = start == end;
         self.tree.find_quotas();
         self.tree.compare(None);

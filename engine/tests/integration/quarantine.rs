@@ -128,3 +128,22 @@ fn a_directory_among_the_snapshots_does_not_prevent_a_copy() {
     assert_eq!(copied("corral-log.given-up-1").as_deref(), Some("log-1 log-2"));
     assert_eq!(copied("corral-snapshots.given-up-1").as_deref(), Some("snapshot-1"));
 }
+
+/// Regression: hard links cannot cross file systems, so the log was not copied.
+#[test]
+fn a_log_on_another_file_system_is_copied_there() {
+    let home = member();
+    let other_disk = crate::common::tempdir();
+    let log_dir = home.path().join(LOG_DIR);
+    fs::remove_dir_all(&log_dir).unwrap();
+    std::os::unix::fs::symlink(other_disk.path(), &log_dir).unwrap();
+    fs::write(log_dir.join("log-1"), "segment").unwrap();
+
+    let first = quarantine::copy(&*real(), &layout(home.path())).unwrap();
+    let second = quarantine::copy(&*real(), &layout(home.path())).unwrap();
+
+    assert_ne!(first, second);
+    for copy in [first, second] {
+        assert_eq!(fs::read_to_string(copy.join("log-1")).unwrap(), "segment");
+    }
+}

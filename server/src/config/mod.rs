@@ -60,6 +60,7 @@ pub(crate) use unknown_keys::{IMAGE_VARIABLE, looks_like_security};
 use crate::options::{AccessOptions, LocalSessions, ReaperOptions, SequencerOptions, ThrottleOptions};
 use crate::settings::file;
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
+use corral_engine::history::Inventory;
 use corral_engine::snapshot::format::Compression;
 use corral_net::tls::Hosts;
 use corral_proto::ServerId;
@@ -217,6 +218,16 @@ impl Config {
     /// Whether this member takes part in early commits (`replica.earlyCommit`).
     pub fn early_commit(&self) -> bool {
         effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
+    }
+
+    /// Removes the evidence of a loss that does not count with this configuration.
+    pub(crate) fn discount_evidence(&self, inventory: &mut Inventory) {
+        inventory.trusts_digests = self.rules.digests;
+
+        // An unsynced log may lose its end, which is also why it has no high-water mark.
+        if self.log.sync.only() == Some(LogSync::None) {
+            inventory.committed = None;
+        }
     }
 
     /// Returns true if this server may use the data of an ensemble's member.

@@ -9,6 +9,7 @@
 use super::apache::log::LogWriter;
 use super::apache::snapshot;
 use super::error::ConversionError;
+use crate::config::Config;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
 use corral_engine::history::epochs::Promised;
@@ -36,13 +37,14 @@ pub struct Export {
 
 impl Export {
     /// Recovers the state as a start of the server would, but accepts no loss. `member` is the server's id, unless it
-    /// is a standalone server.
+    /// is a standalone server. Without a `config`, the default settings decide what proves a loss.
     ///
     /// # Errors
     /// The server would refuse or quarantine its data, or is a member in the middle of a synchronization.
     pub fn read(
         files: &StoredHistory,
         member: Option<ServerId>,
+        config: Option<&Config>,
         progress: impl FnMut(Progress<'_>),
         notes: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
@@ -59,13 +61,19 @@ impl Export {
         }
 
         let layout = DataLayout { member, ..files.layout().clone() };
-        let inventory = Inventory::read_with_log(&layout, &files.log)?;
+        let mut inventory = Inventory::read_with_log(&layout, &files.log)?;
+        if let Some(config) = config {
+            config.discount_evidence(&mut inventory);
+        }
         let promised = inventory.epochs.as_ref().ok().and_then(|epochs| epochs.promised());
 
         let plan = StartPlan::new(inventory, layout).map_err(StorageError::from)?;
         let recovery = plan.recover(0, progress).map_err(StorageError::from)?;
         if recovery.steps().any(|step| matches!(step, Step::Resynchronize(..) | Step::RenounceVote)) {
             return Err(unsynchronized());
+        }
+        if recovery.steps().any(|step| *step == Step::KeepCopy) {
+            notes(&Step::KeepCopy.to_string());
         }
 
         let restored = recovery.into_data().ok_or_else(unsynchronized)?;

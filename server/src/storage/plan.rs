@@ -13,7 +13,6 @@ use crate::conversion::in_place::import::Source;
 use crate::membership_store::{MembershipPlan, MembershipStore};
 use crate::os::is_local;
 use corral_engine::StorageError;
-use corral_engine::disk::LogSync;
 use corral_engine::history::{DataLayout, Inventory, StartPlan};
 
 /// What a start does next.
@@ -61,12 +60,7 @@ pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config
 /// The engine's plan, from the evidence that counts with this configuration.
 pub(super) fn start_plan(inventory: &Inventory, layout: &DataLayout, config: &Config) -> Result<StartPlan, Refusal> {
     let mut evidence = inventory.clone();
-    evidence.trusts_digests = config.rules.digests;
-
-    // An unsynced log may lose its end, which is also why it has no high-water mark.
-    if config.log.sync.only() == Some(LogSync::None) {
-        evidence.committed = None;
-    }
+    config.discount_evidence(&mut evidence);
     Ok(StartPlan::new(evidence, layout.clone())?)
 }
 

@@ -10,6 +10,7 @@ mod common;
 mod completeness;
 mod corpus;
 mod data_directory_page;
+mod digests;
 mod docs;
 mod ensemble;
 mod foreign_data;

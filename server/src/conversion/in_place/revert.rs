@@ -44,7 +44,7 @@ pub(crate) fn run(
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
     let member = config.members.as_ref().map(|members| members.me);
-    let mut export = Export::read(&files, member, progress, &mut |note| tracing::warn!("{note}"))?;
+    let mut export = Export::read(&files, member, Some(config), progress, &mut |note| tracing::warn!("{note}"))?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
     export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;

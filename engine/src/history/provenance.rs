@@ -1,0 +1,59 @@
+//! Judges from the digests whether the base snapshot was taken of the log's own tree.
+//!
+//! A snapshot whose digest differs from the one logged with its last transaction has one of two causes: it comes from
+//! another server, or the log before it was salvaged. The transactions after it tell them apart, because a server that
+//! runs on a snapshot logs the digests of that tree, or none if they are disabled.
+//!
+//! **Invariant**: there is no I/O here.
+//!
+//! **Not here**: what a start does with the verdict (`start_plan`).
+
+use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
+
+/// Where the base snapshot comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Provenance {
+    /// Nothing suggests another server.
+    Own,
+    /// It contradicts the log, and no later transaction shows why.
+    Doubtful,
+    /// It contradicts the log, and so does its tree after every later transaction.
+    Foreign,
+}
+
+/// Collects the evidence of the transactions after the base snapshot.
+#[derive(Debug)]
+pub(super) struct LaterDigests {
+    base_end: Zxid,
+    has_any: bool,
+    continues_base: bool,
+}
+
+impl LaterDigests {
+    /// The tree is exact from `base_end` on, the last transaction of which the snapshot may hold parts.
+    pub(super) fn new(base_end: Zxid) -> LaterDigests {
+        LaterDigests { base_end, has_any: false, continues_base: false }
+    }
+
+    /// Records a replayed transaction, and the digest of the tree after it.
+    pub(super) fn observe(&mut self, entry: &TxnEntry<'_>, tree: TreeDigest) {
+        // A failed request never has a digest.
+        if entry.header.zxid < self.base_end || matches!(entry.txn, Txn::Error(_)) {
+            return;
+        }
+
+        self.has_any = true;
+        self.continues_base |= entry.digest.is_none_or(|logged| logged == tree);
+    }
+
+    /// `contradicts_base` is true if the snapshot's digest differs from the one logged with its last transaction.
+    pub(super) fn provenance(&self, contradicts_base: bool) -> Provenance {
+        if !contradicts_base || self.continues_base {
+            Provenance::Own
+        } else if self.has_any {
+            Provenance::Foreign
+        } else {
+            Provenance::Doubtful
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! A base snapshot whose digest differs from the log's: the server and the tools tell a foreign snapshot from a salvaged
+//! log, and keep a copy of the data if they cannot.
+//!
+//! **Not here**: foreign directories, which their identity reveals (`startup`).
+
+use crate::common::{flip, run_on_dir};
+use corral_engine::disk::files::real;
+use corral_engine::history::restore::restore;
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
+use corral_engine::txnlog::segment;
+use corral_testkit::output::run;
+use corral_testkit::{Server, assert_refused, built, create, get, temp_dir};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+const NO_DIGESTS: &str = "digest.enabled=false";
+const MIXED: &str = "the tree differs from the log's digests";
+
+/// Runs a server that creates `count` nodes. Their paths begin with `prefix`.
+fn write(dir: &Path, settings: &[&str], prefix: &str, count: usize) {
+    let server = Server::start(dir, settings);
+    let mut client = server.client();
+    for number in 0..count {
+        create(&mut client, &format!("/{prefix}-{number}"), b"").unwrap();
+    }
+    server.kill();
+}
+
+/// Takes the snapshot that a server would take right after its start.
+fn take_snapshot(dir: &Path, has_digests: bool) -> PathBuf {
+    let snapshots = dir.join("corral-snapshots");
+    let mut tree = restore(&snapshots, &dir.join("corral-log"), 1, |_| ()).unwrap().tree;
+    if !has_digests {
+        tree.stop_digests();
+    }
+
+    let options = SnapshotOptions { files: real(), dir: snapshots, compression: Compression::None, rate_limit: 0 };
+    take(&options, &tree.into(), 0, &false.into()).unwrap().unwrap().path
+}
+
+/// Corrupts the transaction that created `path`, and replaces the log by a salvaged one.
+fn salvage_without(dir: &Path, path: &str) {
+    let log = dir.join("corral-log");
+    for (_, segment) in segment::list(&log).unwrap() {
+        let bytes = fs::read(&segment).unwrap();
+        if let Some(offset) = bytes.windows(path.len()).position(|window| window == path.as_bytes()) {
+            flip(&segment, offset as u64);
+        }
+    }
+
+    let into = temp_dir();
+    let new = into.path().join("new");
+    let repair = run_on_dir("repair", dir, &["--to", new.to_str().unwrap(), "--salvage"]);
+    assert_eq!(repair.code, Some(0), "{repair:#?}");
+
+    fs::remove_dir_all(&log).unwrap();
+    fs::rename(new, log).unwrap();
+}
+
+/// A server with `count` nodes, and another server's snapshot of ten nodes.
+fn with_foreign_snapshot(count: usize) -> TempDir {
+    let other = temp_dir();
+    write(other.path(), &[], "foreign", 10);
+    let snapshot = take_snapshot(other.path(), true);
+
+    let dir = temp_dir();
+    write(dir.path(), &[], "own", count);
+    fs::copy(&snapshot, dir.path().join("corral-snapshots").join(snapshot.file_name().unwrap())).unwrap();
+    dir
+}
+
+fn assert_serves(dir: &Path, path: &str) {
+    let server = Server::start(dir, &[]);
+    assert!(get(&mut server.client(), path).is_some(), "{path}");
+}
+
+/// Regression: the server served the other tree without a message, and purging would have deleted its own.
+#[test]
+fn a_foreign_snapshot_at_the_end_of_the_log_is_reported_and_the_log_is_kept() {
+    let dir = with_foreign_snapshot(10);
+
+    let verify = run_on_dir("verify", dir.path(), &[]);
+    assert!(format!("{}{}", verify.out, verify.err).contains(MIXED), "{verify:#?}");
+
+    let into = temp_dir();
+    let export = run(Command::new(built("corral-tool")).arg("export").arg(dir.path()).arg(into.path().join("zk")));
+    assert!(format!("{}{}", export.out, export.err).contains(MIXED), "{export:#?}");
+
+    Server::start(dir.path(), &[]).kill();
+    let copy = run_on_dir("dump", &dir.path().join("corral-log.given-up-1"), &[]);
+    assert!(copy.out.contains("/own-9"), "{copy:#?}");
+}
+
+#[test]
+fn the_tools_accept_mixed_data_once_the_server_has_continued_it() {
+    let dir = with_foreign_snapshot(20);
+    assert_refused(dir.path(), &[], 3, &["the digest of this snapshot differs", NO_DIGESTS]);
+    assert_eq!(run_on_dir("verify", dir.path(), &[]).code, Some(1));
+
+    write(dir.path(), &[NO_DIGESTS], "later", 1);
+
+    let verify = run_on_dir("verify", dir.path(), &[]);
+    assert_eq!(verify.code, Some(0), "{verify:#?}");
+    assert_serves(dir.path(), "/later-0");
+}
+
+#[test]
+fn a_revert_follows_the_setting_that_accepts_mixed_data() {
+    let dir = with_foreign_snapshot(20);
+
+    let revert = run(corral_testkit::command(dir.path(), &[NO_DIGESTS]).arg("--revert"));
+
+    assert_eq!(revert.code, Some(0), "{revert:#?}");
+    assert!(revert.err.contains(MIXED), "{revert:#?}");
+}
+
+/// Regression: the digests then differ on both sides of the snapshot, which was taken for a foreign one.
+#[test]
+fn a_log_can_be_salvaged_twice() {
+    let dir = temp_dir();
+    write(dir.path(), &[], "first", 9);
+    salvage_without(dir.path(), "/first-4");
+    take_snapshot(dir.path(), true);
+
+    write(dir.path(), &[], "second", 9);
+    salvage_without(dir.path(), "/second-4");
+
+    assert_serves(dir.path(), "/second-8");
+}
+
+/// Regression: the zero that such a snapshot stores was compared with the log's digest.
+#[test]
+fn a_snapshot_without_a_digest_does_not_contradict_the_log() {
+    let dir = temp_dir();
+    write(dir.path(), &[], "own", 9);
+    take_snapshot(dir.path(), false);
+
+    assert_serves(dir.path(), "/own-8");
+    assert!(!dir.path().join("corral-log.given-up-1").exists());
+}
