@@ -87,6 +87,8 @@ pub(crate) struct Start {
     pub(crate) base: Zxid,
     /// The base is a leader's snapshot that replaces the log.
     pub(crate) is_adopted: bool,
+    /// The digests suggest files of two servers.
+    may_be_mixed: bool,
     /// The problems that the server survives.
     warnings: Vec<String>,
 }
@@ -279,7 +281,11 @@ impl Outcome {
                     let state = if *is_corrupt { "corrupt" } else { "missing" };
                     start.warnings.push(format!("the identity file in {} is {state}", dir.display()));
                 }
-                Step::Seed(_) | Step::KeepCopy => start.warnings.push(step.to_string()),
+                Step::Seed(_) => start.warnings.push(step.to_string()),
+                Step::KeepCopy => {
+                    start.may_be_mixed = true;
+                    start.warnings.push(step.to_string());
+                }
                 Step::ClaimLog(dir) => start.warnings.push(format!("{} was copied from another server", dir.display())),
                 _ => {}
             }
@@ -349,6 +355,9 @@ impl Prediction {
 
         let role = match self.outcome {
             Outcome::Resynchronizes(Step::Quarantine(_)) => "a standalone server or a sole voter",
+            Outcome::Starts(Start { may_be_mixed: true, .. }) if self.is_member => {
+                "a standalone server or a sole voter"
+            }
             _ if self.is_member => "a standalone server",
             _ => "a member of an ensemble",
         };

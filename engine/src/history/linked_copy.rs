@@ -12,6 +12,26 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+/// The name of a copy of `dir`, such as `corral-log.superseded-1`.
+pub(super) fn name(dir: &Path, why: &str, number: u32) -> String {
+    format!("{}{number}", prefix(dir, why))
+}
+
+fn prefix(dir: &Path, why: &str) -> String {
+    format!("{}.{why}-", dir.file_name().unwrap_or_default().display())
+}
+
+/// The copies of `dir` that were made for this reason, in the order of their numbers.
+pub(super) fn list(dir: &Path, why: &str) -> Vec<(u32, PathBuf)> {
+    let prefix = prefix(dir, why);
+    let number = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok();
+    let entries = dir.ancestors().take(2).flat_map(fs::read_dir).flatten().flatten();
+
+    let mut copies: Vec<_> = entries.filter_map(|entry| Some((number(&entry)?, entry.path()))).collect();
+    copies.sort();
+    copies
+}
+
 /// Links `paths`, which are files in `dir`, into a new directory `name`, and returns that. It is beside `dir`, or inside
 /// it if `dir` is on another file system than its parent.
 pub(super) fn create(files: &dyn Files, dir: &Path, paths: &[PathBuf], name: &str) -> Result<PathBuf, StorageError> {

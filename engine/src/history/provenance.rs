@@ -2,7 +2,8 @@
 //!
 //! A snapshot whose digest differs from the one logged with its last transaction has one of two causes: it comes from
 //! another server, or the log before it was salvaged. The transactions after it tell them apart, because a server that
-//! runs on a snapshot logs the digests of that tree, or none if they are disabled.
+//! runs on a snapshot logs the digests of that tree. An operator accepts a foreign snapshot by disabling digests, so a
+//! log that ends without them counts as continued, too.
 //!
 //! **Invariant**: there is no I/O here.
 //!
@@ -17,7 +18,7 @@ pub(super) enum Provenance {
     Own,
     /// It contradicts the log, and no later transaction shows why.
     Doubtful,
-    /// It contradicts the log, and so does its tree after every later transaction.
+    /// It contradicts the log, and its tree differs from all later digests.
     Foreign,
 }
 
@@ -25,14 +26,15 @@ pub(super) enum Provenance {
 #[derive(Debug)]
 pub(super) struct LaterDigests {
     base_end: Zxid,
-    has_any: bool,
-    continues_base: bool,
+    has_agreed: bool,
+    /// Whether the last transaction had a digest. `None` if there was no transaction.
+    last_had_digest: Option<bool>,
 }
 
 impl LaterDigests {
     /// The tree is exact from `base_end` on, the last transaction of which the snapshot may hold parts.
     pub(super) fn new(base_end: Zxid) -> LaterDigests {
-        LaterDigests { base_end, has_any: false, continues_base: false }
+        LaterDigests { base_end, has_agreed: false, last_had_digest: None }
     }
 
     /// Records a replayed transaction, and the digest of the tree after it.
@@ -42,18 +44,20 @@ impl LaterDigests {
             return;
         }
 
-        self.has_any = true;
-        self.continues_base |= entry.digest.is_none_or(|logged| logged == tree);
+        self.has_agreed |= entry.digest == Some(tree);
+        self.last_had_digest = Some(entry.digest.is_some());
     }
 
     /// `contradicts_base` is true if the snapshot's digest differs from the one logged with its last transaction.
     pub(super) fn provenance(&self, contradicts_base: bool) -> Provenance {
-        if !contradicts_base || self.continues_base {
-            Provenance::Own
-        } else if self.has_any {
-            Provenance::Foreign
-        } else {
-            Provenance::Doubtful
+        if !contradicts_base || self.has_agreed {
+            return Provenance::Own;
+        }
+
+        match self.last_had_digest {
+            None => Provenance::Doubtful,
+            Some(false) => Provenance::Own,
+            Some(true) => Provenance::Foreign,
         }
     }
 }

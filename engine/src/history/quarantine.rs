@@ -16,10 +16,13 @@ use crate::error::StorageError;
 use crate::snapshot;
 use crate::txnlog::segment;
 use corral_proto::Zxid;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// The reason in the name of a history that has diverged, from a leader's or from its own digests.
+const GIVEN_UP: &str = "given-up";
 
 /// Quarantines a history that cannot be restored. The epochs record that it is lost, so this member no longer votes. Returns
 /// the new place of the log.
@@ -47,8 +50,8 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError
 /// Any [`StorageError`]; after the next start the member does not vote.
 pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
-    move_to_quarantine(files, &layout.snapshot_dir(), "given-up")?;
-    move_to_quarantine(files, &layout.log_dir(), "given-up")
+    move_to_quarantine(files, &layout.snapshot_dir(), GIVEN_UP)?;
+    move_to_quarantine(files, &layout.log_dir(), GIVEN_UP)
 }
 
 /// Keeps a copy of the whole history, because a committed part of it is about to be removed. Returns the place of the
@@ -61,13 +64,29 @@ pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageEr
     link_to_quarantine(files, &layout.log_dir()).inspect_err(|_| _ = linked_copy::remove(files, &snapshots))
 }
 
-/// Returns true if the newest snapshot and the first segment have other hard links, as after a [`copy`].
+/// Returns true if an earlier [`copy`] has the newest snapshot and the first segment.
 pub(super) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
-    let is_linked = |path: &Path| fs::metadata(path).is_ok_and(|metadata| metadata.nlink() > 1);
-
-    let has_snapshot = snapshot::list(&layout.snapshot_dir())?.first().is_none_or(|(_, path)| is_linked(path));
-    let has_log = segment::list(&layout.log_dir())?.first().is_none_or(|(_, path)| is_linked(path));
+    let has_snapshot = snapshot::list(&layout.snapshot_dir())?.first().is_none_or(|(_, path)| is_copied(path));
+    let has_log = segment::list(&layout.log_dir())?.first().is_none_or(|(_, path)| is_copied(path));
     Ok(has_snapshot && has_log)
+}
+
+/// Returns true if a copy of the file's directory has this file. Files are compared by their headers, because a copy
+/// need not be a hard link, and a segment is renamed when it is closed.
+fn is_copied(path: &Path) -> bool {
+    let Some(dir) = path.parent() else { return false };
+    let Ok(header) = read_header(path) else { return false };
+
+    let copies = linked_copy::list(dir, GIVEN_UP);
+    let mut entries = copies.iter().flat_map(|(_, copy)| fs::read_dir(copy)).flatten().flatten();
+    entries.any(|entry| read_header(&entry.path()).is_ok_and(|other| other == header))
+}
+
+/// The beginning of a file. It identifies a segment by its salt, and a snapshot by its zxid and time.
+fn read_header(path: &Path) -> io::Result<Vec<u8>> {
+    let mut header = Vec::new();
+    File::open(path)?.take(512).read_to_end(&mut header)?;
+    Ok(header)
 }
 
 /// Makes a copy of all files in `dir`.
@@ -82,14 +101,13 @@ fn link_to_quarantine(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageE
         }
     }
 
-    linked_copy::create(files, dir, &paths, &free_name(dir, "given-up"))
+    linked_copy::create(files, dir, &paths, &free_name(dir, GIVEN_UP))
 }
 
 /// A name that contains the reason, and is unused both beside and inside `dir`. No server reads such a directory.
 fn free_name(dir: &Path, why: &str) -> String {
-    let name = dir.file_name().unwrap_or_default().display();
     let is_free = |name: &String| !dir.with_file_name(name).exists() && !dir.join(name).exists();
-    (1..).map(|number| format!("{name}.{why}-{number}")).find(is_free).expect("there is always another number")
+    (1..).map(|number| linked_copy::name(dir, why, number)).find(is_free).expect("there is always another number")
 }
 
 /// Renames a directory so that its name says why, and creates an empty one in its place.

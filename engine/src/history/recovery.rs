@@ -31,6 +31,8 @@ pub struct Verified {
     pub selection: Selection,
     /// The log after it.
     pub recovered: Recovered,
+    /// The tree had to be built, and differed from a digest in the log.
+    has_digest_mismatch: bool,
 }
 
 impl StartPlan {
@@ -66,13 +68,13 @@ impl StartPlan {
     pub fn verify(self) -> Result<Recovery<Verified>, Refusal> {
         let verified = Corruption::catch(self.verify_files())?;
 
-        self.conclude(verified, |Verified { selection, recovered }, provenance| Contents {
+        self.conclude(verified, |Verified { selection, recovered, has_digest_mismatch }, provenance| Contents {
             log: recovered,
             base: selection.base.as_ref().map(|(path, _)| path.as_path()),
             provenance,
             unneeded: restore::distinct_files(&selection.corrupt, &recovered.covered),
             partial_tree: None,
-            has_digest_mismatch: false,
+            has_digest_mismatch: *has_digest_mismatch,
         })
     }
 
@@ -94,11 +96,13 @@ impl StartPlan {
         let Continuation { log: recovered, contradicts_base } = selection.read_log(self.log(), |_| ())?;
         selection.check_log(&self.inventory.log_dir.path, &recovered)?;
 
-        let mut provenance = Provenance::Own;
-        if contradicts_base {
-            (_, provenance) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
+        if !contradicts_base {
+            return Ok((Verified { selection, recovered, has_digest_mismatch: false }, Provenance::Own));
         }
-        Ok((Verified { selection, recovered }, provenance))
+
+        let (restored, provenance) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
+        let has_digest_mismatch = restored.tree.differences() > 0;
+        Ok((Verified { selection, recovered, has_digest_mismatch }, provenance))
     }
 
     fn conclude<T>(

@@ -177,7 +177,9 @@ impl Reason {
                 identity::FILE
             ),
             Reason::DigestMismatch => {
-                "Move the foreign files away; to serve the mixed data anyway, set digest.enabled=false".to_owned()
+                "Move the foreign files away; to serve the mixed data anyway, set digest.enabled=false and connect \
+                 a client"
+                    .to_owned()
             }
             Reason::ForeignMark => {
                 "Put this server's own files back; if the log and the snapshots belong together, delete the file"

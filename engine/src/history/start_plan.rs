@@ -276,21 +276,20 @@ impl StartPlan {
         Ok(())
     }
 
-    /// Judges what the digests show. A member that is not a quorum by itself compares digests with its leader instead,
-    /// and resynchronizes if they differ.
+    /// Judges what the digests show. A member that is not a quorum by itself is never refused, because it compares
+    /// digests with its leader, and resynchronizes if they differ.
     fn check_digests(&self, contents: &Contents<'_>) -> Result<Option<Step>, Refusal> {
-        if self.layout.has_others {
-            return Ok(None);
-        }
+        let is_alone = !self.layout.has_others;
 
         if let Some(base) = contents.base
             && contents.provenance == Provenance::Foreign
+            && is_alone
             && self.inventory.trusts_digests
         {
             return Err(Reason::DigestMismatch.at(base));
         }
 
-        let may_be_mixed = contents.has_digest_mismatch || contents.provenance != Provenance::Own;
+        let may_be_mixed = contents.provenance != Provenance::Own || (is_alone && contents.has_digest_mismatch);
         Ok(may_be_mixed.then_some(Step::KeepCopy))
     }
 

@@ -11,23 +11,14 @@ use super::linked_copy;
 use crate::disk::files::{Files, RealFiles};
 use crate::error::StorageError;
 use crate::snapshot::{self, fuzzy_range};
-use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The name of the copies of `dir`, before their number.
-fn prefix(dir: &Path) -> String {
-    format!("{}.superseded-", dir.file_name().unwrap_or_default().display())
-}
+/// The reason in the names of the copies.
+const SUPERSEDED: &str = "superseded";
 
 /// The copies of `dir`, each with its number.
 fn copies_of(dir: &Path) -> Vec<(u32, PathBuf)> {
-    let prefix = prefix(dir);
-    let number = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok();
-    let entries = dir.ancestors().take(2).flat_map(fs::read_dir).flatten().flatten();
-
-    let mut copies: Vec<_> = entries.filter_map(|entry| Some((number(&entry)?, entry.path()))).collect();
-    copies.sort();
-    copies
+    linked_copy::list(dir, SUPERSEDED)
 }
 
 /// The copies of the snapshots and of the log.
@@ -44,8 +35,9 @@ pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Res
     let dir = layout.snapshot_dir();
     let snapshots = snapshot::list(&dir)?.into_iter().map(|(_, path)| path).chain([dir.join(fuzzy_range::FILE)]);
 
-    let copy =
-        |dir: &Path, paths: &[PathBuf]| linked_copy::create(files, dir, paths, &format!("{}{number}", prefix(dir)));
+    let copy = |dir: &Path, paths: &[PathBuf]| {
+        linked_copy::create(files, dir, paths, &linked_copy::name(dir, SUPERSEDED, number))
+    };
     let first = copy(&dir, &Vec::from_iter(snapshots))?;
     copy(&layout.log_dir(), segments).inspect_err(|_| _ = linked_copy::remove(files, &first))
 }

@@ -5,12 +5,14 @@
 
 use crate::common::{flip, run_on_dir};
 use corral_engine::disk::files::real;
+use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::restore;
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
+use corral_proto::Zxid;
 use corral_testkit::output::run;
-use corral_testkit::{Server, assert_refused, built, create, get, temp_dir};
+use corral_testkit::{Server, assert_refused, built, create, get, succeed, temp_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -62,14 +64,17 @@ fn salvage_without(dir: &Path, path: &str) {
 
 /// A server with `count` nodes, and another server's snapshot of ten nodes.
 fn with_foreign_snapshot(count: usize) -> TempDir {
+    let dir = temp_dir();
+    write(dir.path(), &[], "own", count);
+    add_foreign_snapshot(dir.path());
+    dir
+}
+
+fn add_foreign_snapshot(dir: &Path) {
     let other = temp_dir();
     write(other.path(), &[], "foreign", 10);
     let snapshot = take_snapshot(other.path(), true);
-
-    let dir = temp_dir();
-    write(dir.path(), &[], "own", count);
-    fs::copy(&snapshot, dir.path().join("corral-snapshots").join(snapshot.file_name().unwrap())).unwrap();
-    dir
+    fs::copy(&snapshot, dir.join("corral-snapshots").join(snapshot.file_name().unwrap())).unwrap();
 }
 
 fn assert_serves(dir: &Path, path: &str) {
@@ -140,4 +145,51 @@ fn a_snapshot_without_a_digest_does_not_contradict_the_log() {
 
     assert_serves(dir.path(), "/own-8");
     assert!(!dir.path().join("corral-log.given-up-1").exists());
+}
+
+#[test]
+fn an_earlier_period_without_digests_does_not_excuse_a_foreign_snapshot() {
+    let dir = temp_dir();
+    write(dir.path(), &[], "own", 20);
+    write(dir.path(), &[NO_DIGESTS], "without", 1);
+    write(dir.path(), &[], "with", 1);
+    add_foreign_snapshot(dir.path());
+
+    assert_refused(dir.path(), &[], 3, &["the digest of this snapshot differs"]);
+}
+
+/// Regression: the tools approved a member's data that a sole voter refuses.
+#[test]
+fn the_tools_report_a_foreign_snapshot_in_a_members_data() {
+    let dir = with_foreign_snapshot(20);
+    Epochs::open(real(), dir.path(), Zxid(21)).unwrap();
+
+    let verify = run_on_dir("verify", dir.path(), &[]);
+
+    let output = format!("{}{}", verify.out, verify.err);
+    assert!(output.contains("As a standalone server or a sole voter, it would refuse"), "{verify:#?}");
+}
+
+/// Regression: the link count decided, so a backup with hard links prevented the copy, and a copy without them was
+/// repeated at every start.
+#[test]
+fn mixed_data_is_copied_once_whatever_the_link_counts() {
+    let dir = with_foreign_snapshot(10);
+    let backup = temp_dir();
+    succeed(Command::new("cp").arg("-al").arg(dir.path()).arg(backup.path()));
+
+    Server::start(dir.path(), &[]).kill();
+    assert!(dir.path().join("corral-log.given-up-1").is_dir());
+
+    drop(backup);
+    for name in ["corral-log.given-up-1", "corral-snapshots.given-up-1"] {
+        let copy = dir.path().join(name);
+        let linked = dir.path().join("linked");
+        fs::rename(&copy, &linked).unwrap();
+        succeed(Command::new("cp").arg("-r").arg(&linked).arg(&copy));
+        fs::remove_dir_all(linked).unwrap();
+    }
+
+    Server::start(dir.path(), &[]).kill();
+    assert!(!dir.path().join("corral-log.given-up-2").exists());
 }
