@@ -86,6 +86,7 @@ impl<'a> Decoder<'a> {
         self.rest.is_empty()
     }
 
+    #[inline]
     fn take(&mut self, n: usize) -> Result<&'a [u8], JuteError> {
         match self.rest.split_at_checked(n) {
             Some((head, rest)) => {
@@ -96,6 +97,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], JuteError> {
         match self.rest.split_first_chunk::<N>() {
             Some((head, rest)) => {
@@ -107,26 +109,31 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads `len` bytes without a length in front.
+    #[inline]
     pub fn bytes(&mut self, len: usize) -> Result<&'a [u8], JuteError> {
         self.take(len)
     }
 
     /// Reads one byte. Everything except zero is true.
+    #[inline]
     pub fn bool(&mut self) -> Result<bool, JuteError> {
         Ok(self.array::<1>()?[0] != 0)
     }
 
     /// Reads four bytes, big-endian.
+    #[inline]
     pub fn int(&mut self) -> Result<i32, JuteError> {
         Ok(i32::from_be_bytes(self.array()?))
     }
 
     /// Reads eight bytes, big-endian.
+    #[inline]
     pub fn long(&mut self) -> Result<i64, JuteError> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
     /// Reads a buffer with its length in front. `None` is null.
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, JuteError> {
         match self.int()? {
             -1 => Ok(None),
@@ -137,17 +144,20 @@ impl<'a> Decoder<'a> {
 
     /// Reads a string with its length in front. `None` is null. A string that is not UTF-8 is read as
     /// [`INVALID_UTF8`].
+    #[inline]
     pub fn ustring(&mut self) -> Result<Option<&'a str>, JuteError> {
         Ok(self.buffer()?.map(|bytes| simdutf8::basic::from_utf8(bytes).unwrap_or(INVALID_UTF8)))
     }
 
     /// Reads a string that must not be null. `what` names it in the error message.
+    #[inline]
     pub fn string(&mut self, what: &'static str) -> Result<&'a str, JuteError> {
         self.ustring()?.ok_or(JuteError::Null(what))
     }
 
     /// Reads the count of a vector: `None` for null, 0 for other negative counts. The count is not checked:
     /// fewer elements may follow.
+    #[inline]
     pub fn count(&mut self) -> Result<Option<u32>, JuteError> {
         match self.int()? {
             -1 => Ok(None),
@@ -162,6 +172,7 @@ impl<'a> Decoder<'a> {
 pub const INVALID_UTF8: &str = "/\u{fffd}";
 
 /// The encoded length of a buffer or string, in bytes.
+#[inline]
 pub const fn buffer_len(value: Option<&[u8]>) -> usize {
     4 + match value {
         Some(bytes) => bytes.len(),
@@ -170,6 +181,7 @@ pub const fn buffer_len(value: Option<&[u8]>) -> usize {
 }
 
 /// The encoded length of a string that is not null, in bytes.
+#[inline]
 pub const fn string_len(value: &str) -> usize {
     4 + value.len()
 }
