@@ -2,15 +2,18 @@
 # usage: docs/campaign.sh JARS [DIR]
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
-# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It rewrites the tables in
-# docs/internals/performance.md and the chart docs/campaign.svg, and takes about 25 minutes. Nothing else should run meanwhile.
+# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It also compares Corral's writes
+# with the disk's floor and with etcd. It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes
+# about 30 minutes. Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
-# be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN.
+# be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN;
+# $BUILD must then say how they were built.
 set -euo pipefail
 docs=$(cd "$(dirname "$0")" && pwd)
 bin=${BIN:-$docs/../target/release}
 jars=${1:?usage: docs/campaign.sh JARS [DIR]}
+commit=$(git -C "$docs" describe --always)
 rounds=5
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
@@ -22,6 +25,10 @@ fail() {
   exit 1
 }
 [ -x "$bin/corral-bench" ] || fail "$bin has no corral-bench; run cargo build --release"
+[[ -z ${BIN:-} || -n ${BUILD:-} ]] || fail "set BUILD to the command that built the programs in $BIN"
+for program in java jq etcd etcdctl h2load; do
+  command -v "$program" >/dev/null || fail "$program is missing; install it"
+done
 compgen -G "$jars/zookeeper-*.jar" >/dev/null || fail "$jars has no zookeeper-*.jar; name the folder lib of a release"
 
 work=$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")
@@ -117,6 +124,63 @@ measure() {
     done
   done
 }
+
+etcd_url=http://127.0.0.1:21830
+start_etcd() {
+  local peer=http://127.0.0.1:21831
+  etcd --data-dir "$work/etcd/data" --listen-client-urls "$etcd_url" --advertise-client-urls "$etcd_url" --listen-peer-urls "$peer" \
+    --initial-advertise-peer-urls "$peer" --initial-cluster "default=$peer" --log-level error >"$work/etcd.out" 2>&1 &
+  pids+=($!)
+  etcdctl --endpoints "$etcd_url" --command-timeout 30s endpoint health &>/dev/null || fail "etcd did not start; see $work/etcd.out"
+
+  # A gRPC message of 105 bytes: a PutRequest with the key "k" and a value of 100 bytes.
+  { printf '\0\0\0\0\x69\x0a\x01k\x12\x64' && head -c 100 /dev/urandom; } >"$work/put"
+}
+
+etcd_revision() { etcdctl --endpoints "$etcd_url" get k --write-out json | jq .header.revision; }
+
+# usage: etcd_rate CONNECTIONS OUTSTANDING
+# The revision counts only committed writes, whereas h2load also counts gRPC errors as successes.
+etcd_rate() {
+  local before
+  settle
+  before=$(etcd_revision)
+  h2load -D 2 -c "$1" -m "$2" -d "$work/put" -H 'content-type: application/grpc' -H 'te: trailers' "$etcd_url/etcdserverpb.KV/Put" >/dev/null
+  echo $((($(etcd_revision) - before) / 2))
+}
+
+# usage: corral_result CONNECTIONS OUTSTANDING FIELD
+corral_result() {
+  settle
+  "$bin/corral-bench" load --hosts "${hosts[Corral]}" --connections "$1" --outstanding "$2" --keys 1 --warmup 0s --duration 2s \
+    --json "$work/load.json" >"$work/load.out" 2>&1 || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+  jq -e "$3" "$work/load.json"
+}
+
+# Each file gets the reference's value and then Corral's, once for each round.
+measure_references() {
+  start_etcd
+  for round in $(seq $rounds); do
+    echo "round $round of $rounds: the floor and etcd" >&2
+    { "$bin/corral-bench" probe --quick --json - "$work" 2>"$work/probe.out" | jq -e .floor.p50_us; corral_result 1 1 .latency_us.p50; } >>"$work/floor"
+    { etcd_rate 1 1; corral_result 1 1 .ops_per_s; } >>"$work/etcd-1x1"
+    { etcd_rate 16 64; corral_result 16 64 .ops_per_s; } >>"$work/etcd-16x64"
+  done
+  kill "${pids[-1]}"
+  unset 'pids[-1]'
+}
+
+# usage: reference_row TITLE FILE
+reference_row() {
+  jq -rs --arg title "$1" '
+    def median: sort | .[length / 2 | floor];
+    [range(0; length; 2) as $at | {other: .[$at], own: .[$at + 1]}]
+    | map(.own / .other * 10 | round / 10) as $ratios
+    | "| \($title) | \(map(.other) | median | round) | \(map(.own) | median | round) | "
+      + "\($ratios | median) (\($ratios | min)–\($ratios | max)) |"' "$work/$2"
+}
+
+measure_references
 measure 100 "--duration 2s" "${flat[@]}"
 # The first run on each server fills the tree, and the others reuse it.
 measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
@@ -131,8 +195,13 @@ read -r all stolen < <(cpu_ticks)
   printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
   "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
+  printf '\n%s\n\n' "Durable writes to one key of a standalone server, beside a raw durable append and etcd $(etcd --version | sed -n '1s/.* //p'):"
+  printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
+  reference_row "p50 of one client beside the disk's floor, µs" floor
+  reference_row "1x1 beside etcd, ops/s" etcd-1x1
+  reference_row "16x64 beside etcd, ops/s" etcd-16x64
   echo
-  echo "Measured on $(date -u +%F) with commit \`$(git -C "$docs" describe --always)\` and" \
+  echo "Measured on $(date -u +%F) with commit \`$commit\`, built with \`${BUILD:-cargo build --release}\`, and" \
     "$(java -version 2>&1 | sed -n '1s/.*"\(.*\)".*/Java \1/p'), in $rounds rounds of 2 s (5 s on the deep tree)."
   echo "The machine had $(nproc) CPUs ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), Linux $(uname -r | cut -d- -f1)," \
     "$(findmnt -no FSTYPE -T "$work"), and $((100 * (stolen - stolen_before) / (all - all_before))) % CPU steal."
