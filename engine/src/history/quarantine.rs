@@ -101,6 +101,10 @@ fn link_to_quarantine(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageE
         }
     }
 
+    // The first segment comes last, because `has_copy` takes it as the sign of a complete copy.
+    paths.sort();
+    paths.reverse();
+
     linked_copy::create(files, dir, &paths, &free_name(dir, GIVEN_UP))
 }
 

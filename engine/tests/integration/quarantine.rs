@@ -147,3 +147,22 @@ fn a_log_on_another_file_system_is_copied_there() {
         assert_eq!(fs::read_to_string(copy.join("log-1")).unwrap(), "segment");
     }
 }
+
+/// Regression: a start took such a copy for complete, and purging then deleted the other segments.
+#[test]
+fn an_interrupted_copy_has_the_first_segment_only_if_it_has_all() {
+    for steps in 0.. {
+        let home = member();
+        let sim_disk = SimulatedDisk::new(home.path(), 1);
+        sim_disk.cut_power_after(Some(steps));
+        let is_done = quarantine::copy(&sim_disk, &layout(home.path())).is_ok();
+
+        let copy = home.path().join("corral-log.given-up-1");
+        if is_done || copy.join("log-1").exists() {
+            assert!(copy.join("log-2").exists(), "after {steps} steps");
+        }
+        if is_done {
+            break;
+        }
+    }
+}
