@@ -13,7 +13,7 @@
 //! - [`commands`]: options, the course of each measurement, and its analysis;
 //! - [`report`]: reads, presents and compares their results.
 //!
-//! Code whose speed affects a measurement belongs in `corral_measure`, so that this crate needs no optimization.
+//! A release build does not optimize this crate, so code whose speed affects a measurement belongs in `corral_measure`.
 //!
 //! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` and
 //! `compare` have more of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit,

@@ -80,6 +80,7 @@ impl<T> Slots<T> {
     }
 
     /// Prefetches a slot, if there is one with this index.
+    #[inline]
     pub(crate) fn prefetch(&self, index: u32, lines: &mut CacheLines)
     where
         T: Copy,

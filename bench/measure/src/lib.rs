@@ -1,10 +1,10 @@
 //! The part of `corral-bench` whose speed matters: the code that runs during a measurement, and the statistics.
 //!
-//! Cargo sets the optimization level for each package, so this code is kept apart from the program's command line, host
-//! inspection and reports, which need none. The crate has no other user and no stable API.
+//! A release build optimizes this crate, and leaves the program's command line, host inspection and reports
+//! unoptimized, because they would take most of the build time. It has no other user and no stable API.
 //!
 //! **Invariant**: the program calls no generic function of this crate for each request or sample, because it would
-//! compile that function at its own optimization level.
+//! compile that function without optimization.
 
 #![expect(missing_docs, reason = "items are public only because the program is a separate crate")]
 #![expect(clippy::len_without_is_empty, reason = "the program needs no `is_empty`, and nothing else uses this crate")]

@@ -55,6 +55,7 @@ impl StringRef {
     }
 
     /// The row and the total length of a short string. `None` for a long one.
+    #[inline]
     fn short(self) -> Option<(usize, usize)> {
         let tail = if self.tail == StringRef::NULL { 0 } else { self.tail.get() - 1 };
         let len = usize::from(self.head) + usize::from(tail);
@@ -94,10 +95,12 @@ impl Row {
     }
 
     /// The chunk of a slot, and the slot's byte offset there.
+    #[inline]
     fn locate(&self, at: u32) -> (usize, usize) {
         ((at / self.slots_per_chunk) as usize, (at % self.slots_per_chunk) as usize * self.slot_bytes)
     }
 
+    #[inline]
     fn slot(&self, at: u32) -> &[u8] {
         let (chunk, begin) = self.locate(at);
         &self.chunks[chunk][begin..][..self.slot_bytes]
@@ -159,6 +162,7 @@ impl Heap {
     }
 
     /// The head and the tail of a string. The bytes themselves are not read.
+    #[inline]
     pub(super) fn get(&self, stored: StringRef) -> (&[u8], Option<&[u8]>) {
         let (head, tail) = match stored.short() {
             Some((row, len)) => self.rows[row].slot(stored.at)[OWNER..][..len].split_at(stored.head.into()),
@@ -171,6 +175,7 @@ impl Heap {
     }
 
     /// Prefetches the head of a short string, and up to `tail_bytes` of its tail.
+    #[inline]
     pub(super) fn prefetch(&self, stored: StringRef, tail_bytes: usize, lines: &mut CacheLines) {
         if let Some((row, len)) = stored.short() {
             let bytes = &self.rows[row].slot(stored.at)[OWNER..][..len.min(usize::from(stored.head) + tail_bytes)];

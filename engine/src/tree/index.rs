@@ -112,6 +112,7 @@ impl Index {
         Index { parts: (0..PARTS).map(|_| Part::default()).collect(), hasher: FixedState::with_seed(seed) }
     }
 
+    #[inline]
     pub(super) fn hash(&self, path: &[u8]) -> PathHash {
         PathHash((self.hasher.hash_one(path) >> 32) as u32)
     }

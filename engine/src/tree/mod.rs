@@ -301,12 +301,14 @@ impl Tree {
     }
 
     /// The node's data. `None` if the data is null.
+    #[inline]
     pub fn data(&self, id: NodeId) -> Option<&[u8]> {
         self.nodes.data(id)
     }
 
     /// The encoded access control list of the node, shared so that it can be used after the tree's lock is
     /// released.
+    #[inline]
     pub fn acl_shared(&self, id: NodeId) -> &Arc<[u8]> {
         self.acls.shared(self.nodes.rare(id).acl)
     }
@@ -322,16 +324,19 @@ impl Tree {
     }
 
     /// The stored part of the node's stat.
+    #[inline]
     pub fn persisted(&self, id: NodeId) -> StatPersisted {
         self.nodes.persisted(id)
     }
 
     /// The node's part of the digest.
+    #[inline]
     pub fn node_digest(&self, id: NodeId) -> u32 {
         self.nodes.get(id).number
     }
 
     /// Number of direct children.
+    #[inline]
     pub fn num_children(&self, id: NodeId) -> i32 {
         self.nodes.rare(id).num_children
     }

@@ -211,10 +211,12 @@ impl Nodes {
     }
 
     /// The node with this number; `None` if it was deleted.
+    #[inline]
     pub(super) fn find(&self, id: NodeId) -> Option<&Node> {
         self.slots.get(id.0)
     }
 
+    #[inline]
     pub(super) fn get(&self, id: NodeId) -> &Node {
         self.find(id).expect(EXISTS)
     }
@@ -257,6 +259,7 @@ impl Nodes {
     }
 
     /// The node's path in two parts: its parent's prefix and its name.
+    #[inline]
     fn path_parts(&self, id: NodeId) -> [&[u8]; 2] {
         let node = self.get(id);
         let prefix = self.rare.get(node.parent.0).and_then(|parent| parent.prefix);
@@ -264,6 +267,7 @@ impl Nodes {
     }
 
     /// Returns true if this is the node at `path`.
+    #[inline]
     pub(super) fn is_at(&self, id: NodeId, path: &str) -> bool {
         let [prefix, name] = self.path_parts(id);
         path.as_bytes().split_at_checked(prefix.len()) == Some((prefix, name))
@@ -271,7 +275,8 @@ impl Nodes {
 
     /// Replaces the contents of `path` with the node's path.
     pub(super) fn copy_path(&self, id: NodeId, path: &mut String) {
-        let [prefix, name] = self.path_parts(id).map(|part| str::from_utf8(part).expect("paths are stored as UTF-8"));
+        let [prefix, name] =
+            self.path_parts(id).map(|part| simdutf8::basic::from_utf8(part).expect("paths are stored as UTF-8"));
         path.clear();
         path.reserve(prefix.len() + name.len());
         path.extend([prefix, name]);
@@ -281,11 +286,13 @@ impl Nodes {
         str::from_utf8(self.heap.get(self.get(id).stored).0).expect("names are stored as UTF-8")
     }
 
+    #[inline]
     pub(super) fn data(&self, id: NodeId) -> Option<&[u8]> {
         self.heap.get(self.get(id).stored).1
     }
 
     /// The stored part of a node's stat.
+    #[inline]
     pub(super) fn persisted(&self, id: NodeId) -> StatPersisted {
         let (node, rare) = (self.get(id), self.rare(id));
         StatPersisted {

@@ -32,8 +32,9 @@ fn is_allowed(c: char) -> bool {
 }
 
 /// Splits a path into the parent's path and the last name. `None` for a path without a slash.
+#[inline]
 pub fn split(path: &str) -> Option<(&str, &str)> {
-    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    let slash = memchr::memrchr(b'/', path.as_bytes())?;
     let (parent, name) = (&path[..slash], &path[slash + 1..]);
     Some((if parent.is_empty() { "/" } else { parent }, name))
 }

@@ -82,7 +82,7 @@ impl Prefetch<'_> {
 }
 
 fn parent(path: &[u8]) -> &[u8] {
-    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
+    &path[..memchr::memrchr(b'/', path).unwrap_or(0)]
 }
 
 impl Tree {

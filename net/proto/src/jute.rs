@@ -187,6 +187,7 @@ pub const fn string_len(value: &str) -> usize {
 }
 
 /// Encodes a buffer. Panics if it is longer than a jute length can express (2 GiB).
+#[inline]
 pub fn put_buffer<B: BufMut>(out: &mut B, value: Option<&[u8]>) {
     match value {
         None => out.put_i32(-1),

@@ -87,6 +87,7 @@ impl OpCode {
     }
 
     /// The operation with this number. `None` if the server does not know it.
+    #[inline]
     pub const fn from_code(code: i32) -> Option<OpCode> {
         Some(match code {
             1 => OpCode::Create,

@@ -28,6 +28,7 @@ impl RequestHeader {
     pub const LEN: usize = 8;
 
     /// Decodes the eight bytes.
+    #[inline]
     pub fn decode(d: &mut Decoder<'_>) -> Result<RequestHeader, JuteError> {
         Ok(RequestHeader { xid: Xid(d.int()?), op: d.int()? })
     }

@@ -27,6 +27,7 @@ impl ReplyHeader {
     pub const LEN: usize = 16;
 
     /// Decodes the sixteen bytes.
+    #[inline]
     pub fn decode(d: &mut Decoder<'_>) -> Result<ReplyHeader, JuteError> {
         Ok(ReplyHeader { xid: Xid(d.int()?), zxid: Zxid(d.long()?), error: d.int()? })
     }
