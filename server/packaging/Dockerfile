@@ -1,8 +1,18 @@
 # docker build -f server/packaging/Dockerfile -t corral:0.1.0 .
 FROM rust:1.95-slim-trixie AS build
+# `--build-arg PGO=false` builds in half the time, without profile-guided optimization. LLVM's version is that of rustc.
+ARG PGO=true
+RUN if [ "$PGO" != false ]; then apt-get update && apt-get install -y --no-install-recommends llvm-22; fi
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked -p corral-server -p corral-tools && target/dist/corral-tool notices >notices.txt
+RUN if [ "$PGO" != false ]; then \
+      cargo build --release --locked -p corral-bench && \
+      server/packaging/pgo target/release/corral-bench -p corral-server -p corral-tools; \
+    else \
+      cargo build --profile dist --locked -p corral-server -p corral-tools --bin corral-server; \
+    fi
+RUN cargo build --profile dist --locked -p corral-server -p corral-tools --bin corral-tool --bin corral-cli
+RUN target/dist/corral-tool notices >notices.txt
 
 FROM debian:trixie-slim
 # The programs load the Kerberos library only if a JAAS file asks for it. Existing health checks call nc, curl and wget.
