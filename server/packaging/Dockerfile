@@ -1,6 +1,6 @@
 # docker build -f server/packaging/Dockerfile -t corral:0.1.0 .
 FROM rust:1.95-slim-trixie AS build
-# `--build-arg PGO=false` builds in half the time, without profile-guided optimization. LLVM's version is that of rustc.
+# `--build-arg PGO=false` builds faster, without profile-guided optimization. LLVM's version is that of rustc.
 ARG PGO=true
 RUN if [ "$PGO" != false ]; then apt-get update && apt-get install -y --no-install-recommends llvm-22; fi
 WORKDIR /src
