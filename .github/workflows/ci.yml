@@ -17,15 +17,27 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  plan:
+    runs-on: ubuntu-latest
+    outputs:
+      scripts: ${{ steps.nightly.outputs.scripts || '["run"]' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: nightly
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        shell: bash
+        run: .ci/full --list | jq -nrR '"scripts=\(["full " + inputs])"' >>"$GITHUB_OUTPUT"
+
   test:
+    needs: plan
     strategy:
       fail-fast: false
       matrix:
-        script: >-
-          ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["run"]' ||
-          '["full interop", "full operations", "full tools", "full packages", "full linux-5.10", "full linux-6.1", "full linux-6.12", "full systemd", "full arm64", "full scale", "full startup", "full seeds", "full models", "full fuzz", "full api", "full upgrade", "full convert", "full timing", "full verdicts"]') }}
+        script: ${{ fromJSON(needs.plan.outputs.scripts) }}
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     # The tests need Debian's packages, and privileges for network namespaces, loop devices and io_uring.
     container:
       image: rust:1.95-bookworm

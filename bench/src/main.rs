@@ -51,7 +51,7 @@ use std::process::ExitCode;
 
 /// Benchmark coordination servers that speak the ZooKeeper protocol
 #[derive(Debug, Parser)]
-#[command(name = "corral-bench", version)]
+#[command(name = "corral-bench", version, long_version = corral_server::cli::version::long_version())]
 struct Cli {
     #[command(subcommand)]
     command: Command,

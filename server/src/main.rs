@@ -34,7 +34,7 @@ use std::time::Duration;
 ///
 /// Without a configuration it runs standalone on 127.0.0.1:2181 with its data in ./corral-data.
 #[derive(Parser)]
-#[command(name = "corral-server", version)]
+#[command(name = "corral-server", version, long_version = corral_server::cli::version::long_version())]
 struct Options {
     /// A configuration file in ZooKeeper's format.
     #[arg(long, short, value_name = "zoo.cfg")]

@@ -16,7 +16,7 @@ static ALLOCATOR: Metered = Metered;
 
 /// Back up, restore, migrate and inspect a server's data, or run and simulate ensembles
 #[derive(Debug, Parser)]
-#[command(name = "corral-tool", version)]
+#[command(name = "corral-tool", version, long_version = corral_server::cli::version::long_version())]
 struct Cli {
     #[command(subcommand)]
     tool: Tool,

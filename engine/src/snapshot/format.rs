@@ -74,7 +74,7 @@ pub struct Header {
 
 const MAGIC: &[u8; 8] = b"CORRALSN";
 /// Version 1 has no digest in its footer, so the tree is first compared at the next transaction.
-const FORMAT_VERSIONS: RangeInclusive<u32> = 1..=2;
+pub(super) const FORMAT_VERSIONS: RangeInclusive<u32> = 1..=2;
 
 impl Header {
     /// Encoded size in bytes.

@@ -22,7 +22,7 @@ pub(crate) const CHUNK: usize = 256 << 10;
 const PACKED_MAX: usize = 2 * CHUNK;
 const FILLER: u8 = 0xff;
 
-const VERSION: u32 = 2;
+pub(super) const VERSION: u32 = 2;
 const CODEC: &[u8; 4] = b"zstd";
 const HEADER_LEN: usize = 40;
 /// Bytes of an entry in the index.

@@ -50,4 +50,7 @@ pub use recovery::{Recovered, recover, recover_after};
 #[deprecated(note = "renamed to `sync_horizon`")]
 pub mod reach {
     pub use super::sync_horizon::{SyncHorizon as Reach, *};
+
+/// The newest version of the log format, which compacted segments have.
+pub const NEWEST_FORMAT: u32 = compacted::VERSION;
 }

@@ -6,3 +6,4 @@ pub mod logging;
 pub mod manuals;
 mod stderr;
 pub mod usage;
+pub mod version;

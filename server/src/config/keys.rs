@@ -411,7 +411,7 @@ pub const KEYS: &[Key] = &[
         "whether members without data count towards a quorum; if it is not set, only when all voters take part"),
     supported("digest.enabled", Kind::Bool, "true",
         "transactions contain the digest of the leader's tree, and learners compare it with their own"),
-    ignored("closeSessionTxn.enabled", Kind::Bool, "members of all releases understand the longer transaction"),
+    ignored("closeSessionTxn.enabled", Kind::Bool, "only `--revert` reads it, for the log that it writes"),
     ignored("serializeLastProcessedZxid.enabled", Kind::Bool, "every snapshot contains its zxid"),
     supported("commitLogCount", Kind::Int(1, I32), "500",
         "number of recent transactions kept in memory to synchronize learners, limited to 64 MiB"),

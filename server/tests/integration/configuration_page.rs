@@ -2,7 +2,7 @@
 //! again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`. `docs/security.md` explains
 //! those for TLS and SASL.
 
-use corral_server::config::keys::{KEYS, KeySupport};
+use corral_server::config::keys::{KEYS, Key, KeySupport};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
@@ -22,25 +22,72 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing, and reports [what a start would do with the data](../troubleshooting.md#check-before-a-start).
-
 ";
+
+/// The sections of the supported keys, each with the prefixes of its keys in their order. The longest prefix decides.
+const SUBJECTS: [(&str, &str); 11] = [
+    (
+        "Common keys",
+        "dataDir dataLogDir clientPort tickTime initLimit syncLimit server. maxClientCnxns autopurge. 4lw. jute.",
+    ),
+    ("Log and snapshots", "log. preAllocSize forceSync fsync. snap scrub. digest. datadir. db."),
+    ("CPU and memory", "coreThreads replica.ownCore cpu. memory."),
+    (
+        "Connections and sessions",
+        "minSessionTimeout maxSessionTimeout localSessions maxCnxns clientPortListenBacklog clientTcp nio. readonlymode.",
+    ),
+    ("Nodes and requests", "enforceQuota extendedTypes keeper. znode."),
+    (
+        "Ensemble",
+        "reconfigEnabled dynamicConfigFile standaloneEnabled peerType group. weight. observer syncEnabled leader replica. \
+         commitLogCount snapshotSizeFactor quorumListen multiAddress. connectToLearner tcpKeepAlive cnxTimeout election \
+         fastleader.",
+    ),
+    ("Throttling", "globalOutstandingLimit request_throttle throttled_ largeRequest connection_throttle netty."),
+    (
+        "Authentication and ACLs",
+        "enforce.auth. skipACL enableEagerACLCheck Digest X509 sasl. SASL sessionRequire allowSasl letAnySasl superUser \
+         zookeeper.superUser kerberos. security. quorum.auth.",
+    ),
+    ("TLS for clients", "secureClientPort client.portUnification ssl."),
+    ("TLS between members", "sslQuorum portUnification ssl.quorum."),
+    ("Monitoring", "admin.enableServer admin.server admin. metricsProvider. audit."),
+];
+
+/// The prefix in [`SUBJECTS`] under which a key is listed.
+fn prefix_of(key: &Key) -> &'static str {
+    let prefixes = SUBJECTS.iter().flat_map(|(_, prefixes)| prefixes.split(' '));
+    let longest = prefixes.filter(|prefix| key.name.starts_with(prefix)).max_by_key(|prefix| prefix.len());
+    longest.unwrap_or_else(|| panic!("add {} to SUBJECTS", key.name))
+}
+
+/// A text in parentheses explains the default; anything else is a value.
+fn default_cell(default: &str) -> String {
+    match default {
+        "" => "empty".to_owned(),
+        text if text.starts_with('(') => text.trim_matches(['(', ')']).to_owned(),
+        text if text.contains('(') => text.to_owned(),
+        value => format!("`{value}`"),
+    }
+}
 
 fn page() -> String {
     let mut page = HEAD.to_owned();
     let mut put = |text: &str| writeln!(page, "{text}").unwrap();
-    put("## Supported keys\n\n| key | values | default | meaning |\n|---|---|---|---|");
-    for key in KEYS {
-        if let KeySupport::Supported { default, doc } = key.support {
-            // A text in parentheses explains the default; anything else is a value.
-            let default = match default {
-                "" => "empty".to_owned(),
-                text if text.starts_with('(') => text.trim_matches(['(', ')']).to_owned(),
-                text if text.contains('(') => text.to_owned(),
-                value => format!("`{value}`"),
-            };
-            put(&format!("| `{}` | {} | {default} | {doc} |", key.name, key.kind));
+
+    for (title, prefixes) in SUBJECTS {
+        put(&format!("\n## {title}\n\n| key | values | default | meaning |\n|---|---|---|---|"));
+        for prefix in prefixes.split(' ') {
+            for key in KEYS {
+                if let KeySupport::Supported { default, doc } = key.support
+                    && prefix_of(key) == prefix
+                {
+                    put(&format!("| `{}` | {} | {} | {doc} |", key.name, key.kind, default_cell(default)));
+                }
+            }
         }
     }
+
     put("\n## Keys that are not implemented yet\n\nThe server starts, and one warning lists those that are set. \
          `authProvider.*` is honoured if it names one of ZooKeeper's own providers \
          for SASL, X.509, digests or addresses, and ignored for any other class.\n");
@@ -55,7 +102,7 @@ fn page() -> String {
             put(&format!("| `{}` | {reason}{except} |", key.name));
         }
     }
-    put("\n## Ignored keys\n\nThey are accepted and have no effect, for the reason given.\n\n\
+    put("\n## Ignored keys\n\nThey are accepted and have no effect on a running server, for the reason given.\n\n\
          | reason | keys |\n|---|---|");
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for key in KEYS {

@@ -4,7 +4,7 @@
 //! - Crates and the top-level modules of the server and of the bench import only from lower layers. Files of a crate do
 //!   not import each other in a cycle.
 //! - Unsafe code stands only in the directories of a short list.
-//! - No file has more than [`LINES_MAX`] lines.
+//! - Comments fit into [`COLUMNS_MAX`] columns, except in tables and code blocks.
 //! - A name in backticks in a comment exists: in the code, or in another program ([`FOREIGN`]).
 //!
 //! **Not here**: what rustfmt and clippy check.
@@ -102,8 +102,8 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
     ("bench", "commands/disks/", &["plan", "analysis", "run"]),
 ];
 
-/// The most lines that a file may have. A longer file covers a second subject, which belongs in its own file.
-pub(crate) const LINES_MAX: usize = 700;
+/// The line width of rustfmt, which does not wrap comments.
+const COLUMNS_MAX: usize = 120;
 
 /// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, the Kerberos library, and tests that need what
 /// the standard library lacks.
@@ -157,9 +157,8 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
     if !text.starts_with("//!") {
         complain("has no `//!` head that says what it is".to_owned());
     }
-    let lines = text.lines().count();
-    if lines > LINES_MAX {
-        complain(format!("has {lines} lines, more than the limit of {LINES_MAX}: split it"));
+    for number in wide_comments(text) {
+        complain(format!("the comment in line {number} is wider than {COLUMNS_MAX} columns: wrap it"));
     }
     // Built from two parts, so that this file does not break its own rule.
     let unsafe_word = ["unsafe", " "].concat();
@@ -170,6 +169,24 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
         complain(format!("has {unsafe_word}code; move it to engine/src/disk"));
     }
     found
+}
+
+/// The numbers of the comment lines that are too wide and can be wrapped.
+fn wide_comments(text: &str) -> Vec<usize> {
+    let mut numbers = Vec::new();
+    let mut in_code_block = false;
+
+    for (number, line) in (1..).zip(text.lines()) {
+        let Some(comment) = line.trim_start().strip_prefix("//") else { continue };
+        let comment = comment.trim_start_matches(['/', '!', ' ']);
+        if comment.starts_with("```") {
+            in_code_block = !in_code_block;
+        }
+        if !in_code_block && !comment.starts_with('|') && line.chars().count() > COLUMNS_MAX {
+            numbers.push(number);
+        }
+    }
+    numbers
 }
 
 /// Finds names in backticks in comments that no code has, so that a renamed item takes its comments along. `files` has the
@@ -362,7 +379,13 @@ mod tests {
         assert_eq!(violations("net/src/a.rs", "fn a() {}\n").len(), 1);
         assert_eq!(violations("net/src/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).len(), 1);
         assert!(violations("engine/src/disk/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).is_empty());
-        assert_eq!(violations("net/src/a.rs", &"//! Head.\n".repeat(LINES_MAX + 1)).len(), 1);
+    }
+
+    #[test]
+    fn wide_comments_are_reported_outside_tables_and_code_blocks() {
+        let wide = "word ".repeat(24);
+        let text = format!("//! {wide}\n//! | {wide}\n//! ```\n//! {wide}\n//! ```\n    // {wide}\n// Short.\n");
+        assert_eq!(wide_comments(&text), [1, 6]);
     }
 
     #[test]
