@@ -1,5 +1,5 @@
 //! `docs/reference/configuration.md` lists all keys, as the server knows them. After a change of the table of keys, write the page
-//! again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`. `docs/security.md` explains
+//! again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`. `docs/reference/security-settings.md` explains
 //! those for TLS and SASL.
 
 use corral_server::config::keys::{KEYS, Key, KeySupport};
@@ -16,12 +16,12 @@ const HEAD: &str = "\
 Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`.
 
 - Keys that ZooKeeper accepts only as Java system properties (`-Dzookeeper.NAME`) are ordinary keys here, without the
-  prefix. The [Java flags](../security.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
+  prefix. The [Java flags](security-settings.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error if it resembles a known key or a security setting, or is given with `-o`. Any other unknown key
-  gets a warning, as does a misspelt key [in a container](../containers.md#variables-and-keys-without-effect) unless it concerns security.
+  gets a warning, as does a misspelt key [in a container](container-image.md#variables-and-keys-without-effect) unless it concerns security.
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
-  source. It starts nothing, and reports [what a start would do with the data](../troubleshooting.md#check-before-a-start).
+  source. It starts nothing, and reports [what a start would do with the data](failures.md#check-before-a-start).
 ";
 
 /// The sections of the supported keys, each with the prefixes of its keys in their order. The longest prefix decides.
@@ -116,7 +116,7 @@ fn page() -> String {
 
 #[test]
 fn the_page_about_tls_has_all_its_keys() {
-    let page = fs::read_to_string(PAGE.replace("reference/configuration.md", "security.md")).unwrap();
+    let page = fs::read_to_string(PAGE.replace("configuration.md", "security-settings.md")).unwrap();
     let starts = ["ssl.", "secureClientPort", "client.portUnification", "X509AuthenticationProvider.", "netty."];
     for key in KEYS.iter().filter(|key| starts.iter().any(|start| key.name.starts_with(start))) {
         // Many keys for other servers mean the same as those for clients.

@@ -206,7 +206,8 @@ impl Shell {
             "printwatches" => self.print_watches(word),
             "version" => {
                 let version = env!("CARGO_PKG_VERSION");
-                self.out.answer(&json!({ "version": version }), format_args!("corral-cli {version}"))
+                let long_version = corral_server::cli::version::long_version();
+                self.out.answer(&json!({ "version": version }), format_args!("corral-cli {long_version}"))
             }
             "help" => self.help(word),
             _ => Ok(()),
