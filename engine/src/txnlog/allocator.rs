@@ -60,7 +60,7 @@ impl SegmentMaker {
     pub fn step(&self, factory: &mut SegmentFactory) -> bool {
         let done = match self.inbox.try_recv() {
             Ok(job) => {
-                self.carry_out(job, factory);
+                self.execute(job, factory);
                 true
             }
             Err(_) => factory.chore(),
@@ -77,16 +77,23 @@ impl SegmentMaker {
     /// Carries out the remaining jobs and ends the work, as at every shutdown of a log. The deletion of a segment of more than
     /// `long_bytes` takes too long for that, so it stays for the next run, with all later segments.
     pub fn shut_down(&self, factory: &mut SegmentFactory, long_bytes: u64) {
-        self.inbox.try_iter().for_each(|job| _ = self.carry_out(job, factory));
+        for job in self.inbox.try_iter() {
+            self.execute(job, factory);
+        }
         factory.end(long_bytes);
     }
 
     /// Returns true if a segment was handed over.
-    fn carry_out(&self, job: Job, factory: &mut SegmentFactory) -> bool {
+    fn execute(&self, job: Job, factory: &mut SegmentFactory) -> bool {
         let made = match job {
             Job::Make { number, size, used, too_small } => {
-                too_small.iter().for_each(|path| _ = factory.keep(path));
-                factory.begin(number, size).map_or_else(|error| Some(Err(error)), |()| factory.advance(used))
+                if let Some(path) = &too_small {
+                    factory.keep(path);
+                }
+                match factory.begin(number, size) {
+                    Ok(()) => factory.advance(used),
+                    Err(error) => Some(Err(error)),
+                }
             }
             Job::Used(used) => match factory.advance(used) {
                 // The log has used more meanwhile.
@@ -103,32 +110,37 @@ impl SegmentMaker {
                 None
             }
         };
-        made.is_some_and(|made| self.outbox.send(made).is_ok())
+
+        let Some(made) = made else { return false };
+        self.outbox.send(made).is_ok()
     }
 
     /// Carries out all jobs until the allocator is gone. Between two pieces of a deletion, the disk is left to others.
     fn run(&self, mut factory: SegmentFactory, wake: &Wake) {
         let mut next_chore = Instant::now();
         loop {
-            let job = match factory.has_chores() {
-                true => self.inbox.recv_deadline(next_chore),
-                false => self.inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            let job = if factory.has_chores() {
+                self.inbox.recv_deadline(next_chore)
+            } else {
+                self.inbox.recv().map_err(|_| RecvTimeoutError::Disconnected)
             };
             match job {
                 Ok(job) => {
-                    if self.carry_out(job, &mut factory) {
+                    if self.execute(job, &mut factory) {
                         wake();
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
+
             let begin = Instant::now();
             if begin >= next_chore && factory.chore() {
                 let end = Instant::now();
                 next_chore = end + factory.pause_after(end - begin);
             }
         }
+
         self.shut_down(&mut factory, removal::PIECE);
     }
 }
@@ -189,7 +201,7 @@ impl SegmentAllocator {
         let size = round_up(size.min(SEGMENT_BYTES_MAX) as usize) as u64;
         let (jobs, inbox) = unbounded();
         let (outbox, ready) = bounded(1);
-        let mut supply = SegmentAllocator {
+        let mut allocator = SegmentAllocator {
             jobs: Some(jobs),
             ready,
             thread: None,
@@ -203,8 +215,9 @@ impl SegmentAllocator {
             shortage: None,
             failures: 0,
         };
-        supply.order(size.min(FIRST_BYTES), None);
-        (supply, SegmentMaker { inbox, outbox, has_chores: Cell::new(false) })
+
+        allocator.order(size.min(FIRST_BYTES), None);
+        (allocator, SegmentMaker { inbox, outbox, has_chores: Cell::new(false) })
     }
 
     /// Like [`SegmentAllocator::new`], with a thread that steps the maker. That thread calls `wake` when a segment is
@@ -216,11 +229,11 @@ impl SegmentAllocator {
         next: u32,
         wake: Wake,
     ) -> Result<SegmentAllocator, StorageError> {
-        let (mut supply, maker) = SegmentAllocator::new(size, next);
+        let (mut allocator, maker) = SegmentAllocator::new(size, next);
         let work = move || maker.run(factory, &wake);
         let thread = std::thread::Builder::new().name("prealloc".to_owned()).spawn(work);
-        supply.thread = Some(thread.map_err(StorageError::io("start the segment preallocation thread for", dir))?);
-        Ok(supply)
+        allocator.thread = Some(thread.map_err(StorageError::io("start the segment preallocation thread for", dir))?);
+        Ok(allocator)
     }
 
     fn send(&self, job: Job) {
@@ -263,7 +276,9 @@ impl SegmentAllocator {
 
     /// Reports the segment usage to the maker if it has grown since the last report.
     fn report_usage(&mut self) {
-        if let Some(order) = self.order.as_mut().filter(|order| order.reported < self.used) {
+        if let Some(order) = &mut self.order
+            && order.reported < self.used
+        {
             order.reported = self.used;
             self.send(Job::Used(self.used));
         }
@@ -280,22 +295,28 @@ impl SegmentAllocator {
     /// the others.
     pub fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
-        if let Some(order) = self.order.as_mut().filter(|order| !order.is_awaited) {
-            (order.reported, order.is_awaited) = (Share::ALL, true);
+        if let Some(order) = &mut self.order
+            && !order.is_awaited
+        {
+            order.reported = Share::ALL;
+            order.is_awaited = true;
             self.send(Job::Awaited(size));
         }
     }
 
     /// Collects the result of an order, and retries a failed one when its time has come.
     pub fn poll(&mut self, now: Duration) {
-        // The server calls this on every step. The channel needs no look while nothing is ordered.
+        // The server calls this on every step. The channel is not polled while nothing is ordered.
         if let Some(Order { size: bytes, .. }) = self.order
             && let Ok(result) = self.ready.try_recv()
         {
             self.order = None;
             self.was_early = self.used < Share::of(3, 4);
             match result {
-                Ok(segment) => (self.made, self.shortage) = (Some(segment), None),
+                Ok(segment) => {
+                    self.made = Some(segment);
+                    self.shortage = None;
+                }
                 Err(error) => {
                     Probe::SegmentAllocationFailed.hit();
                     self.failures += 1;
@@ -303,6 +324,7 @@ impl SegmentAllocator {
                 }
             }
         }
+
         if let Some(AllocationFailure { bytes, retry_at, .. }) = self.shortage
             && retry_at <= now
         {
@@ -348,22 +370,24 @@ impl SegmentAllocator {
 
     /// Retries a failed order with the next poll, because space is being freed.
     pub(super) fn retry_soon(&mut self) {
-        self.shortage.iter_mut().for_each(|shortage| shortage.retry_at = Duration::ZERO);
+        if let Some(shortage) = &mut self.shortage {
+            shortage.retry_at = Duration::ZERO;
+        }
     }
 
     pub(super) fn leave_free(&self, reserve: Reserve, drops_spares: bool) {
         self.send(Job::LeaveFree { reserve, drops_spares });
     }
 
-    /// Takes the next segment if it is ready and has room for `room` bytes of batches, and orders the one after
+    /// Takes the next segment if it is ready and has space for `len` bytes of batches, and orders the one after
     /// it. On `None`, call [`SegmentAllocator::poll`] after a wake-up or at the deadline, then try again.
-    pub fn take(&mut self, room: usize) -> Option<Segment> {
-        let needed = round_up(room + FIRST_BATCH as usize) as u64;
+    pub fn take(&mut self, len: usize) -> Option<Segment> {
+        let needed = round_up(len + FIRST_BATCH as usize) as u64;
         match self.made.take() {
             Some(made) if made.header.size >= needed => {
                 self.used = Share::NONE;
-                let next = made.header.size << u32::from(self.was_early);
-                self.order(next.max(FIRST_BYTES).min(self.size), None);
+                let next_size = if self.was_early { made.header.size * 2 } else { made.header.size };
+                self.order(next_size.max(FIRST_BYTES).min(self.size), None);
                 Some(made)
             }
             // A batch with one huge record needs a larger segment, which is ordered now. The ready segment has
@@ -432,17 +456,17 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (wake, ready) = unbounded();
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
-        let mut supply = SegmentAllocator::start(factory(dir.path()), dir.path(), 100_000, 5, wake).unwrap();
+        let mut allocator = SegmentAllocator::start(factory(dir.path()), dir.path(), 100_000, 5, wake).unwrap();
         let mut next = |room| {
-            supply.hurry();
+            allocator.hurry();
             ready.recv().unwrap();
-            supply.poll(Duration::ZERO);
-            supply.take(room)
+            allocator.poll(Duration::ZERO);
+            allocator.take(room)
         };
         let five = next(4096).unwrap();
         assert!(next(1 << 20).is_none(), "too small for a huge batch");
         let seven = next(1 << 20).unwrap();
-        drop(supply);
+        drop(allocator);
         assert_eq!((five.header.number, seven.header.number), (5, 7));
         assert!(five.header.salt != seven.header.salt);
         let bytes = fs::read(&five.path).unwrap();
@@ -458,20 +482,20 @@ mod tests {
     fn a_failed_segment_is_completed_without_further_writes() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (mut factory, away) = (factory(&dir.path().join("log")), dir.path().join("away"));
-        let (mut supply, maker) = SegmentAllocator::new(100_000, 1);
-        let mut work = |supply: &mut SegmentAllocator, now| {
+        let (mut allocator, maker) = SegmentAllocator::new(100_000, 1);
+        let mut work = |allocator: &mut SegmentAllocator, now| {
             while maker.step(&mut factory) {}
-            supply.poll(now);
+            allocator.poll(now);
         };
         fs::create_dir(dir.path().join("log")).unwrap();
-        work(&mut supply, Duration::ZERO);
+        work(&mut allocator, Duration::ZERO);
         fs::rename(dir.path().join("log"), &away).unwrap();
-        assert!(supply.take(4096).is_some());
-        work(&mut supply, Duration::ZERO);
-        assert!(supply.shortage().is_some());
+        assert!(allocator.take(4096).is_some());
+        work(&mut allocator, Duration::ZERO);
+        assert!(allocator.shortage().is_some());
         fs::rename(&away, dir.path().join("log")).unwrap();
-        (0..2).for_each(|_| work(&mut supply, RETRY));
-        assert!(supply.shortage().is_none() && supply.room() > 0);
+        (0..2).for_each(|_| work(&mut allocator, RETRY));
+        assert!(allocator.shortage().is_none() && allocator.room() > 0);
     }
 
     /// Regression: the next segment was made only when all old ones were deleted, and writes waited for a second.
@@ -481,14 +505,14 @@ mod tests {
         let mut factory = factory(dir.path());
         let old: Vec<PathBuf> = (1..=10).map(|number| factory.make(number, 8192).unwrap().path).collect();
         let left = || old.iter().filter(|path| path.exists()).count();
-        let (mut supply, maker) = SegmentAllocator::new(8192, 11);
-        supply.release(Vec::new(), old.clone());
+        let (mut allocator, maker) = SegmentAllocator::new(8192, 11);
+        allocator.release(Vec::new(), old.clone());
         while left() == 10 {
             assert!(maker.step(&mut factory));
         }
         for number in 11..14 {
-            supply.poll(Duration::ZERO);
-            assert_eq!(supply.take(4096).map(|segment| segment.header.number), Some(number));
+            allocator.poll(Duration::ZERO);
+            assert_eq!(allocator.take(4096).map(|segment| segment.header.number), Some(number));
             maker.step(&mut factory);
         }
         assert_eq!(left(), 9);
@@ -504,9 +528,9 @@ mod tests {
         let sizes = [8192, 16384, 8192, 8192, 8192];
         let old: Vec<PathBuf> =
             (1..).zip(sizes).map(|(number, size)| factory.make(number, size).unwrap().path).collect();
-        let (supply, maker) = SegmentAllocator::new(8192, 6);
-        supply.release(old[3..].to_vec(), old[..3].to_vec());
-        drop(supply);
+        let (allocator, maker) = SegmentAllocator::new(8192, 6);
+        allocator.release(old[3..].to_vec(), old[..3].to_vec());
+        drop(allocator);
         maker.shut_down(&mut factory, 8192);
         let left: Vec<_> = list(dir.path()).unwrap().into_iter().map(|(number, _)| number).collect();
         assert_eq!(left, [2, 3, 4, 5, 6]);
@@ -529,28 +553,28 @@ mod tests {
     fn the_maker_hears_what_the_log_uses() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut factory = factory(dir.path());
-        let (mut supply, maker) = SegmentAllocator::new(64 << 20, 1);
+        let (mut allocator, maker) = SegmentAllocator::new(64 << 20, 1);
         assert!(maker.step(&mut factory), "the first segment is made in one step");
-        supply.poll(Duration::ZERO);
-        let size = supply.take(4096).unwrap().header.size;
+        allocator.poll(Duration::ZERO);
+        let size = allocator.take(4096).unwrap().header.size;
         assert_eq!(size, FIRST_BYTES);
         let order = order_of(maker.inbox.try_recv());
         assert_eq!(order, format!("make 2 of {} KiB at {:?}", FIRST_BYTES >> 10, Share::NONE));
-        supply.note_used(3 * 4096, size, 4096);
-        supply.pause();
+        allocator.note_used(3 * 4096, size, 4096);
+        allocator.pause();
         assert!(maker.inbox.is_empty(), "less than a step");
-        supply.note_used(5 * 4096, size, 4096);
+        allocator.note_used(5 * 4096, size, 4096);
         assert!(maker.inbox.is_empty(), "the log may soon pause");
-        supply.pause();
+        allocator.pause();
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(5 * 4096, size)));
-        supply.pause();
+        allocator.pause();
         assert!(maker.inbox.is_empty(), "no news");
-        supply.note_used(size / 4, size, 4096);
-        supply.note_used(size / 2, size, 4096);
+        allocator.note_used(size / 4, size, 4096);
+        allocator.note_used(size / 2, size, 4096);
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 4)));
         assert!(maker.inbox.is_empty());
-        supply.note_used(size / 2, size, 4096);
-        assert!(supply.take(4096).is_none() && supply.take(4096).is_none());
+        allocator.note_used(size / 2, size, 4096);
+        assert!(allocator.take(4096).is_none() && allocator.take(4096).is_none());
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 2)));
         assert_eq!(order_of(maker.inbox.try_recv()), "8192 bytes are awaited", "a log that waits is not kept waiting");
         assert!(maker.inbox.is_empty());
@@ -561,17 +585,17 @@ mod tests {
     fn segments_grow_to_their_usual_size_and_are_ready_in_time() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut factory = factory(dir.path());
-        let (mut supply, maker) = SegmentAllocator::new(24 << 20, 1);
+        let (mut allocator, maker) = SegmentAllocator::new(24 << 20, 1);
         let mut sizes = Vec::new();
         for _ in 0..3 {
             while maker.step(&mut factory) {}
-            supply.poll(Duration::ZERO);
-            let size = supply.take(4096).expect("it is ready in time").header.size;
+            allocator.poll(Duration::ZERO);
+            let size = allocator.take(4096).expect("it is ready in time").header.size;
             sizes.push(size >> 20);
             for at in (0..=size * 3 / 4).step_by(64 << 10) {
-                supply.note_used(at, size, 64 << 10);
+                allocator.note_used(at, size, 64 << 10);
                 while maker.step(&mut factory) {}
-                supply.poll(Duration::ZERO);
+                allocator.poll(Duration::ZERO);
             }
         }
         assert_eq!(sizes, [16, 16, 24]);

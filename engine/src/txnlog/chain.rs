@@ -88,6 +88,7 @@ impl ChainedBatch {
             if zxid <= *last {
                 return Err(corrupt(format!("transaction {zxid} follows {last}")));
             }
+
             *last = zxid;
             each(&self.batch.header, LogRecord { entry, bytes });
         }
@@ -122,7 +123,8 @@ impl Chain {
 
     /// Goes on with the batch at `stop`, which has this header, whatever was found before.
     pub fn skip_to(&mut self, stop: (usize, u32), header: &BatchHeader) {
-        (self.end, self.stop) = (BatchRef::before(header), stop);
+        self.end = BatchRef::before(header);
+        self.stop = stop;
     }
 
     /// Takes the links again, because a running server may have begun new segments.
@@ -135,15 +137,20 @@ impl Chain {
     /// # Errors
     /// When a system call fails.
     pub fn next_batch<S: AsRef<OpenSegment>>(&mut self, segments: &[S]) -> Result<Option<ChainedBatch>, StorageError> {
-        let (before, at) = self.stop;
-        let (index, at) = self.links.later(self.end, before).map_or((before, at), |later| (later, FIRST_BATCH));
+        let (previous_index, _) = self.stop;
+        let (index, at) = match self.links.later(self.end, previous_index) {
+            Some(later) => (later, FIRST_BATCH),
+            None => self.stop,
+        };
+
         let Some(segment) = segments.get(index).map(AsRef::as_ref) else { return Ok(None) };
         let Ok(batch) = segment.batch(at)? else { return Ok(None) };
         if BatchRef::before(&batch.header) != self.end {
             return Ok(None);
         }
-        if index != before {
-            segments[before].as_ref().close_file();
+
+        if index != previous_index {
+            segments[previous_index].as_ref().close_file();
         }
         self.end = BatchRef { at: segment.end_of(at, batch.header.len), crc: batch.crc() };
         self.stop = (index, self.end.at.offset);

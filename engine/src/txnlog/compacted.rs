@@ -55,13 +55,20 @@ impl Header {
 
     /// The same, but corrects one flipped bit, which would otherwise make all chunks unreadable.
     fn parse_or_correct(bytes: [u8; HEADER_LEN]) -> Option<Header> {
-        let flip = |bit: usize| {
-            let mut bytes = bytes;
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            Header::parse(&bytes)
-        };
+        if let Some(header) = Header::parse(&bytes) {
+            return Some(header);
+        }
+
         let is_plain = u32_at(&bytes, 8) == 1;
-        Header::parse(&bytes).or_else(|| (0..8 * HEADER_LEN).take_while(|_| !is_plain).find_map(flip))
+        if is_plain {
+            return None;
+        }
+
+        (0..8 * HEADER_LEN).find_map(|bit| {
+            let mut corrected = bytes;
+            corrected[bit / 8] ^= 1 << (bit % 8);
+            Header::parse(&corrected)
+        })
     }
 
     pub(crate) fn chunks(self) -> usize {
@@ -80,13 +87,17 @@ impl Header {
 
     fn unpack(self, chunk: usize, packed: &[u8]) -> Vec<u8> {
         let len = self.chunk_len(chunk);
-        zstd::bulk::decompress(packed, len).ok().filter(|bytes| bytes.len() == len).unwrap_or_else(|| vec![FILLER; len])
+        match zstd::bulk::decompress(packed, len) {
+            Ok(bytes) if bytes.len() == len => bytes,
+            _ => vec![FILLER; len],
+        }
     }
 }
 
 /// The offset and the size of a chunk in the file, from its entry in the index and the next one.
 fn extent(entries: &[u8]) -> (u64, usize) {
-    let (begin, end) = (u32_at(entries, 0), u32_at(entries, ENTRY));
+    let begin = u32_at(entries, 0);
+    let end = u32_at(entries, ENTRY);
     (begin.into(), (end.saturating_sub(begin) as usize).min(PACKED_MAX))
 }
 
@@ -102,7 +113,7 @@ pub(crate) struct SegmentFile {
 impl SegmentFile {
     pub(crate) fn new(file: File) -> io::Result<SegmentFile> {
         let mut bytes = [0; HEADER_LEN];
-        let header = read_fully(&file, &mut bytes, 0)?.then(|| Header::parse_or_correct(bytes)).flatten();
+        let header = if read_fully(&file, &mut bytes, 0)? { Header::parse_or_correct(bytes) } else { None };
         Ok(SegmentFile { file, header, cached: None })
     }
 
@@ -120,19 +131,25 @@ impl SegmentFile {
 
     /// Bytes of the segment.
     pub(crate) fn len(&self) -> io::Result<u64> {
-        self.header.map_or_else(|| Ok(self.file.metadata()?.len()), |header| Ok(header.len.into()))
+        match self.header {
+            Some(header) => Ok(header.len.into()),
+            None => Ok(self.file.metadata()?.len()),
+        }
     }
 
     /// Fills `out` with the bytes of the segment from offset `at` on.
     pub(crate) fn read_exact_at(&mut self, mut out: &mut [u8], at: u32) -> io::Result<()> {
         let Some(header) = self.header else { return self.file.read_exact_at(out, at.into()) };
+
         let mut at = at as usize;
         while !out.is_empty() {
             if at >= header.len as usize {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            let len = (&self.chunk(header, at / CHUNK)?[at % CHUNK..]).read(out)?;
-            (out, at) = (&mut out[len..], at + len);
+            let mut available = &self.chunk(header, at / CHUNK)?[at % CHUNK..];
+            let len = available.read(out)?;
+            out = &mut out[len..];
+            at += len;
         }
         Ok(())
     }
@@ -140,17 +157,19 @@ impl SegmentFile {
     /// The frame of a chunk. Its end is taken from the frame if the next entry of the index is wrong, so that costs only one chunk.
     fn packed(&self, chunk: usize) -> io::Result<Vec<u8>> {
         let mut entries = [0; 2 * ENTRY];
-        if read_fully(&self.file, &mut entries, (HEADER_LEN + chunk * ENTRY) as u64)? {
-            let (at, indexed) = extent(&entries);
-            let rest = self.file.metadata()?.len().saturating_sub(at) as usize;
-            for len in [indexed, PACKED_MAX] {
-                let mut packed = vec![0; len.min(rest)];
-                if read_fully(&self.file, &mut packed, at)?
-                    && let Ok(len) = zstd::zstd_safe::find_frame_compressed_size(&packed)
-                {
-                    packed.truncate(len);
-                    return Ok(packed);
-                }
+        if !read_fully(&self.file, &mut entries, (HEADER_LEN + chunk * ENTRY) as u64)? {
+            return Ok(Vec::new());
+        }
+
+        let (at, indexed) = extent(&entries);
+        let rest = self.file.metadata()?.len().saturating_sub(at) as usize;
+        for len in [indexed, PACKED_MAX] {
+            let mut packed = vec![0; len.min(rest)];
+            if read_fully(&self.file, &mut packed, at)?
+                && let Ok(len) = zstd::zstd_safe::find_frame_compressed_size(&packed)
+            {
+                packed.truncate(len);
+                return Ok(packed);
             }
         }
         Ok(Vec::new())
@@ -190,7 +209,8 @@ impl<R: Read> SegmentStream<R> {
         let mut ready = read_up_to(&mut file, HEADER_LEN)?;
         let mut compacted = None;
         if let Some(header) = Header::parse(&ready) {
-            compacted = Some((header, read_up_to(&mut file, header.first_chunk() as usize - HEADER_LEN)?));
+            let index = read_up_to(&mut file, header.first_chunk() as usize - HEADER_LEN)?;
+            compacted = Some((header, index));
             ready.clear();
         }
         Ok(SegmentStream { file, compacted, next_chunk: 0, packed_bytes: 0, ready: io::Cursor::new(ready) })
@@ -204,6 +224,7 @@ impl<R: Read> Read for SegmentStream<R> {
             return Ok(len);
         }
         let Some((header, index)) = &self.compacted else { return self.file.read(out) };
+
         let chunk = self.next_chunk;
         let Some(entries) = index.get(chunk * ENTRY..(chunk + 2) * ENTRY) else { return Ok(0) };
         let (at, len) = extent(entries);
@@ -212,8 +233,10 @@ impl<R: Read> Read for SegmentStream<R> {
         if at != u64::from(header.first_chunk()) + self.packed_bytes || packed.len() != len {
             packed.clear();
         }
+
         self.packed_bytes += len as u64;
-        (self.ready, self.next_chunk) = (io::Cursor::new(header.unpack(chunk, &packed)), chunk + 1);
+        self.ready = io::Cursor::new(header.unpack(chunk, &packed));
+        self.next_chunk = chunk + 1;
         self.ready.read(out)
     }
 }

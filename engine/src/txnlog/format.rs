@@ -105,6 +105,7 @@ impl SegmentHeader {
         block[16..24].copy_from_slice(&self.salt.to_be_bytes());
         block[24..32].copy_from_slice(&self.size.to_be_bytes());
         block[32..36].copy_from_slice(&(self.block.bytes() as u32).to_be_bytes());
+
         let crc = crc32c::crc32c(&block[..36]);
         block[36..SEGMENT_HEADER_LEN].copy_from_slice(&crc.to_be_bytes());
         block
@@ -114,8 +115,9 @@ impl SegmentHeader {
     /// checksum has the same place in every version.
     pub fn other_version(block: &[u8]) -> Option<u32> {
         let header = block.get(..SEGMENT_HEADER_LEN).filter(|header| &header[..8] == SEGMENT_MAGIC)?;
-        let is_sound = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
-        Some(u32_at(header, 8)).filter(|version| is_sound && *version != FORMAT_VERSION)
+        let is_intact = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
+        let version = u32_at(header, 8);
+        (is_intact && version != FORMAT_VERSION).then_some(version)
     }
 
     /// Decodes a header block.
@@ -156,10 +158,14 @@ impl SegmentHeader {
     /// which the checksum is right, else the smallest size, with which every batch is found.
     pub fn block_as_it_is(block: &[u8]) -> BlockSize {
         let Some(header) = block.get(..SEGMENT_HEADER_LEN) else { return BlockSize::MIN };
+        if let Some(size) = BlockSize::new(u32_at(header, 32)) {
+            return size;
+        }
+
         let crc = crc32c::crc32c(&header[..32]);
-        let fits =
+        let matches_checksum =
             |size: &BlockSize| crc32c::crc32c_append(crc, &(size.bytes() as u32).to_be_bytes()) == u32_at(header, 36);
-        BlockSize::new(u32_at(header, 32)).or_else(|| BlockSize::ALL.into_iter().find(fits)).unwrap_or(BlockSize::MIN)
+        BlockSize::ALL.into_iter().find(matches_checksum).unwrap_or(BlockSize::MIN)
     }
 }
 
@@ -207,6 +213,7 @@ impl BatchHeader {
         out[48..52].copy_from_slice(&self.heads_crc.to_be_bytes());
         out[52..60].copy_from_slice(&self.prev_last.0.to_be_bytes());
         out[60..64].copy_from_slice(&self.prev_crc.to_be_bytes());
+
         let crc = BatchHeader::crc(salt, offset, &out[8..BatchHeader::LEN]);
         out[4..8].copy_from_slice(&crc.to_be_bytes());
     }
@@ -226,6 +233,7 @@ impl BatchHeader {
         if BatchHeader::crc(salt, offset, &header[8..]) != u32_at(header, 4) {
             return Err("the checksum of the batch header is wrong");
         }
+
         Ok(BatchHeader {
             len: u32_at(header, 8),
             count: u32_at(header, 12),
@@ -243,14 +251,20 @@ impl BatchHeader {
     /// need not be the segment's salt, but gives the same checksums. It is found by running the CRC backwards.
     pub(super) fn implied_salt(bytes: &[u8], at: Position) -> Option<u64> {
         const POLYNOMIAL: u32 = 0x82f6_3b78;
-        let header =
-            bytes.get(..BatchHeader::LEN).filter(|it| u32_at(it, 0) == BATCH_MAGIC && u64_at(it, 32) == at.to_u64())?;
-        let undo_bit = |state: u32, _| if state >> 31 == 1 { (state ^ POLYNOMIAL) << 1 | 1 } else { state << 1 };
+
+        let header = bytes.get(..BatchHeader::LEN)?;
+        if u32_at(header, 0) != BATCH_MAGIC || u64_at(header, 32) != at.to_u64() {
+            return None;
+        }
+
         let covered = [&[0; 4], &at.offset.to_be_bytes(), &header[8..]].concat();
-        let state = covered
-            .iter()
-            .rev()
-            .fold(!u32_at(header, 4), |state, byte| (0..8).fold(state, undo_bit) ^ u32::from(*byte));
+        let mut state = !u32_at(header, 4);
+        for byte in covered.iter().rev() {
+            for _ in 0..8 {
+                state = if state >> 31 == 1 { (state ^ POLYNOMIAL) << 1 | 1 } else { state << 1 };
+            }
+            state ^= u32::from(*byte);
+        }
         Some((state ^ !crc32c::crc32c(&[0; 4])).swap_bytes().into())
     }
 
@@ -307,7 +321,9 @@ impl<'a> Batch<'a> {
         let header = BatchHeader::parse(bytes, salt, offset).map_err(|why| (at(0), why))?;
         let batch = bytes.get(..header.len as usize).ok_or((at(0), "the batch extends beyond the segment"))?;
         let records = batch.get(BatchHeader::LEN..).ok_or((at(0), "the batch is shorter than its header"))?;
-        let (mut rest, mut heads_crc) = (records, 0);
+
+        let mut rest = records;
+        let mut heads_crc = 0;
         for _ in 0..header.count {
             let here = at(batch.len() - rest.len());
             let (head, after) =
@@ -319,6 +335,7 @@ impl<'a> Batch<'a> {
             heads_crc = crc32c::crc32c_append(heads_crc, head);
             rest = &after[entry.len()..];
         }
+
         if !rest.is_empty() || heads_crc != header.heads_crc {
             return Err((at(0), "the records do not match the batch header"));
         }

@@ -48,7 +48,7 @@ pub(super) struct FullSegments {
 }
 
 /// Segments that are not needed any more.
-pub(super) struct Needless {
+pub(super) struct Obsolete {
     /// Files of this run, which may be reused.
     pub(super) recycle: Vec<PathBuf>,
     /// Files of earlier runs.
@@ -58,17 +58,21 @@ pub(super) struct Needless {
 impl FullSegments {
     /// The segments that recovery has found.
     pub(super) fn of(recovered: &Recovered) -> FullSegments {
-        let full = |((path, last), extent): (&(PathBuf, Zxid), &Extent)| {
+        let mut inherited = VecDeque::with_capacity(recovered.used.len());
+        for ((path, last), extent) in recovered.used.iter().zip(&recovered.extents) {
             let (number, _) = parse_name(path).expect("recovery returns segments");
-            FullSegment { number, path: path.clone(), last: *last, extent: *extent }
-        };
-        let mut inherited: VecDeque<_> = recovered.used.iter().zip(&recovered.extents).map(full).collect();
+            inherited.push_back(FullSegment { number, path: path.clone(), last: *last, extent: *extent });
+        }
+
         // Recovery knows only an upper bound for the segments that it has skipped. The next segment says where each one ends.
         let mut next_after = None;
         for segment in inherited.iter_mut().rev() {
-            segment.last = next_after.map_or(segment.last, |after| segment.last.min(after));
+            if let Some(after) = next_after {
+                segment.last = segment.last.min(after);
+            }
             next_after = segment.extent.after.or(next_after);
         }
+
         FullSegments { inherited, retired: VecDeque::new() }
     }
 
@@ -128,12 +132,12 @@ impl FullSegments {
     }
 
     /// The segments that hold nothing after `upto` and come before segment `durable`.
-    pub(super) fn needless(&self, upto: Zxid, durable: u32) -> Needless {
-        let is_needless = |full: &&FullSegment| full.last <= upto && full.number < durable;
+    pub(super) fn obsolete(&self, upto: Zxid, durable: u32) -> Obsolete {
+        let is_obsolete = |full: &&FullSegment| full.last <= upto && full.number < durable;
         let paths = |segments: &VecDeque<FullSegment>| {
-            segments.iter().take_while(is_needless).map(|full| full.path.clone()).collect()
+            segments.iter().take_while(is_obsolete).map(|full| full.path.clone()).collect()
         };
-        Needless { recycle: paths(&self.retired), delete: paths(&self.inherited) }
+        Obsolete { recycle: paths(&self.retired), delete: paths(&self.inherited) }
     }
 
     /// Forgets segments that were handed over.

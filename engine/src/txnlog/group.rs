@@ -110,9 +110,16 @@ impl Records {
 }
 
 impl Batch {
-    fn cut(&mut self, each: impl FnMut(RecordSlice)) {
+    fn new(buf: Region, first: Zxid, prev_last: Zxid) -> Batch {
+        Batch { buf, len: BatchHeader::LEN, heads_crc: 0, records: Records::NONE, first, prev_last }
+    }
+
+    fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
         let begin = self.records.all[self.records.cut].start - RECORD_HEAD;
-        self.records.uncut(self.buf.share(begin..self.len), begin).for_each(each);
+        let bytes = self.buf.share(begin..self.len);
+        for record in self.records.uncut(bytes, begin) {
+            each(record);
+        }
         self.records.cut = self.records.all.len();
     }
 }
@@ -138,7 +145,8 @@ impl GroupCommit {
 
     /// Uses chunks of another size than [`BATCH_BYTES`], for simulations in which all bounds are small.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
-        (self.pool, self.min_free_bytes) = (Pool::new(bytes), bytes / 4);
+        self.pool = Pool::new(bytes);
+        self.min_free_bytes = bytes / 4;
     }
 
     /// Encodes a transaction into the open batch.
@@ -157,16 +165,17 @@ impl GroupCommit {
     fn place(&mut self, zxid: Zxid, len: usize, now: Duration, write: impl FnOnce(&mut [u8])) {
         assert!(zxid > self.last, "{zxid} is logged after {}", self.last);
         let prev_last = std::mem::replace(&mut self.last, zxid);
+
         if self.open.as_ref().is_some_and(|open| open.batch.len + RECORD_HEAD + len > open.batch.buf.len()) {
             self.seal();
         }
         let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(self.min_free_bytes);
-        let (pool, rest) = (&self.pool, &mut self.rest);
         let open = self.open.get_or_insert_with(|| {
-            let buf = rest.take().filter(|rest| rest.len() >= needed).unwrap_or_else(|| pool.take(needed));
-            let (len, records) = (BatchHeader::LEN, Records::NONE);
-            OpenBatch { batch: Batch { buf, len, heads_crc: 0, records, first: zxid, prev_last }, since: now }
+            let reusable = self.rest.take().filter(|rest| rest.len() >= needed);
+            let buf = reusable.unwrap_or_else(|| self.pool.take(needed));
+            OpenBatch { batch: Batch::new(buf, zxid, prev_last), since: now }
         });
+
         let batch = &mut open.batch;
         let start = batch.len + RECORD_HEAD;
         let end = start + len;
@@ -176,8 +185,9 @@ impl GroupCommit {
         head_slot.copy_from_slice(&head);
         batch.heads_crc = crc32c::crc32c_append(batch.heads_crc, &head);
         batch.len = end;
-        let before = batch.records.all.last().map_or(0, |record| record.end);
-        self.last_held = end - before + std::mem::take(&mut self.uncharged);
+
+        let previous_end = batch.records.all.last().map_or(0, |record| record.end);
+        self.last_held = end - previous_end + std::mem::take(&mut self.uncharged);
         batch.records.all.push(Record { zxid, start, end, held: self.last_held });
     }
 
@@ -214,16 +224,19 @@ impl GroupCommit {
         let cut = self.sealed.partition_point(|sealed| sealed.batch.records.are_cut());
         let sealed = self.sealed.range_mut(cut..).map(|sealed| &mut sealed.batch);
         let open = self.open.iter_mut().map(|open| &mut open.batch);
-        sealed.chain(open).filter(|batch| !batch.records.are_cut()).for_each(|batch| batch.cut(&mut each));
+        for batch in sealed.chain(open) {
+            if !batch.records.are_cut() {
+                batch.cut(&mut each);
+            }
+        }
     }
 
     /// When the next batch may be taken: `None` if there is nothing to write, a time in the past if now.
     pub fn due(&self) -> Option<Duration> {
-        match (&self.open, self.sealed.is_empty()) {
-            (_, false) => Some(Duration::ZERO),
-            (Some(open), true) => Some(open.since + self.delay),
-            (None, true) => None,
+        if !self.sealed.is_empty() {
+            return Some(Duration::ZERO);
         }
+        self.open.as_ref().map(|open| open.since + self.delay)
     }
 
     /// Takes the oldest batch, if one is due. Seals the open batch if no other is waiting.
@@ -234,7 +247,10 @@ impl GroupCommit {
         if self.sealed.is_empty() {
             self.seal();
         }
-        self.sealed.pop_front().inspect(|batch| self.sealed_bytes -= batch.padded)
+
+        let batch = self.sealed.pop_front()?;
+        self.sealed_bytes -= batch.padded;
+        Some(batch)
     }
 
     /// The group commit delay: how long a batch that is not full waits for more transactions.
@@ -246,8 +262,7 @@ impl GroupCommit {
     /// ([`super::Log::renew`]) start the new segment without waiting for the next transaction.
     pub fn mark(&mut self, last: Zxid) -> SealedBatch {
         let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.min_free_bytes));
-        let (len, records) = (BatchHeader::LEN, Records::NONE);
-        self.finish(Batch { buf, len, heads_crc: 0, records, first: last, prev_last: last })
+        self.finish(Batch::new(buf, last, last))
     }
 
     /// Returns a batch that could not be written yet. It stays the oldest.
@@ -271,7 +286,9 @@ impl GroupCommit {
         if !mutation::is_on(Mutation::PaddingIsNotCharged) {
             self.uncharged += padded - batch.len;
         }
-        self.rest = Some(batch.buf.split_off(padded)).filter(|rest| rest.len() >= self.min_free_bytes);
+
+        let rest = batch.buf.split_off(padded);
+        self.rest = (rest.len() >= self.min_free_bytes).then_some(rest);
         SealedBatch { batch, padded }
     }
 }

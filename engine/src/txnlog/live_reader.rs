@@ -55,7 +55,7 @@ impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stop::End(file, offset) => write!(f, "{} ends at offset {offset}", file.display()),
-            Stop::Unfinished(damage) | Stop::Damaged(damage) => damage.fmt(f),
+            Stop::Unfinished(corruption) | Stop::Damaged(corruption) => corruption.fmt(f),
         }
     }
 }
@@ -65,7 +65,7 @@ pub struct LiveLogReader {
     dir: PathBuf,
     segments: Vec<OpenSegment>,
     /// Damaged segment headers, with the index of the segment. Its batches can still be read if the salt is intact.
-    flaws: Vec<(usize, Corruption)>,
+    corrupt_headers: Vec<(usize, Corruption)>,
     chain: Chain,
     /// The last transaction that was returned, or the one before the first.
     last: Zxid,
@@ -83,13 +83,16 @@ impl LiveLogReader {
     pub fn open(dir: &Path, from: Zxid) -> Result<LiveLogReader, StorageError> {
         let mut segments: Vec<OpenSegment> = Vec::new();
         let mut firsts: Vec<Option<BatchHeader>> = Vec::new();
-        let mut flaws = Vec::new();
+        let mut corrupt_headers = Vec::new();
+
         // The oldest segments may be deleted at any time. Begin with the newest, so that the oldest are rarely
         // opened.
         for (number, path) in segment::list(dir)?.into_iter().rev() {
-            let (segment, wrong) = OpenSegment::open_in_use(number, path)?;
-            let flaw = |why| Corruption { file: segment.path().to_owned(), offset: 0, why };
-            flaws.extend(wrong.map(|why| (segments.len(), flaw(why))));
+            let (segment, header_error) = OpenSegment::open_in_use(number, path)?;
+            if let Some(why) = header_error {
+                corrupt_headers.push((segments.len(), Corruption { file: segment.path().to_owned(), offset: 0, why }));
+            }
+
             // The newest segment may be empty, or hold a batch that is still being written. The reader does not
             // need it.
             let first = segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header);
@@ -98,14 +101,20 @@ impl LiveLogReader {
             }
             segments.push(segment);
             firsts.push(first);
-            if let Some(later) = segments.len().checked_sub(OPEN_MAX - NEWEST).filter(|later| *later >= NEWEST) {
+
+            if let Some(later) = segments.len().checked_sub(OPEN_MAX - NEWEST)
+                && later >= NEWEST
+            {
                 segments[later].close_file();
             }
-            if let Some(first) = first.filter(|first| first.prev_last <= from) {
-                let before = (BatchRef::before(&first), first.prev_last);
-                return Ok(LiveLogReader::new(dir, segments, firsts, flaws, before));
+            if let Some(first) = first
+                && first.prev_last <= from
+            {
+                let end = BatchRef::before(&first);
+                return Ok(LiveLogReader::new(dir, segments, firsts, corrupt_headers, end, first.prev_last));
             }
         }
+
         // If the first batch of the oldest segment is damaged, the log may reach back. The reader stops there at once, as it
         // does in an empty log.
         let is_damaged = match (segments.last(), firsts.last()) {
@@ -116,7 +125,7 @@ impl LiveLogReader {
             let why = format!("the log does not reach back to {from}");
             return Err(StorageError::Refused { path: dir.to_owned(), why });
         }
-        Ok(LiveLogReader::new(dir, segments, firsts, flaws, (BatchRef::default(), Zxid::ZERO)))
+        Ok(LiveLogReader::new(dir, segments, firsts, corrupt_headers, BatchRef::default(), Zxid::ZERO))
     }
 
     /// Takes the segments from the newest to the oldest, and the batch and the transaction before the oldest.
@@ -124,21 +133,28 @@ impl LiveLogReader {
         dir: &Path,
         mut segments: Vec<OpenSegment>,
         mut firsts: Vec<Option<BatchHeader>>,
-        mut flaws: Vec<(usize, Corruption)>,
-        (end, last): (BatchRef, Zxid),
+        mut corrupt_headers: Vec<(usize, Corruption)>,
+        end: BatchRef,
+        last: Zxid,
     ) -> LiveLogReader {
         segments.reverse();
         firsts.reverse();
-        flaws.reverse();
-        flaws.iter_mut().for_each(|(index, _)| *index = segments.len() - 1 - *index);
+        corrupt_headers.reverse();
+        for (index, _) in &mut corrupt_headers {
+            *index = segments.len() - 1 - *index;
+        }
+
         let chain = Chain::new(links(&firsts, 0), end, (0, FIRST_BATCH));
-        LiveLogReader { dir: dir.to_owned(), segments, flaws, chain, last, batch: None }
+        LiveLogReader { dir: dir.to_owned(), segments, corrupt_headers, chain, last, batch: None }
     }
 
     /// The first damaged header of a segment from which nothing was read yet.
-    fn next_flaw(&self) -> Option<Stop> {
+    fn next_corrupt_header(&self) -> Option<Stop> {
         let is_next = |index| (index, FIRST_BATCH) >= self.chain.stop();
-        self.flaws.iter().find(|(index, _)| is_next(*index)).map(|(_, flaw)| Stop::Damaged(flaw.clone()))
+        self.corrupt_headers
+            .iter()
+            .find(|(index, _)| is_next(*index))
+            .map(|(_, corruption)| Stop::Damaged(corruption.clone()))
     }
 
     /// Zxid of the last transaction that was returned. Before the first batch: the zxid that the first batch
@@ -184,12 +200,14 @@ impl LiveLogReader {
                 Break(stop) => return Ok(Break(stop)),
             },
         };
+
         // The log has a gap that was covered by a snapshot. The missing transactions exist nowhere else.
         let follows = found.batch.header.prev_last;
         if follows != self.last {
             let why = format!("a batch follows transaction {follows}, but the batch before it ends with {}", self.last);
             return Err(StorageError::Refused { path: self.dir.clone(), why });
         }
+
         let segment = &self.segments[found.index];
         found.read(segment, &mut self.last, |_, record| each(record))?;
         self.batch = Some(segment.position(found.at));
@@ -201,6 +219,7 @@ impl LiveLogReader {
         if self.segments.is_empty() {
             return Ok(Break(Stop::End(self.dir.clone(), 0)));
         }
+
         let (index, at) = self.chain.stop();
         self.check_not_reused(index)?;
         let found = self.diagnose(index, at)?;
@@ -227,13 +246,14 @@ impl LiveLogReader {
         if !self.is_durable_beyond(index, at)? {
             return self.end(index, at).map(Break);
         }
+
         // What was durable can be read now, unless it is damaged or its file has lost its name. So look again, by name and
         // past the cache.
         let rest = &self.segments[index..];
-        rest.iter().for_each(|segment| {
+        for segment in rest {
             segment.drop_cache();
             segment.close_file();
-        });
+        }
         let mut firsts = vec![None; index];
         for segment in rest {
             firsts.push(segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header));
@@ -243,15 +263,19 @@ impl LiveLogReader {
         if let Some(found) = self.chain.next_batch(&self.segments)? {
             return Ok(Continue(found));
         }
+
         // The segment before the next one that can be read.
-        let before = firsts[index + 1..].iter().flatten().next().map(|first| first.prev.segment);
-        let is_there = |number| self.segments.iter().any(|segment| segment.header().number == number);
-        if let Some(missing) = before.filter(|number| *number > self.chain.end().at.segment && !is_there(*number)) {
+        let predecessor = firsts[index + 1..].iter().flatten().next().map(|first| first.prev.segment);
+        if let Some(missing) = predecessor
+            && missing > self.chain.end().at.segment
+            && !self.segments.iter().any(|segment| segment.header().number == missing)
+        {
             let file = self.dir.join(segment::file_name(missing));
             return Ok(Break(Stop::Damaged(Corruption { file, offset: 0, why: "this segment is missing".to_owned() })));
         }
-        if let Some(flaw) = self.next_flaw() {
-            return Ok(Break(flaw));
+
+        if let Some(corruption) = self.next_corrupt_header() {
+            return Ok(Break(corruption));
         }
         let (segment, offset, why) = first_unreadable(rest, at, self.last)?;
         Ok(Break(Stop::Damaged(Corruption { file: segment.path().to_owned(), offset, why: why.to_owned() })))
@@ -262,6 +286,7 @@ impl LiveLogReader {
         if self.segments[index].closed_at().is_some_and(|end| end > at) {
             return Ok(true);
         }
+
         for (later, segment) in self.segments.iter().enumerate().skip(index) {
             let from = if later == index { at } else { FIRST_BATCH };
             let claim = segment.find_durable_within(from, AHEAD, self.chain.end().at)?;
@@ -276,16 +301,18 @@ impl LiveLogReader {
 
     /// The end of the log, which is not known to be durable beyond this place.
     fn end(&self, index: usize, at: u32) -> Result<Stop, StorageError> {
-        if let Some(flaw) = self.next_flaw() {
-            return Ok(flaw);
+        if let Some(corruption) = self.next_corrupt_header() {
+            return Ok(corruption);
         }
+
         // The next batch may have been begun here, or in a later segment.
         for (later, segment) in self.segments.iter().enumerate().skip(index) {
             let from = if later == index { at } else { FIRST_BATCH };
             if segment.has_begun(from, self.last)?
                 && let Err(unreadable) = segment.batch(from)?
             {
-                let (file, why) = (segment.path().to_owned(), unreadable.why.to_owned());
+                let file = segment.path().to_owned();
+                let why = unreadable.why.to_owned();
                 return Ok(Stop::Unfinished(Corruption { file, offset: unreadable.offset, why }));
             }
         }
@@ -477,12 +504,12 @@ mod tests {
             let (last, found) = stop(dir.path());
             assert_eq!(last, Zxid(2 * i64::from(batch)), "{found}");
             match found {
-                Stop::Damaged(damage) if batch < 4 => {
-                    assert_eq!(damage.file, path);
-                    assert!((first..first + BLOCK).contains(&(damage.offset as usize)), "{damage}");
+                Stop::Damaged(corruption) if batch < 4 => {
+                    assert_eq!(corruption.file, path);
+                    assert!((first..first + BLOCK).contains(&(corruption.offset as usize)), "{corruption}");
                 }
                 // Nothing behind the last batch says that it was durable.
-                Stop::Unfinished(damage) if batch == 4 => assert_eq!(damage.file, path),
+                Stop::Unfinished(corruption) if batch == 4 => assert_eq!(corruption.file, path),
                 other => panic!("batch {batch}, byte {at}: {other:?}"),
             }
             std::fs::write(&path, intact).unwrap();
@@ -497,7 +524,7 @@ mod tests {
             assert_eq!(read, Zxid(last), "{found}");
             match found {
                 Stop::End(..) => assert_eq!(last, 10),
-                Stop::Damaged(damage) => assert_eq!((damage.file, damage.offset), (end(number), 0)),
+                Stop::Damaged(corruption) => assert_eq!((corruption.file, corruption.offset), (end(number), 0)),
                 other => panic!("{other:?}"),
             }
             std::fs::write(end(number), intact).unwrap();

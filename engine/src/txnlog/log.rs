@@ -21,7 +21,7 @@
 
 use super::allocator::{AllocationFailure, RETRY, SegmentAllocator, Wake};
 use super::format::{FIRST_BATCH, Position, batch_crc};
-use super::full_segments::{DurablePart, FullSegments, Needless};
+use super::full_segments::{DurablePart, FullSegments, Obsolete};
 use super::group::{GroupCommit, PlacedBatch, SealedBatch};
 use super::options::LogOptions;
 use super::recovery::{Extent, Recovered};
@@ -100,7 +100,7 @@ pub struct Log<D: Disk> {
     pub group: GroupCommit,
     dir: PathBuf,
     disk: D,
-    supply: SegmentAllocator,
+    allocator: SegmentAllocator,
     depth: usize,
     current: Option<Current>,
     end: Position,
@@ -111,14 +111,14 @@ pub struct Log<D: Disk> {
     placed: Zxid,
     in_flight: VecDeque<InFlight>,
     /// The last error of the writes that had no room, until all of them are done.
-    refusal: Option<AllocationFailure>,
+    write_failure: Option<AllocationFailure>,
     next_token: u64,
     replayed: u64,
     /// When a batch began to wait for a segment.
     waiting: Option<Duration>,
     renewal: Renewal,
     full: FullSegments,
-    reach: SyncHorizon,
+    sync_horizon: SyncHorizon,
     /// Counts the full segments that [`Log::find_missing`] has checked.
     checked_segments: usize,
     poisoned: Option<PathBuf>,
@@ -205,20 +205,20 @@ impl<D: Disk> Log<D> {
         let mut recovered = recovered.clone();
         let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
         factory.resume(&mut recovered)?;
-        let supply =
+        let allocator =
             SegmentAllocator::start(factory, &options.dir, options.segment_bytes, recovered.next_segment, wake)?;
-        Ok(Log::with_allocator(options, disk, &recovered, supply))
+        Ok(Log::with_allocator(options, disk, &recovered, allocator))
     }
 
-    /// Continues the log at the recovered end, with segments from `supply`. Its factory must have adopted the
+    /// Continues the log at the recovered end, with segments from `allocator`. Its factory must have adopted the
     /// recovered segments already.
-    pub fn with_allocator(options: &LogOptions, disk: D, recovered: &Recovered, supply: SegmentAllocator) -> Log<D> {
+    pub fn with_allocator(options: &LogOptions, disk: D, recovered: &Recovered, allocator: SegmentAllocator) -> Log<D> {
         Log {
             group: GroupCommit::new(recovered.last, options.mode.block, options.group_commit_delay),
             dir: options.dir.clone(),
             depth: depth(options).min(disk.depth_max()),
             disk,
-            supply,
+            allocator,
             current: None,
             end: recovered.end,
             end_crc: recovered.end_crc,
@@ -226,13 +226,13 @@ impl<D: Disk> Log<D> {
             durable: recovered.last,
             placed: recovered.last,
             in_flight: VecDeque::new(),
-            refusal: None,
+            write_failure: None,
             next_token: 0,
             replayed: recovered.records,
             waiting: None,
             renewal: Renewal::None,
             full: FullSegments::of(recovered),
-            reach: recovered.reach.clone(),
+            sync_horizon: recovered.reach.clone(),
             checked_segments: 0,
             poisoned: None,
             counters: LogCounters::default(),
@@ -263,7 +263,7 @@ impl<D: Disk> Log<D> {
 
     /// The counters so far.
     pub fn counters(&self) -> LogCounters {
-        LogCounters { segment_failures: self.supply.failures(), ..self.counters }
+        LogCounters { segment_failures: self.allocator.failures(), ..self.counters }
     }
 
     /// The histograms so far.
@@ -273,39 +273,46 @@ impl<D: Disk> Log<D> {
 
     /// When [`Log::submit`] must be called again even if nothing else happens.
     pub fn deadline(&self) -> Option<Duration> {
-        let batch = match &self.waiting {
-            // A blocking write completes inside `submit` and causes no wake-up.
-            _ if self.disk.has_completions() => Some(Duration::ZERO),
-            _ if self.can_mark() => Some(Duration::ZERO),
-            None if self.in_flight.len() < self.depth => self.group.due(),
+        // A blocking write completes inside `submit` and causes no wake-up.
+        let batch = if self.disk.has_completions() || self.can_mark() {
+            Some(Duration::ZERO)
+        } else if self.waiting.is_none() && self.in_flight.len() < self.depth {
+            self.group.due()
+        } else {
+            None
+        };
+
+        let is_refused = |write: &InFlight| write.state == WriteState::Refused;
+        let retry = match &self.write_failure {
+            Some(write_failure) if self.in_flight.iter().any(is_refused) => Some(write_failure.retry_at),
             _ => None,
         };
-        let is_refused = || self.in_flight.iter().any(|write| write.state == WriteState::Refused);
-        let repeat = self.refusal.as_ref().filter(|_| is_refused()).map(|refusal| refusal.retry_at);
-        batch.into_iter().chain(repeat).chain(self.supply.deadline()).min()
+
+        batch.into_iter().chain(retry).chain(self.allocator.deadline()).min()
     }
 
     /// Why a write had no room, or else why the last segment could not be created. `None` once that works again. Without
-    /// another segment, batches are still written while there is [`Log::room`], then they wait. The log retries on its
+    /// another segment, batches are still written while there is space ([`Log::free_bytes`]), then they wait. The log retries on its
     /// own.
     pub fn shortage(&self) -> Option<&AllocationFailure> {
-        self.refusal.as_ref().or(self.supply.shortage())
+        self.write_failure.as_ref().or(self.allocator.shortage())
     }
 
     /// Bytes that can be written before another segment must be created.
     pub fn free_bytes(&self) -> u64 {
         let current = self.current.as_ref().map_or(0, |current| current.segment.header.size - u64::from(current.at));
-        current + self.supply.room()
+        current + self.allocator.room()
     }
 
     /// Returns true if a batch waits for a segment or for room.
     pub fn is_waiting(&self) -> bool {
-        self.waiting.is_some() || self.refusal.is_some()
+        self.waiting.is_some() || self.write_failure.is_some()
     }
 
     /// Since when the oldest batch waits, for its write or for a segment. `None` if nothing waits.
     pub fn waits_since(&self) -> Option<Duration> {
-        self.in_flight.front().map(|write| write.since).into_iter().chain(self.waiting).min()
+        let oldest_write = self.in_flight.front().map(|write| write.since);
+        oldest_write.into_iter().chain(self.waiting).min()
     }
 
     /// Returns true if nothing can be written now: there is no room left, and the next segment could not be
@@ -323,10 +330,12 @@ impl<D: Disk> Log<D> {
         if let Some(path) = &self.poisoned {
             return Err(StorageError::Poisoned { path: path.clone() });
         }
-        self.repeat(now);
-        self.supply.poll(now);
+
+        self.retry_refused(now);
+        self.allocator.poll(now);
+
         if self.renewal == Renewal::Wanted {
-            self.supply.await_one(0);
+            self.allocator.await_one(0);
         }
         if self.can_mark() {
             let mark = self.group.mark(self.placed);
@@ -335,14 +344,15 @@ impl<D: Disk> Log<D> {
                 self.renewal = Renewal::Marked(self.placed, self.end);
             }
         }
+
         while self.in_flight.len() < self.depth {
             let Some(batch) = self.group.take(now) else {
                 if self.in_flight.is_empty() {
-                    self.supply.pause();
+                    self.allocator.pause();
                 }
                 return Ok(());
             };
-            if !self.make_room(batch.padded_len(), now) {
+            if !self.ensure_capacity(batch.padded_len(), now) {
                 self.group.put_back(batch);
                 return Ok(());
             }
@@ -352,9 +362,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// Hands the writes to the disk again that had no room, if it is time.
-    fn repeat(&mut self, now: Duration) {
-        let Some(refusal) = self.refusal.as_mut().filter(|refusal| refusal.retry_at <= now) else { return };
-        refusal.retry_at = now + RETRY;
+    fn retry_refused(&mut self, now: Duration) {
+        let Some(write_failure) = &mut self.write_failure else { return };
+        if now < write_failure.retry_at {
+            return;
+        }
+
+        write_failure.retry_at = now + RETRY;
         for refused in self.in_flight.iter_mut().filter(|write| write.state == WriteState::Refused) {
             refused.state = WriteState::Repeated;
             self.disk.submit(refused.write.clone());
@@ -363,18 +377,20 @@ impl<D: Disk> Log<D> {
 
     /// Hands a batch to the disk, at the end of the current segment, which has room for it.
     fn write(&mut self, batch: SealedBatch, now: Duration, mut each: impl FnMut(&PlacedBatch)) {
-        let room = batch.padded_len();
+        let len = batch.padded_len();
         let current = self.current.as_mut().expect("there is a segment with room");
         let at = Position { segment: current.segment.header.number, offset: current.at };
         let placed = batch.place(current.segment.header.salt, at, self.end, self.end_crc, self.durable_to);
+
         self.end_crc = batch_crc(&placed.bytes);
-        current.at += room as u32;
+        current.at += len as u32;
         assert!(u64::from(current.at) <= current.segment.header.size, "a batch ends in the segment in which it begins");
         self.end = Position { offset: current.at, ..at };
-        self.supply.note_used(current.at.into(), current.segment.header.size, room as u64);
-        self.reach.add(self.placed, at.segment, placed.header.len.into());
+        self.allocator.note_used(current.at.into(), current.segment.header.size, len as u64);
+        self.sync_horizon.add(self.placed, at.segment, placed.header.len.into());
         self.placed = placed.header.last;
         each(&placed);
+
         let record_bytes = placed.record_bytes();
         let write = Write {
             token: self.next_token,
@@ -390,33 +406,39 @@ impl<D: Disk> Log<D> {
             last: placed.header.last,
             records: placed.header.count,
             record_bytes,
-            written_bytes: room as u64,
+            written_bytes: len as u64,
         });
         self.disk.submit(write);
         self.next_token += 1;
     }
 
-    /// Makes sure that the current segment has `room` bytes left, and switches to the next segment if needed.
+    /// Makes sure that the current segment has `len` bytes left, and switches to the next segment if needed.
     /// Returns false if no segment is ready.
-    fn make_room(&mut self, room: usize, now: Duration) -> bool {
-        let has_capacity = |current: &Current| u64::from(current.at) + room as u64 <= current.segment.header.size;
-        self.current.as_ref().is_some_and(has_capacity) || self.next_segment(room, now)
+    fn ensure_capacity(&mut self, len: usize, now: Duration) -> bool {
+        if let Some(current) = &self.current
+            && u64::from(current.at) + len as u64 <= current.segment.header.size
+        {
+            return true;
+        }
+        self.next_segment(len, now)
     }
 
-    /// Switches to the next segment, which must have room for `room` bytes. Returns false if none is ready.
-    fn next_segment(&mut self, room: usize, now: Duration) -> bool {
-        let Some(segment) = self.supply.take(room) else {
+    /// Switches to the next segment, which must have space for `len` bytes. Returns false if none is ready.
+    fn next_segment(&mut self, len: usize, now: Duration) -> bool {
+        let Some(segment) = self.allocator.take(len) else {
             if self.waiting.is_none() {
                 self.counters.segment_waits += 1;
                 self.waiting = Some(now);
             }
             return false;
         };
+
         if let Some(since) = self.waiting.take() {
             self.histograms.segment_wait.time(now - since);
             tracing::debug!(waited_ms = (now - since).as_millis() as u64, "a log segment became ready");
         }
         self.counters.segments += 1;
+
         let before = self.current.as_ref().map(|current| current.segment.header.number);
         assert!(before < Some(segment.header.number), "the log goes on in a later segment");
         let full = self.current.replace(Current { segment, after: self.placed, at: FIRST_BATCH });
@@ -432,7 +454,7 @@ impl<D: Disk> Log<D> {
     /// goes on where it is.
     pub fn renew(&mut self) {
         self.renewal = Renewal::Wanted;
-        self.supply.await_one(0);
+        self.allocator.await_one(0);
     }
 
     /// The last transaction before the segment that [`Log::renew`] has begun. `None` until that segment begins with
@@ -445,7 +467,7 @@ impl<D: Disk> Log<D> {
     }
 
     fn can_mark(&self) -> bool {
-        self.renewal == Renewal::Wanted && self.in_flight.len() < self.depth && self.supply.room() > 0
+        self.renewal == Renewal::Wanted && self.in_flight.len() < self.depth && self.allocator.room() > 0
     }
 
     /// The numbers of all segments that hold a part of the log.
@@ -468,6 +490,7 @@ impl<D: Disk> Log<D> {
             path: segment.path.clone(),
             end: *at,
         });
+
         let Position { segment, offset } = self.durable_to;
         let durable = |part: DurablePart| match part.number.cmp(&segment) {
             Ordering::Less => part,
@@ -480,12 +503,14 @@ impl<D: Disk> Log<D> {
     /// The oldest transaction after which a learner can be sent the log on the disk when that may be at most `limit` bytes.
     /// `None` if there is none.
     pub fn oldest_start_within(&self, limit: u64) -> Option<Zxid> {
-        self.reach.oldest_within(limit)
+        self.sync_horizon.oldest_within(limit)
     }
 
     /// The segment at `path` is damaged and stays where it is, so learners are sent nothing from before its end.
     pub fn leave(&mut self, path: &Path) {
-        self.full.last_in(path).into_iter().for_each(|last| self.reach.begin_after(last));
+        if let Some(last) = self.full.last_in(path) {
+            self.sync_horizon.begin_after(last);
+        }
     }
 
     /// The last transaction and the size in bytes of each full segment, oldest first.
@@ -500,7 +525,7 @@ impl<D: Disk> Log<D> {
 
     /// Makes new segments leave this much space free from now on. With `drops_spares`, also deletes the files that wait for reuse.
     pub fn leave_free(&mut self, reserve: Reserve, drops_spares: bool) {
-        self.supply.leave_free(reserve, drops_spares);
+        self.allocator.leave_free(reserve, drops_spares);
     }
 
     /// Bytes of the full segments that hold a transaction after `after`.
@@ -520,31 +545,36 @@ impl<D: Disk> Log<D> {
         // The beginning of an epoch is never logged, so without writes several epochs may begin after the last transaction here.
         let is_durable = upto.counter() == 0 || upto <= self.durable;
         assert!(is_durable, "{upto} is in a snapshot before it is durable here, up to {}", self.durable);
-        let Needless { mut recycle, mut delete } = self.full.needless(upto, self.durable_to.segment);
+
+        let Obsolete { mut recycle, mut delete } = self.full.obsolete(upto, self.durable_to.segment);
         self.full.forget(recycle.len(), delete.len());
         let first = self.full.extents().chain(self.current.as_ref().map(Current::extent)).next();
-        first.and_then(|extent| extent.after).into_iter().for_each(|after| self.reach.begin_after(after));
+        if let Some(after) = first.and_then(|extent| extent.after) {
+            self.sync_horizon.begin_after(after);
+        }
+
         if files == Released::Deleted {
             delete.append(&mut recycle);
         }
         if files != Released::Kept && recycle.len() + delete.len() > 0 {
-            self.supply.release(recycle, delete);
-            self.supply.retry_soon();
+            self.allocator.release(recycle, delete);
+            self.allocator.retry_soon();
         }
     }
 
     /// Has the next segment prepared at once, and not in step with the log. For measurements that need a quiet disk
     /// afterwards.
     pub fn prepare_now(&mut self) {
-        self.supply.hurry();
+        self.allocator.hurry();
     }
 
     /// Looks for segments that another program has deleted or moved away, and returns one. A restart would lack what is
     /// in it, so it must be replaced like a damaged one. Each call looks for the newest segment and a few of the others
     /// in turn, so that the time of a call does not grow with the log.
     pub fn find_missing(&mut self, now: Duration) -> Option<PathBuf> {
-        self.supply.poll(now);
-        self.supply.replace_missing();
+        self.allocator.poll(now);
+        self.allocator.replace_missing();
+
         let current = self.current.as_ref().map(|current| current.segment.path.as_path());
         let mut paths = self.full.some_paths(self.checked_segments, SEGMENTS_PER_CHECK).chain(current);
         let missing = paths.find(|path| matches!(path.try_exists(), Ok(false))).map(Path::to_owned);
@@ -562,38 +592,60 @@ impl<D: Disk> Log<D> {
         if let Some(path) = &self.poisoned {
             return Err(StorageError::Poisoned { path: path.clone() });
         }
+
         let mut completions = std::mem::take(&mut self.completions);
         self.disk.completions(&mut completions);
         for completion in completions.drain(..) {
-            let write = self.in_flight.iter_mut().find(|write| write.write.token == completion.token);
-            let write = write.expect("a write completes once");
-            if let Err(source) = completion.result {
-                let path = self.dir.join(file_name(write.end.segment));
-                let error = StorageError::io("write the log", &path)(source);
-                if !matches!(error, StorageError::Full { .. }) {
-                    self.poisoned = Some(path);
-                    return Err(error);
-                }
-                write.state = WriteState::Refused;
-                // The first time, it is repeated at once: there may have been room for a part of it.
-                let retry_at = self.refusal.as_ref().map_or(Duration::ZERO, |refusal| refusal.retry_at);
-                self.refusal = Some(AllocationFailure { error, bytes: write.written_bytes, retry_at });
-                continue;
-            }
-            write.state = WriteState::Done;
-            self.histograms.write.time(completion.took.write);
-            completion.took.flush.into_iter().for_each(|flush| self.histograms.flush.time(flush));
-            each(completion.took.total());
+            self.on_completion(completion, &mut each)?;
         }
         self.completions = completions;
-        let waits = |write: &InFlight| matches!(write.state, WriteState::Refused | WriteState::Repeated);
-        self.refusal.take_if(|_| !self.in_flight.iter().any(waits));
+
+        let is_retrying = |write: &InFlight| matches!(write.state, WriteState::Refused | WriteState::Repeated);
+        if self.write_failure.is_some() && !self.in_flight.iter().any(is_retrying) {
+            self.write_failure = None;
+        }
+
+        Ok(self.advance_durable())
+    }
+
+    /// Records the result of one write. Any failure other than a full disk poisons the log.
+    fn on_completion(&mut self, completion: Completion, mut each: impl FnMut(Duration)) -> Result<(), StorageError> {
+        let write = self.in_flight.iter_mut().find(|write| write.write.token == completion.token);
+        let write = write.expect("a write completes once");
+
+        if let Err(source) = completion.result {
+            let path = self.dir.join(file_name(write.end.segment));
+            let error = StorageError::io("write the log", &path)(source);
+            if !matches!(error, StorageError::Full { .. }) {
+                self.poisoned = Some(path);
+                return Err(error);
+            }
+
+            write.state = WriteState::Refused;
+            // The first time, it is repeated at once: there may have been room for a part of it.
+            let retry_at = self.write_failure.as_ref().map_or(Duration::ZERO, |failure| failure.retry_at);
+            self.write_failure = Some(AllocationFailure { error, bytes: write.written_bytes, retry_at });
+            return Ok(());
+        }
+
+        write.state = WriteState::Done;
+        self.histograms.write.time(completion.took.write);
+        if let Some(flush) = completion.took.flush {
+            self.histograms.flush.time(flush);
+        }
+        each(completion.took.total());
+        Ok(())
+    }
+
+    /// Moves the durable end up to the oldest incomplete write. Returns the new durable zxid if it moved.
+    fn advance_durable(&mut self) -> Option<Durable> {
         let before = self.durable;
         while self.in_flight.front().is_some_and(|write| write.state == WriteState::Done) {
             let write = self.in_flight.pop_front().expect("looked at just now");
             assert!(write.last >= self.durable && write.end > self.durable_to, "the durable end never decreases");
             self.durable = write.last;
             self.durable_to = write.end;
+
             self.counters.records += u64::from(write.records);
             self.counters.batches += 1;
             self.counters.record_bytes += write.record_bytes;
@@ -603,7 +655,8 @@ impl<D: Disk> Log<D> {
             }
             self.histograms.batch_bytes.record(write.written_bytes);
         }
-        Ok((self.durable > before).then_some(Durable(self.durable)))
+
+        (self.durable > before).then_some(Durable(self.durable))
     }
 }
 
@@ -616,21 +669,26 @@ impl Log<Device> {
     pub fn flush_blocking(&mut self, ready: &Receiver<()>) -> Result<(), StorageError> {
         while !self.is_idle() {
             self.submit(Duration::ZERO, |_| ())?;
-            if let Some(error) = self.supply.give_up() {
+            if let Some(error) = self.allocator.give_up() {
                 return Err(error);
             }
-            match &mut self.disk {
-                _ if self.in_flight.is_empty() => ready.recv().expect("a log that waits for a segment is woken"),
-                Device::Ring(ring) if !ring.has_completions() => {
-                    ring.wait_for_write().map_err(StorageError::io("wait for a write to", &self.dir))?;
+
+            if self.in_flight.is_empty() {
+                ready.recv().expect("a log that waits for a segment is woken");
+            } else {
+                match &mut self.disk {
+                    Device::Ring(ring) if !ring.has_completions() => {
+                        ring.wait_for_write().map_err(StorageError::io("wait for a write to", &self.dir))?;
+                    }
+                    Device::Ring(_) => {}
+                    Device::Pwrite(pwrite) => pwrite.wait_for_write(),
                 }
-                Device::Ring(_) => {}
-                Device::Pwrite(pwrite) => pwrite.wait_for_write(),
             }
+
             self.complete(|_| ())?;
-            if let Some(refusal) = self.refusal.take() {
+            if let Some(write_failure) = self.write_failure.take() {
                 self.poisoned = Some(self.dir.join(file_name(self.end.segment)));
-                return Err(refusal.error);
+                return Err(write_failure.error);
             }
         }
         Ok(())

@@ -117,14 +117,17 @@ impl Preparation {
     /// Writes what is due when the log has used `used` of the segment in use. Returns true when the segment is filled.
     pub(super) fn advance(&mut self, files: &dyn Files, used: Share) -> io::Result<bool> {
         let missing = self.header.size - self.reused;
-        let due = missing * u64::from(due(used, self.delay).0) / u64::from(Share::ALL.0);
-        self.fill(files, self.reused + (round_up(due as usize) as u64).max(DUE_MIN.min(missing)))
+        let due_bytes = missing * u64::from(due(used, self.delay).0) / u64::from(Share::ALL.0);
+        let aligned = round_up(due_bytes as usize) as u64;
+        let minimum = DUE_MIN.min(missing);
+        self.fill(files, self.reused + aligned.max(minimum))
     }
 
     fn fill(&mut self, files: &dyn Files, due: u64) -> io::Result<bool> {
         if self.written >= due {
             return Ok(self.written == self.header.size);
         }
+
         let zeros = AlignedBuf::zeroed(CHUNK_MAX.min((due - self.written) as usize));
         while self.written < due {
             let len = zeros.len().min((due - self.written) as usize);

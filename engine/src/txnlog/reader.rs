@@ -12,7 +12,7 @@
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
 use super::compacted::{CHUNK, SegmentFile};
-use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc};
+use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc, u32_at};
 use super::segment::{self, SEGMENT_BYTES_MAX};
 use crate::disk::BlockSize;
 use crate::error::StorageError;
@@ -111,25 +111,30 @@ impl PartialBatch {
     /// broken one cannot be located. Only those before it are returned then.
     pub fn survivors(&self) -> Vec<ValidRecord<'_>> {
         let mut found = Vec::new();
-        let (mut at, mut heads_crc, mut broken) = (BatchHeader::LEN, 0, None);
+        let mut at = BatchHeader::LEN;
+        let mut heads_crc = 0;
+        let mut first_corrupt = None;
+
         for index in 0..self.header.count {
             let Some((head, after)) = self.bytes.get(at..).and_then(|rest| rest.split_first_chunk::<RECORD_HEAD>())
             else {
                 break;
             };
-            let [a, b, c, d, crc @ ..] = *head;
-            let len = u32::from_be_bytes([a, b, c, d]) as usize;
+            let len = u32_at(head, 0) as usize;
             let Some(entry) = after.get(..len) else { break };
-            if crc32c::crc32c(entry) == u32::from_be_bytes(crc) {
+
+            if crc32c::crc32c(entry) == u32_at(head, 4) {
                 found.push(ValidRecord { index, offset: at, entry });
-            } else if broken.is_none() {
-                broken = Some(found.len());
+            } else if first_corrupt.is_none() {
+                first_corrupt = Some(found.len());
             }
             heads_crc = crc32c::crc32c_append(heads_crc, head);
             at += RECORD_HEAD + len;
         }
-        if at != self.header.len as usize || heads_crc != self.header.heads_crc {
-            found.truncate(broken.unwrap_or(found.len()));
+
+        let heads_are_intact = at == self.header.len as usize && heads_crc == self.header.heads_crc;
+        if !heads_are_intact && let Some(first_corrupt) = first_corrupt {
+            found.truncate(first_corrupt);
         }
         found
     }
@@ -148,7 +153,11 @@ impl OpenSegment {
     /// [`StorageError::Corrupt`] when the header is damaged or does not match the file;
     /// [`StorageError::Newer`]; [`StorageError::Io`].
     pub fn open(number: u32, path: PathBuf) -> Result<OpenSegment, StorageError> {
-        OpenSegment::open_unchecked(number, path).and_then(OpenSegment::sound)
+        let (segment, header_error) = OpenSegment::open_unchecked(number, path)?;
+        match header_error {
+            None => Ok(segment),
+            Some(why) => Err(StorageError::Corrupt { file: segment.path, offset: 0, why }),
+        }
     }
 
     /// Opens a segment that may be in use, with kernel read-ahead off. Otherwise blocks could enter the page
@@ -192,13 +201,6 @@ impl OpenSegment {
         Ok(SegmentHeader::salt_as_it_is(&self.read(0, FIRST_BATCH as usize)?) != self.header.salt)
     }
 
-    fn sound((segment, wrong): (OpenSegment, Option<String>)) -> Result<OpenSegment, StorageError> {
-        match wrong {
-            None => Ok(segment),
-            Some(why) => Err(StorageError::Corrupt { file: segment.path, offset: 0, why }),
-        }
-    }
-
     /// Opens a segment that may be damaged, for tools that examine it. Also returns what is wrong with the
     /// header, if anything. The salt of a plain segment is taken as it stands: if it is wrong, no batch is valid.
     ///
@@ -233,7 +235,8 @@ impl OpenSegment {
         if let Some(version) = SegmentHeader::other_version(&block) {
             return Err(StorageError::Newer { file: path, version });
         }
-        let (header, wrong) = match SegmentHeader::decode(&block) {
+
+        let (header, header_error) = match SegmentHeader::decode(&block) {
             Ok(header) if header.number != number => {
                 let in_header = header.number;
                 (header, Some(format!("the file name says segment {number}, but the header says segment {in_header}")))
@@ -251,18 +254,21 @@ impl OpenSegment {
                 (SegmentHeader { number, salt, size: len, block }, Some(why.to_string()))
             }
         };
+
         let len = len.min(end.unwrap_or(SEGMENT_BYTES_MAX)).min(SEGMENT_BYTES_MAX);
-        let (is_compacted, file) = (file.is_compacted(), Mutex::new(Some(file)));
+        let is_compacted = file.is_compacted();
+        let file = Mutex::new(Some(file));
         let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
         if is_compacted && SegmentHeader::decode(&block).is_err() {
             segment.infer_header()?;
         }
-        Ok((segment, wrong))
+        Ok((segment, header_error))
     }
 
     /// Infers the salt and the block size from the batches after a corrupt first chunk, which had the header.
     fn infer_header(&mut self) -> Result<(), StorageError> {
-        let (mut salt, mut offsets) = (None, FIRST_BATCH);
+        let mut salt = None;
+        let mut offsets = FIRST_BATCH;
         self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
             if let Some(implied) = BatchHeader::implied_salt(block, self.position(at))
                 && *salt.get_or_insert(implied) == implied
@@ -271,7 +277,10 @@ impl OpenSegment {
             }
             ControlFlow::<()>::Continue(())
         })?;
-        if let Some((salt, block)) = salt.zip(BlockSize::new(1 << offsets.trailing_zeros())) {
+
+        if let Some(salt) = salt
+            && let Some(block) = BlockSize::new(1 << offsets.trailing_zeros())
+        {
             self.header = SegmentHeader { salt, block, ..self.header };
         }
         Ok(())
@@ -310,7 +319,9 @@ impl OpenSegment {
     }
 
     fn read(&self, at: u32, len: usize) -> Result<Vec<u8>, StorageError> {
-        let mut bytes = vec![0; len.min((self.len.saturating_sub(u64::from(at))) as usize)];
+        let available = self.len.saturating_sub(u64::from(at)) as usize;
+        let mut bytes = vec![0; len.min(available)];
+
         let file = &mut *self.file.lock();
         let file = match file {
             Some(file) => file,
@@ -331,6 +342,7 @@ impl OpenSegment {
             Ok(header) => header,
             Err(why) => return Ok(Err(Unreadable { offset: u64::from(at), why, partial: None })),
         };
+
         // The header's checksum is valid, so its length can be trusted. The read is still limited to the file.
         let bytes = if header.len as usize <= begin.len() { begin } else { self.read(at, header.len as usize)? };
         Ok(match Batch::parse(&bytes, self.header.salt, at) {
@@ -373,7 +385,9 @@ impl OpenSegment {
         mut each: impl FnMut(u32, &[u8]) -> ControlFlow<T>,
     ) -> Result<Option<T>, StorageError> {
         const CHUNK: usize = 1 << 20;
-        let (size, mut at) = (size.bytes(), from);
+
+        let size = size.bytes();
+        let mut at = from;
         let end = self.len.min(u64::from(from).saturating_add(len));
         while u64::from(at) < end {
             let chunk = self.read(at, CHUNK)?;
@@ -426,6 +440,7 @@ impl OpenSegment {
         if let Some(found) = BatchHeader::last_as_it_is(&self.read(at, BatchHeader::LEN)?) {
             return Ok(if found <= last { TailKind::Earlier } else { TailKind::Something });
         }
+
         // `at` may lie in the middle of an old batch. Look for the next old batch, in the smallest steps,
         // because the block size may have been different then.
         let earlier =

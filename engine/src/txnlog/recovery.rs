@@ -128,7 +128,8 @@ pub fn recover_after(dir: &Path, from: Zxid, mut each: impl FnMut(LogRecord<'_>)
 /// # Errors
 /// As [`recover_after`].
 pub fn estimate_records_after(dir: &Path, from: Zxid) -> Result<u64, StorageError> {
-    let (mut records, mut last) = (0, from);
+    let mut records = 0;
+    let mut last = from;
     for first in open_all(dir)?.firsts.into_iter().flatten() {
         if first.prev_last > last {
             let counted = if first.prev_last.epoch() == last.epoch() { last.counter() } else { 0 };
@@ -146,116 +147,186 @@ pub(crate) fn follow(
     from: Zxid,
     mut each: impl FnMut(&BatchHeader, LogRecord<'_>),
 ) -> Result<Recovered, StorageError> {
-    let Opened { segments, firsts, flaws } = open_all(dir)?;
-    let (begin, prev, mut last) = begin(&segments, &firsts, from).map_err(|error| match flaws.first() {
+    let Opened { segments, firsts, corrupt_headers } = open_all(dir)?;
+    let start = find_start(&segments, &firsts, from).map_err(|error| match corrupt_headers.first() {
         // Batches behind a damaged header cannot be read, so the header is what is wrong.
-        Some((_, flaw)) => flaw.clone().into(),
+        Some((_, corruption)) => corruption.clone().into(),
         None => error,
     })?;
-    if let Some((_, flaw)) = flaws.iter().find(|(index, _)| *index >= begin) {
-        return Err(flaw.clone().into());
+    if let Some((_, corruption)) = corrupt_headers.iter().find(|(index, _)| *index >= start.index) {
+        return Err(corruption.clone().into());
     }
-    let mut covered: Vec<Corruption> = flaws.into_iter().map(|(_, flaw)| flaw).collect();
-    let mut used: Vec<_> = segments[..begin].iter().map(|segment| (segment.path().to_owned(), from)).collect();
-    let mut extents = skipped_extents(&segments[..begin], &firsts);
-    let mut reach = SyncHorizon::default();
-    for (segment, extent) in segments.iter().zip(&extents) {
+
+    let mut recovered = Recovered::empty(from);
+    recovered.log_last = start.prev_last;
+    recovered.covered = corrupt_headers.into_iter().map(|(_, corruption)| corruption).collect();
+    record_skipped(&segments[..start.index], &firsts, from, &mut recovered);
+
+    let mut chain = Chain::new(links(&firsts, start.index), start.prev, (start.index, FIRST_BATCH));
+    loop {
+        replay_batches(&mut chain, &segments, from, &mut recovered, &mut each)?;
+        let Some(claim) = find_claim(&segments, Location::end_of(&chain), chain.end().at)? else { break };
+        skip_corruption(&mut chain, &segments, &firsts, claim, from, &mut recovered)?;
+    }
+
+    recovered.end = chain.end().at;
+    recovered.end_crc = chain.end().crc;
+    recovered.last = recovered.log_last.max(from);
+    recovered.torn = check_tail(&segments, Location::end_of(&chain), recovered.last)?;
+    recovered.unused = unused_segments(&segments, &recovered.used);
+    recovered.next_segment = segments.last().map_or(1, |segment| segment.header().number + 1);
+    Ok(recovered)
+}
+
+/// Records the segments that are not read because the snapshot of `from` holds all their transactions.
+fn record_skipped(skipped: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zxid, recovered: &mut Recovered) {
+    recovered.used = skipped.iter().map(|segment| (segment.path().to_owned(), from)).collect();
+    recovered.extents = skipped_extents(skipped, firsts);
+
+    for (segment, extent) in skipped.iter().zip(&recovered.extents) {
         match extent.after {
-            Some(after) => reach.add(after, segment.header().number, extent.bytes),
-            None => reach.clear(),
+            Some(after) => recovered.reach.add(after, segment.header().number, extent.bytes),
+            None => recovered.reach.clear(),
         }
     }
-    let mut chain = Chain::new(links(&firsts, begin), prev, (begin, FIRST_BATCH));
-    let mut records = 0;
-    let (first_beyond, at_beyond) = loop {
-        while let Some(found) = chain.next_batch(&segments)? {
-            let (segment, header) = (&segments[found.index], found.batch.header);
-            // If the server restarts with a snapshot that is newer than the log, the log gets a gap. Only that
-            // snapshot, or a newer one, covers it.
-            if header.prev_last > last.max(from) {
-                return Err(StorageError::Corrupt {
-                    file: segment.path().to_owned(),
-                    offset: found.at.into(),
-                    why: format!(
-                        "the batch here follows transaction {}, but the log before it ends with {last} and the snapshot with {from}",
-                        header.prev_last
-                    ),
-                });
+}
+
+/// Follows the chain until no valid batch follows, and passes every transaction to `each`.
+fn replay_batches(
+    chain: &mut Chain,
+    segments: &[OpenSegment],
+    from: Zxid,
+    recovered: &mut Recovered,
+    each: &mut impl FnMut(&BatchHeader, LogRecord<'_>),
+) -> Result<(), StorageError> {
+    while let Some(found) = chain.next_batch(segments)? {
+        let segment = &segments[found.index];
+        let header = found.batch.header;
+
+        // If the server restarts with a snapshot that is newer than the log, the log gets a gap. Only that
+        // snapshot, or a newer one, covers it.
+        if header.prev_last > recovered.log_last.max(from) {
+            let why = format!(
+                "the batch here follows transaction {}, but the log before it ends with {} and the snapshot \
+                 with {from}",
+                header.prev_last, recovered.log_last
+            );
+            return Err(StorageError::Corrupt { file: segment.path().to_owned(), offset: found.at.into(), why });
+        }
+
+        recovered.reach.add(header.prev_last, segment.header().number, header.len.into());
+        found.read(segment, &mut recovered.log_last, |header, record| {
+            if record.entry.header.zxid > from {
+                recovered.records += 1;
             }
-            reach.add(header.prev_last, segment.header().number, header.len.into());
-            found.read(segment, &mut last, |header, record| {
-                records += u64::from(record.entry.header.zxid > from);
-                each(header, record);
-            })?;
-            let bytes = chain.end().at.offset.into();
-            match (used.last_mut(), extents.last_mut()) {
-                (Some((path, upto)), Some(extent)) if path == segment.path() => (*upto, extent.bytes) = (last, bytes),
-                _ => {
-                    used.push((segment.path().to_owned(), last));
-                    extents.push(Extent { after: Some(header.prev_last), bytes });
-                }
-            }
+            each(header, record);
+        })?;
+
+        let bytes = chain.end().at.offset.into();
+        if let Some((path, upto)) = recovered.used.last_mut()
+            && let Some(extent) = recovered.extents.last_mut()
+            && path == segment.path()
+        {
+            *upto = recovered.log_last;
+            extent.bytes = bytes;
+        } else {
+            recovered.used.push((segment.path().to_owned(), recovered.log_last));
+            recovered.extents.push(Extent { after: Some(header.prev_last), bytes });
         }
-        let (stop, end) = (chain.stop(), chain.end().at);
-        let Some(claim) = find_claim(&segments, stop, end)? else { break stop };
-        let (broken, offset, mut why) = first_unreadable(&segments[stop.0..], stop.1, last)?;
-        if let Some((index, at, header)) = first_behind(&segments, stop, (end, last), from)? {
-            covered.push(Corruption { file: broken.path().to_owned(), offset, why: why.to_owned() });
-            chain.skip_to((index, at), &header);
-            last = header.prev_last;
-            reach.clear();
-            continue;
-        }
-        if last.max(from) == Zxid::ZERO && firsts.iter().flatten().next().is_some_and(|it| it.prev_last > from) {
-            why = "the beginning of the log is missing, and there is no snapshot";
-        }
-        return Err(StorageError::Corrupt {
-            file: broken.path().to_owned(),
-            offset,
-            why: format!(
-                "{why}, but a batch at {claim} says that the log was durable beyond this point; the last transaction \
-                 before it is {last}"
-            ),
-        });
-    };
-    let (log_last, last) = (last, last.max(from));
+    }
+    Ok(())
+}
+
+/// Moves the chain past corruption at its end, which the batch at `claim` has proved. Fails unless the snapshot of
+/// `from` holds every transaction that was lost.
+fn skip_corruption(
+    chain: &mut Chain,
+    segments: &[OpenSegment],
+    firsts: &[Option<BatchHeader>],
+    claim: Position,
+    from: Zxid,
+    recovered: &mut Recovered,
+) -> Result<(), StorageError> {
+    let stop = Location::end_of(chain);
+    let last = recovered.log_last;
+    let (corrupt, offset, mut why) = first_unreadable(&segments[stop.index..], stop.offset, last)?;
+    let file = corrupt.path().to_owned();
+
+    if let Some((next, header)) = first_behind(segments, stop, chain.end().at, last, from)? {
+        recovered.covered.push(Corruption { file, offset, why: why.to_owned() });
+        chain.skip_to((next.index, next.offset), &header);
+        recovered.log_last = header.prev_last;
+        recovered.reach.clear();
+        return Ok(());
+    }
+
+    let oldest_batch = firsts.iter().flatten().next();
+    if last.max(from) == Zxid::ZERO && oldest_batch.is_some_and(|header| header.prev_last > from) {
+        why = "the beginning of the log is missing, and there is no snapshot";
+    }
+    let why = format!(
+        "{why}, but a batch at {claim} says that the log was durable beyond this point; the last transaction \
+         before it is {last}"
+    );
+    Err(StorageError::Corrupt { file, offset, why })
+}
+
+/// Checks that no closed segment extends beyond `stop`, where the chain ends. Returns the file and the offset of a torn
+/// write, if there is one.
+fn check_tail(segments: &[OpenSegment], stop: Location, last: Zxid) -> Result<Option<(PathBuf, u64)>, StorageError> {
     let mut torn = None;
-    for (index, segment) in segments.iter().enumerate().skip(first_beyond) {
-        let at = if index == first_beyond { at_beyond } else { FIRST_BATCH };
+    for (_, segment, at) in rest(segments, stop) {
         // A closed segment was durable up to the end in its name.
         if segment.closed_at().is_some_and(|end| end > at) {
-            let (broken, offset, why) = first_unreadable(&segments[first_beyond..], at_beyond, last)?;
+            let (corrupt, offset, why) = first_unreadable(&segments[stop.index..], stop.offset, last)?;
             let closed = segment.path().display();
             return Err(StorageError::Corrupt {
-                file: broken.path().to_owned(),
+                file: corrupt.path().to_owned(),
                 offset,
                 why: format!("{why}, but {closed} was durable up to the end offset in its name"),
             });
         }
+
         if torn.is_none() && !segment.is_zero_at(at)? {
             torn = Some((segment.path().to_owned(), u64::from(at)));
         }
         segment.close_file();
     }
+    Ok(torn)
+}
+
+/// The segments that hold no part of the chain.
+fn unused_segments(segments: &[OpenSegment], used: &[(PathBuf, Zxid)]) -> Vec<PathBuf> {
     // Both lists are in the order of the log, which may have very many segments.
-    let mut all_used = used.iter().map(|(path, _)| path.as_path()).peekable();
-    let is_unused = |path: &&Path| all_used.next_if_eq(path).is_none();
-    let unused = segments.iter().map(OpenSegment::path).filter(is_unused).map(Path::to_owned).collect();
-    assert!(all_used.next().is_none(), "the chain goes from each segment to a later one");
-    Ok(Recovered {
-        end: chain.end().at,
-        end_crc: chain.end().crc,
-        last,
-        log_last,
-        used,
-        extents,
-        reach,
-        next_segment: segments.last().map_or(1, |segment| segment.header().number + 1),
-        records,
-        unused,
-        torn,
-        covered,
-    })
+    let mut used = used.iter().map(|(path, _)| path.as_path()).peekable();
+    let mut unused = Vec::new();
+    for segment in segments {
+        if used.next_if_eq(&segment.path()).is_none() {
+            unused.push(segment.path().to_owned());
+        }
+    }
+
+    assert!(used.next().is_none(), "the chain goes from each segment to a later one");
+    unused
+}
+
+/// An offset in one of the opened segments.
+#[derive(Clone, Copy)]
+struct Location {
+    /// The index of the segment, which is not its number.
+    index: usize,
+    offset: u32,
+}
+
+impl Location {
+    fn first_batch(index: usize) -> Location {
+        Location { index, offset: FIRST_BATCH }
+    }
+
+    fn end_of(chain: &Chain) -> Location {
+        let (index, offset) = chain.stop();
+        Location { index, offset }
+    }
 }
 
 /// The segments of a log, opened.
@@ -264,7 +335,7 @@ struct Opened {
     /// The header of each segment's first batch. `None` where it cannot be read.
     firsts: Vec<Option<BatchHeader>>,
     /// Damaged segment headers, with the index of the segment. Nothing in these segments is trusted.
-    flaws: Vec<(usize, Corruption)>,
+    corrupt_headers: Vec<(usize, Corruption)>,
 }
 
 /// How many threads open segments at the same time. Each file is a few reads, and the disk can serve many.
@@ -277,23 +348,28 @@ fn open_all(dir: &Path) -> Result<Opened, StorageError> {
     let found = segment::list(dir)?;
     let newest = found.len().saturating_sub(2);
     let share = found.len().div_ceil(OPENERS).max(SEGMENTS_PER_OPENER);
-    let parts = std::thread::scope(|scope| {
-        let begins = (share..found.len()).step_by(share);
-        let start = |begin: usize| {
+
+    let parts = std::thread::scope(|scope| -> Result<Vec<Opened>, StorageError> {
+        let mut threads = Vec::new();
+        for begin in (share..found.len()).step_by(share) {
             let part = &found[begin..found.len().min(begin + share)];
-            std::thread::Builder::new().spawn_scoped(scope, move || open_part(begin, part, newest))
-        };
-        let others = begins.map(start).collect::<Result<Vec<_>, _>>();
-        let others = others.map_err(StorageError::io("start a reader thread for", dir))?;
-        let first = open_part(0, &found[..found.len().min(share)], newest);
-        let others = others.into_iter().map(|part| part.join().expect("it does not panic"));
-        [first].into_iter().chain(others).collect::<Result<Vec<_>, _>>()
+            let thread = std::thread::Builder::new().spawn_scoped(scope, move || open_part(begin, part, newest));
+            threads.push(thread.map_err(StorageError::io("start a reader thread for", dir))?);
+        }
+
+        let mut parts = vec![open_part(0, &found[..found.len().min(share)], newest)?];
+        for thread in threads {
+            parts.push(thread.join().expect("it does not panic")?);
+        }
+        Ok(parts)
     })?;
-    let mut opened = Opened { segments: Vec::with_capacity(found.len()), firsts: Vec::new(), flaws: Vec::new() };
+
+    let mut opened =
+        Opened { segments: Vec::with_capacity(found.len()), firsts: Vec::new(), corrupt_headers: Vec::new() };
     for part in parts {
         opened.segments.extend(part.segments);
         opened.firsts.extend(part.firsts);
-        opened.flaws.extend(part.flaws);
+        opened.corrupt_headers.extend(part.corrupt_headers);
     }
     Ok(opened)
 }
@@ -301,18 +377,23 @@ fn open_all(dir: &Path) -> Result<Opened, StorageError> {
 /// Opens a part of the segments. The first of them is number `begin` of all, and those from `newest` on may differ from the
 /// disk.
 fn open_part(begin: usize, found: &[(u32, PathBuf)], newest: usize) -> Result<Opened, StorageError> {
-    let mut opened = Opened { segments: Vec::with_capacity(found.len()), firsts: Vec::new(), flaws: Vec::new() };
+    let mut opened =
+        Opened { segments: Vec::with_capacity(found.len()), firsts: Vec::new(), corrupt_headers: Vec::new() };
     for (index, (number, path)) in (begin..).zip(found) {
-        let (segment, wrong) = OpenSegment::open_unchecked(*number, path.clone())?;
+        let (segment, header_error) = OpenSegment::open_unchecked(*number, path.clone())?;
         // After a failed sync the cache may differ from the disk. The server writes nothing more then, so only
         // the newest two segments can be affected.
         if index >= newest {
             segment.drop_cache();
         }
-        let first = if wrong.is_none() { segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header) } else { None };
-        opened.firsts.push(first);
-        let damage = |why| Corruption { file: segment.path().to_owned(), offset: 0, why };
-        opened.flaws.extend(wrong.map(|why| (index, damage(why))));
+
+        if let Some(why) = header_error {
+            opened.firsts.push(None);
+            opened.corrupt_headers.push((index, Corruption { file: segment.path().to_owned(), offset: 0, why }));
+        } else {
+            opened.firsts.push(segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header));
+        }
+
         segment.close_file();
         opened.segments.push(segment);
     }
@@ -335,14 +416,16 @@ fn skipped_extents(skipped: &[OpenSegment], firsts: &[Option<BatchHeader>]) -> V
     skipped.iter().enumerate().map(extent).collect()
 }
 
-/// Each segment from `stop` on (an index and an offset there), with the offset where the rest of it begins.
-fn rest(segments: &[OpenSegment], stop: (usize, u32)) -> impl Iterator<Item = (usize, &OpenSegment, u32)> {
-    let from = move |index| if index == stop.0 { stop.1 } else { FIRST_BATCH };
-    segments.iter().enumerate().skip(stop.0).map(move |(index, segment)| (index, segment, from(index)))
+/// Each segment from `stop` on, with its index and the offset where the rest of it begins.
+fn rest(segments: &[OpenSegment], stop: Location) -> impl Iterator<Item = (usize, &OpenSegment, u32)> {
+    segments.iter().enumerate().skip(stop.index).map(move |(index, segment)| {
+        let offset = if index == stop.index { stop.offset } else { FIRST_BATCH };
+        (index, segment, offset)
+    })
 }
 
 /// Finds a batch from `stop` on that says that the log was durable beyond `end`.
-fn find_claim(segments: &[OpenSegment], stop: (usize, u32), end: Position) -> Result<Option<Position>, StorageError> {
+fn find_claim(segments: &[OpenSegment], stop: Location, end: Position) -> Result<Option<Position>, StorageError> {
     for (_, segment, at) in rest(segments, stop) {
         if let Some(claim) = segment.find_durable_beyond(at, end)? {
             return Ok(Some(claim));
@@ -356,19 +439,22 @@ fn find_claim(segments: &[OpenSegment], stop: (usize, u32), end: Position) -> Re
 /// another branch of the history. `end` and `last` are those of the chain before the damage.
 fn first_behind(
     segments: &[OpenSegment],
-    stop: (usize, u32),
-    (end, last): (Position, Zxid),
+    stop: Location,
+    end: Position,
+    last: Zxid,
     from: Zxid,
-) -> Result<Option<(usize, u32, BatchHeader)>, StorageError> {
+) -> Result<Option<(Location, BatchHeader)>, StorageError> {
+    let select_candidate = |offset: u32, header: &BatchHeader| {
+        let is_behind = header.prev > end && header.prev_last >= last;
+        if is_behind && header.prev_last <= from { Break((offset, *header)) } else { Continue(()) }
+    };
+
     for (index, segment, mut at) in rest(segments, stop) {
-        let is_behind = |header: &BatchHeader| header.prev > end && header.prev_last >= last;
-        let fits = |header: &BatchHeader| is_behind(header) && header.prev_last <= from;
-        let next = |at| segment.headers(at, |at, it| if fits(it) { Break((at, *it)) } else { Continue(()) });
-        while let Some((found, header)) = next(at)? {
-            if segment.batch(found)?.is_ok() {
-                return Ok(Some((index, found, header)));
+        while let Some((offset, header)) = segment.headers(at, select_candidate)? {
+            if segment.batch(offset)?.is_ok() {
+                return Ok(Some((Location { index, offset }, header)));
             }
-            at = found + segment.header().block.bytes() as u32;
+            at = offset + segment.header().block.bytes() as u32;
         }
     }
     Ok(None)
@@ -382,19 +468,23 @@ pub(super) fn first_unreadable(
     last: Zxid,
 ) -> Result<(&OpenSegment, u64, &'static str), StorageError> {
     let mut location = (&segments[0], at);
+
     // Where nothing was written since, a reused segment still holds batches from its earlier use.
     let unwritten = |segment: &OpenSegment, at| segment.trace(at, last).map(|tail| tail != TailKind::Something);
     let ended = unwritten(&segments[0], at)? && segments[0].find_durable_beyond(at, Position::START)?.is_none();
-    for next in segments[1..].iter().filter(|_| ended) {
-        if next.batch(FIRST_BATCH)?.is_ok() {
-            break;
-        }
-        // A segment that was too small for a batch stays empty.
-        if !unwritten(next, FIRST_BATCH)? || next.find_durable_beyond(FIRST_BATCH, Position::START)?.is_some() {
-            location = (next, FIRST_BATCH);
-            break;
+    if ended {
+        for next in &segments[1..] {
+            if next.batch(FIRST_BATCH)?.is_ok() {
+                break;
+            }
+            // A segment that was too small for a batch stays empty.
+            if !unwritten(next, FIRST_BATCH)? || next.find_durable_beyond(FIRST_BATCH, Position::START)?.is_some() {
+                location = (next, FIRST_BATCH);
+                break;
+            }
         }
     }
+
     // If a damaged batch at the beginning of a later segment has a readable header that names the end, the
     // damage is there for certain. The bytes at the end itself never were part of the log.
     for next in &segments[1..] {
@@ -404,6 +494,7 @@ pub(super) fn first_unreadable(
             location = (next, FIRST_BATCH);
         }
     }
+
     let (segment, at) = location;
     Ok(match segment.batch(at)? {
         Err(unreadable) => (segment, unreadable.offset, unreadable.why),
@@ -411,44 +502,59 @@ pub(super) fn first_unreadable(
     })
 }
 
+/// Where recovery begins to read.
+struct Start {
+    /// The index of the segment.
+    index: usize,
+    /// The batch before the first one that is read.
+    prev: BatchRef,
+    /// The transaction before the first one that is read.
+    prev_last: Zxid,
+}
+
+impl Start {
+    fn without_predecessor(index: usize) -> Start {
+        Start { index, prev: BatchRef::default(), prev_last: Zxid::ZERO }
+    }
+}
+
 /// Finds the segment to start with: the last one whose first batch directly follows a transaction up to `from`.
 /// No earlier segment is needed. If the first batch of that one is damaged, a later batch in it may be enough. `firsts`
-/// holds the header of each segment's first batch, `None` where it cannot be read. Also returns the batch and the
-/// transaction before the first one.
-fn begin(
-    segments: &[OpenSegment],
-    firsts: &[Option<BatchHeader>],
-    from: Zxid,
-) -> Result<(usize, BatchRef, Zxid), StorageError> {
-    let from_start = |index| Ok((index, BatchRef::default(), Zxid::ZERO));
+/// holds the header of each segment's first batch, `None` where it cannot be read.
+fn find_start(segments: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zxid) -> Result<Start, StorageError> {
     if from == Zxid::ZERO {
-        return from_start(0);
+        return Ok(Start::without_predecessor(0));
     }
+
     let mut readable = firsts.iter().enumerate().filter_map(|(index, header)| header.map(|header| (index, header)));
-    let first = readable.clone().next();
-    match (readable.rfind(|(_, header)| header.prev_last <= from), first) {
-        (Some((index, header)), _) => Ok((index, BatchRef::before(&header), header.prev_last)),
-        // No batch says that anything in this log was durable. The first write was lost, and a later one was not.
-        (None, Some(_)) if find_claim(segments, (0, FIRST_BATCH), Position::START)?.is_none() => from_start(0),
-        (None, Some((index, header))) => {
-            // If there are older segments, their first batches are damaged. Report the oldest of them. A
-            // segment that was too small for a batch stays empty and does not count.
-            let mut broken = index;
-            for older in (0..index).rev() {
-                broken = if segments[older].is_zero_at(FIRST_BATCH)? { broken } else { older };
-            }
-            if first_behind(&segments[..index], (broken, FIRST_BATCH), (Position::START, Zxid::ZERO), from)?.is_some() {
-                return from_start(broken);
-            }
-            Err(StorageError::Corrupt {
-                file: segments[broken].path().to_owned(),
-                offset: FIRST_BATCH.into(),
-                why: format!(
-                    "the log can be read only after transaction {}, but the snapshot holds only those up to {from}",
-                    header.prev_last
-                ),
-            })
-        }
-        (None, None) => from_start(0),
+    if let Some((index, header)) = readable.clone().rfind(|(_, header)| header.prev_last <= from) {
+        return Ok(Start { index, prev: BatchRef::before(&header), prev_last: header.prev_last });
     }
+    let Some((index, header)) = readable.next() else { return Ok(Start::without_predecessor(0)) };
+
+    if find_claim(segments, Location::first_batch(0), Position::START)?.is_none() {
+        // No batch says that anything in this log was durable. The first write was lost, and a later one was not.
+        return Ok(Start::without_predecessor(0));
+    }
+
+    // If there are older segments, their first batches are damaged. Report the oldest of them. A
+    // segment that was too small for a batch stays empty and does not count.
+    let mut corrupt = index;
+    for older in (0..index).rev() {
+        if !segments[older].is_zero_at(FIRST_BATCH)? {
+            corrupt = older;
+        }
+    }
+    if first_behind(&segments[..index], Location::first_batch(corrupt), Position::START, Zxid::ZERO, from)?.is_some() {
+        return Ok(Start::without_predecessor(corrupt));
+    }
+
+    Err(StorageError::Corrupt {
+        file: segments[corrupt].path().to_owned(),
+        offset: FIRST_BATCH.into(),
+        why: format!(
+            "the log can be read only after transaction {}, but the snapshot holds only those up to {from}",
+            header.prev_last
+        ),
+    })
 }

@@ -63,7 +63,9 @@ pub fn list(dir: &Path) -> Result<Vec<(u32, PathBuf)>, StorageError> {
     let mut segments = Vec::new();
     for entry in fs::read_dir(dir).map_err(StorageError::io("list", dir))? {
         let path = entry.map_err(StorageError::io("list", dir))?.path();
-        segments.extend(parse_name(&path).map(|(number, _)| (number, path)));
+        if let Some((number, _)) = parse_name(&path) {
+            segments.push((number, path));
+        }
     }
     segments.sort();
     Ok(segments)

@@ -82,19 +82,25 @@ pub(crate) fn close_as_empty(
         sync_dir(files, dir)?;
         return Ok((Some(segments.remove(at)), segments));
     }
-    let is_sound = |path: &PathBuf| {
-        let mut bytes = [0; FIRST_BATCH as usize];
-        let read = File::open(path).and_then(|mut file| file.read_exact(&mut bytes));
-        let header = read.ok().and_then(|()| SegmentHeader::decode(&bytes).ok());
-        header.is_some_and(|header| parse_name(path).is_some_and(|(number, _)| number == header.number))
-    };
-    let Some(at) = segments.iter().rposition(is_sound) else { return Ok((None, segments)) };
+
+    let Some(at) = segments.iter().rposition(|path| has_valid_header(path)) else { return Ok((None, segments)) };
     let path = segments.remove(at);
     let number = parse_name(&path).map_or(0, |(number, _)| number);
     let empty = dir.join(closed_name(number, FIRST_BATCH));
     files.rename(&path, &empty).map_err(StorageError::io("close the segment", &path))?;
     sync_dir(files, dir)?;
     Ok((Some(empty), segments))
+}
+
+/// Returns true if the file begins with an intact segment header that matches its name.
+fn has_valid_header(path: &Path) -> bool {
+    let mut bytes = [0; FIRST_BATCH as usize];
+    if File::open(path).and_then(|mut file| file.read_exact(&mut bytes)).is_err() {
+        return false;
+    }
+
+    let Ok(header) = SegmentHeader::decode(&bytes) else { return false };
+    parse_name(path).is_some_and(|(number, _)| number == header.number)
 }
 
 /// Makes what [`close_as_empty`] leaves, for a log that has no segment to close.
@@ -121,14 +127,20 @@ pub struct Reserve {
 impl Reserve {
     /// Returns true if a segment may take `wanted` of the `free` bytes. A snapshot in progress has used a part of the reserve.
     fn allows(&self, wanted: u64, free: u64) -> bool {
-        let used = || {
-            let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-            let unfinished = entries.filter(|entry| entry.path().extension().is_some_and(|end| end == "new"));
-            unfinished.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum::<u64>()
-        };
-        free.checked_sub(wanted).is_some_and(|left| {
-            left >= self.bytes || !(self.useful_from..self.bytes + wanted).contains(&(free + used()))
-        })
+        let Some(remaining) = free.checked_sub(wanted) else { return false };
+        if remaining >= self.bytes {
+            return true;
+        }
+
+        let protected = self.useful_from..self.bytes + wanted;
+        !protected.contains(&(free + self.used_bytes()))
+    }
+
+    /// The size of the snapshots that are being written.
+    fn used_bytes(&self) -> u64 {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let unfinished = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "new"));
+        unfinished.filter_map(|entry| entry.metadata().ok()).map(|metadata| metadata.len()).sum()
     }
 }
 
@@ -145,7 +157,7 @@ pub struct SegmentFactory {
     /// never takes more room than before the release.
     spares_max: usize,
     made_since_release: usize,
-    making: Option<Preparation>,
+    preparation: Option<Preparation>,
     /// An empty segment that stays until there is another one ([`close_as_empty`]).
     placeholder: Option<PathBuf>,
     chores: VecDeque<Chore>,
@@ -173,7 +185,8 @@ impl SegmentFactory {
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let mut spares: Vec<_> = entries.map(|entry| entry.path()).filter(is_spare).collect();
         // The last one is taken first. A large one needs no zeros.
-        spares.sort_by_key(|path| (fs::metadata(path).map_or(0, |data| data.len()), path.clone()));
+        spares.sort_by_key(|path| (fs::metadata(path).map_or(0, |metadata| metadata.len()), path.clone()));
+
         SegmentFactory {
             dir: dir.clone(),
             files: options.files.clone(),
@@ -183,7 +196,7 @@ impl SegmentFactory {
             spares_max: spares.len().max(SPARES_MIN),
             spares,
             made_since_release: 0,
-            making: None,
+            preparation: None,
             placeholder: None,
             chores: VecDeque::new(),
             deferred: Vec::new(),
@@ -209,19 +222,28 @@ impl SegmentFactory {
             }
             // The run that closed it may have ended before it was cut off.
             let is_closed = parse_name(path).is_some_and(|(_, end)| end.is_some());
-            self.chores.extend(is_closed.then(|| Chore::Cut(path.clone())));
+            if is_closed {
+                self.chores.push_back(Chore::Cut(path.clone()));
+            }
         }
+
         let mut unused = recovered.unused.clone();
         if recovered.used.is_empty() {
             let (empty, others) = close_as_empty(&*self.files, &self.dir, unused)?;
-            self.chores.extend(empty.clone().map(Chore::Cut));
+            if let Some(path) = &empty {
+                self.chores.push_back(Chore::Cut(path.clone()));
+            }
             self.placeholder = empty;
             unused = others;
         }
+
         for path in &unused {
             // The name goes now: a late write of a killed process could still make this a part of the chain.
-            let rest = Shrinking::delete(&*self.files, path);
-            self.chores.extend(rest.map_err(StorageError::io("delete the unused segment", path))?.map(Chore::Free));
+            let rest =
+                Shrinking::delete(&*self.files, path).map_err(StorageError::io("delete the unused segment", path))?;
+            if let Some(rest) = rest {
+                self.chores.push_back(Chore::Free(rest));
+            }
         }
         Ok(())
     }
@@ -241,11 +263,13 @@ impl SegmentFactory {
         if parse_name(path).is_none_or(|(number, _)| number != segment) {
             return Ok(());
         }
+
         let closed = self.dir.join(closed_name(segment, offset));
         if *path != closed {
             self.files.rename(path, &closed).map_err(StorageError::io("close the segment", path))?;
             *path = closed.clone();
         }
+
         // The name must be durable first: a shorter file under the old name would count as damaged.
         sync_dir(&*self.files, &self.dir)?;
         self.chores.push_back(Chore::Cut(closed));
@@ -256,6 +280,7 @@ impl SegmentFactory {
     pub fn release(&mut self, recycle: Vec<PathBuf>, delete: Vec<PathBuf>) {
         let needed = std::mem::take(&mut self.made_since_release).max(recycle.len() + delete.len());
         self.spares_max = needed.max(SPARES_MIN);
+
         self.retry_deferred();
         self.late_chores = self.chores.len();
         self.chores.extend(delete.into_iter().map(Chore::Delete));
@@ -270,7 +295,9 @@ impl SegmentFactory {
     }
 
     fn retry_deferred(&mut self) {
-        self.deferred.drain(..).rev().for_each(|chore| self.chores.push_front(chore));
+        for chore in self.deferred.drain(..).rev() {
+            self.chores.push_front(chore);
+        }
     }
 
     /// Returns true if there is something to do for [`SegmentFactory::chore`].
@@ -291,38 +318,42 @@ impl SegmentFactory {
             }
             return true;
         }
-        let surplus = || (self.spares.len() > self.spares_max).then(|| Chore::Delete(self.spares.remove(0)));
-        let Some(chore) = self.chores.pop_front().or_else(surplus) else { return false };
+
+        let chore = match self.chores.pop_front() {
+            Some(chore) => chore,
+            None if self.spares.len() > self.spares_max => Chore::Delete(self.spares.remove(0)),
+            None => return false,
+        };
         self.late_chores = self.late_chores.saturating_sub(1);
-        let removes_segment = chore.removes_segment();
-        if removes_segment && !self.deferred.is_empty() {
+
+        if chore.removes_segment() && !self.deferred.is_empty() {
             self.deferred.push(chore);
-            return true;
+        } else {
+            self.start_chore(chore);
         }
-        let (path, done) = match chore {
+        true
+    }
+
+    /// Takes the first step of a chore. The space of a large file is freed by later steps.
+    fn start_chore(&mut self, chore: Chore) {
+        if let Chore::Recycle(path) = &chore
+            && self.spares.len() < self.spares_max
+            && self.keep(path)
+        {
+            return;
+        }
+
+        let removes_segment = chore.removes_segment();
+        let (result, path) = match chore {
             Chore::Free(rest) => {
                 self.shrinking = Some(rest);
-                return true;
+                return;
             }
-            Chore::Cut(path) => {
-                // Keep whole blocks. A file system zeroes the rest of a partly kept block, and so would rewrite
-                // acknowledged data.
-                let end = parse_name(&path).and_then(|(_, end)| end).map(|end| round_up(end as usize) as u64);
-                // The offsets of a compacted segment are not those of its file.
-                let cut = end.map_or(Ok(None), |end| match SegmentFile::open(&path)?.is_compacted() {
-                    true => Ok(None),
-                    false => Shrinking::cut(&*self.files, &path, end),
-                });
-                (path, cut)
-            }
-            Chore::Recycle(path) if self.spares.len() < self.spares_max && self.keep(&path) => return true,
-            Chore::Recycle(path) | Chore::Delete(path) => {
-                let deleted = Shrinking::delete(&*self.files, &path);
-                let synced = deleted.and_then(|rest| self.files.sync_dir(&self.dir).map(|()| rest));
-                (path, synced)
-            }
+            Chore::Cut(path) => (self.truncate_closed(&path), path),
+            Chore::Recycle(path) | Chore::Delete(path) => (self.delete_durably(&path), path),
         };
-        match done {
+
+        match result {
             Ok(rest) => self.shrinking = rest,
             Err(error) if removes_segment => {
                 tracing::warn!(
@@ -333,7 +364,27 @@ impl SegmentFactory {
             }
             Err(error) => tracing::warn!("cannot free the unused space of {}: {error}", path.display()),
         }
-        true
+    }
+
+    /// Begins to free the space beyond the end of a closed segment.
+    fn truncate_closed(&self, path: &Path) -> io::Result<Option<Shrinking>> {
+        let Some((_, Some(end))) = parse_name(path) else { return Ok(None) };
+
+        // The offsets of a compacted segment are not those of its file.
+        let file = SegmentFile::open(path)?;
+        if file.is_compacted() {
+            return Ok(None);
+        }
+
+        // Keep whole blocks. A file system zeroes the rest of a partly kept block, and so would rewrite
+        // acknowledged data.
+        Shrinking::cut(&*self.files, path, round_up(end as usize) as u64)
+    }
+
+    fn delete_durably(&self, path: &Path) -> io::Result<Option<Shrinking>> {
+        let rest = Shrinking::delete(&*self.files, path)?;
+        self.files.sync_dir(&self.dir)?;
+        Ok(rest)
     }
 
     /// How long the disk is left to others after a chore that took this long.
@@ -373,18 +424,23 @@ impl SegmentFactory {
     /// run, which finds the same files. What was prepared of a segment becomes a spare.
     pub(super) fn end(&mut self, long_bytes: u64) {
         self.spares_max = usize::MAX;
-        let is_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|data| data.len() > long_bytes);
+
+        let is_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|metadata| metadata.len() > long_bytes);
         let mut has_skipped = false;
         self.chores.retain(|chore| {
             let is_skipped =
                 matches!(chore, Chore::Delete(path) if is_long(path)) || has_skipped && chore.removes_segment();
-            has_skipped |= is_skipped && !mutation::is_on(Mutation::ShutdownLeavesALogGap);
+            if is_skipped && !mutation::is_on(Mutation::ShutdownLeavesALogGap) {
+                has_skipped = true;
+            }
             !is_skipped
         });
         self.finish_chores();
-        if let Some(Preparation { unnamed, file, written, .. }) = self.making.take() {
+
+        if let Some(Preparation { unnamed, file, written, .. }) = self.preparation.take() {
             // What is reserved behind that was never written.
-            if written == 0 || self.files.set_len(file.file(), written).is_err() || !self.keep(&unnamed) {
+            let is_kept = written > 0 && self.files.set_len(file.file(), written).is_ok() && self.keep(&unnamed);
+            if !is_kept {
                 let _ = self.remove(&unnamed);
             }
         }
@@ -393,7 +449,9 @@ impl SegmentFactory {
     /// Deletes all spares. Returns false if there were none.
     fn drop_spares(&mut self) -> bool {
         let spares = std::mem::take(&mut self.spares);
-        spares.iter().for_each(|spare| drop(self.remove(spare)));
+        for spare in &spares {
+            let _ = self.remove(spare);
+        }
         !spares.is_empty()
     }
 
@@ -407,19 +465,23 @@ impl SegmentFactory {
     /// also spares and damaged segments that were kept, and tries again. If the disk is still full, a first segment is
     /// made smaller.
     pub(super) fn begin(&mut self, number: u32, size: u64) -> Result<(), StorageError> {
-        assert!(self.making.is_none(), "one segment is ordered at a time");
+        assert!(self.preparation.is_none(), "one segment is ordered at a time");
+
         let mut begun = self.prepare(number, size);
-        if begun.is_err() && self.make_room() {
+        if begun.is_err() && self.reclaim_space() {
             begun = self.prepare(number, size);
         }
+
         let is_full = matches!(begun, Err(StorageError::Full { .. }));
         if is_full && self.may_be_small && size > SMALL_MIN {
-            return self.begin(number, round_up((size / 2).max(SMALL_MIN) as usize) as u64);
+            let smaller = (size / 2).max(SMALL_MIN);
+            return self.begin(number, round_up(smaller as usize) as u64);
         }
+
         if begun.is_err() {
             let _ = self.remove(&self.unnamed(number));
         }
-        self.making = Some(begun?);
+        self.preparation = Some(begun?);
         self.may_be_small = false;
         Ok(())
     }
@@ -427,7 +489,7 @@ impl SegmentFactory {
     /// Continues with the segment that was begun, as far as it is due when the log has used `used` of the one in use.
     /// Returns it when it is complete.
     pub(super) fn advance(&mut self, used: Share) -> Option<Result<Segment, StorageError>> {
-        self.fill(|making, files| making.advance(files, used))
+        self.fill(|preparation, files| preparation.advance(files, used))
     }
 
     /// Like [`SegmentFactory::advance`], for a preparation that is slower than the log.
@@ -438,11 +500,11 @@ impl SegmentFactory {
     /// Ends the segment that was begun as soon as it has `size` bytes, because the log waits for it.
     pub(super) fn end_early(&mut self, size: u64) -> Option<Result<Segment, StorageError>> {
         let size = size.max(SHORT_BYTES);
-        self.fill(|making, files| {
-            while making.written < size.min(making.header.size) {
-                making.catch_up(files)?;
+        self.fill(|preparation, files| {
+            while preparation.written < size.min(preparation.header.size) {
+                preparation.catch_up(files)?;
             }
-            making.end_early(files)?;
+            preparation.end_early(files)?;
             Ok(true)
         })
     }
@@ -451,42 +513,46 @@ impl SegmentFactory {
         &mut self,
         fill: impl FnOnce(&mut Preparation, &dyn Files) -> io::Result<bool>,
     ) -> Option<Result<Segment, StorageError>> {
-        let mut making = self.making.take()?;
-        let path = self.dir.join(file_name(making.header.number));
-        let made = match fill(&mut making, &*self.files) {
+        let mut preparation = self.preparation.take()?;
+        let path = self.dir.join(file_name(preparation.header.number));
+        let made = match fill(&mut preparation, &*self.files) {
             Ok(false) => {
-                self.making = Some(making);
+                self.preparation = Some(preparation);
                 return None;
             }
-            Ok(true) => self.complete(&mut making, &path),
-            Err(error) => Err(StorageError::io("write the segment", &making.unnamed)(error)),
+            Ok(true) => self.complete(&mut preparation, &path),
+            Err(error) => Err(StorageError::io("write the segment", &preparation.unnamed)(error)),
         };
+
         if made.is_err() {
             // The file may already have its final name, which recovery would read.
-            let _ = self.remove(&making.unnamed);
+            let _ = self.remove(&preparation.unnamed);
             let _ = self.remove(&path);
         } else {
             self.made_since_release += 1;
-            self.chores.extend(self.placeholder.take().map(Chore::Delete));
+            if let Some(placeholder) = self.placeholder.take() {
+                self.chores.push_back(Chore::Delete(placeholder));
+            }
         }
         Some(made)
     }
 
-    fn complete(&self, making: &mut Preparation, path: &Path) -> Result<Segment, StorageError> {
-        making.complete(&*self.files).map_err(StorageError::io("write the segment", &making.unnamed))?;
-        self.files.rename(&making.unnamed, path).map_err(StorageError::io("rename the segment to", path))?;
+    fn complete(&self, preparation: &mut Preparation, path: &Path) -> Result<Segment, StorageError> {
+        preparation.complete(&*self.files).map_err(StorageError::io("write the segment", &preparation.unnamed))?;
+        self.files.rename(&preparation.unnamed, path).map_err(StorageError::io("rename the segment to", path))?;
         sync_dir(&*self.files, &self.dir)?;
         let file = self.files.open(path, Some(&self.mode)).map_err(StorageError::io("open the segment", path))?;
-        Ok(Segment { header: making.header, path: path.to_owned(), file: Arc::new(file) })
+        Ok(Segment { header: preparation.header, path: path.to_owned(), file: Arc::new(file) })
     }
 
     /// Frees everything that is not needed. Returns false if there was nothing.
-    fn make_room(&mut self) -> bool {
+    fn reclaim_space(&mut self) -> bool {
         self.retry_deferred();
         let had_chores = self.has_chores();
         self.finish_chores();
         let had_spares = self.drop_spares();
-        damaged_files::make_room(&*self.files, &self.dir) || had_chores || had_spares
+        let had_corrupt_files = damaged_files::make_room(&*self.files, &self.dir);
+        had_corrupt_files || had_chores || had_spares
     }
 
     /// The name of a segment until it is complete.
@@ -508,11 +574,13 @@ impl SegmentFactory {
         let spare = self.take_spare(unnamed);
         let len = spare.as_ref().map_or(0, |(_, len)| *len);
         let size = size.max(len.min(self.size));
+
         // Without enough room, write nothing: filling the disk again and again would take the last space from other
         // programs.
         if size > len && !self.reserve.allows(size - len, self.files.room(&self.dir)?) {
             return Err(io::ErrorKind::StorageFull.into());
         }
+
         let file = match spare {
             Some((file, _)) => file,
             None => BulkFile::create(&*self.files, unnamed)?,
@@ -528,17 +596,18 @@ impl SegmentFactory {
     /// Takes a spare and gives it the name `unnamed`. Returns `None` if none can be used; nothing is lost then.
     fn take_spare(&mut self, unnamed: &Path) -> Option<(BulkFile, u64)> {
         while let Some(spare) = self.spares.pop() {
-            let Ok(data) = fs::metadata(&spare) else { continue };
+            let Ok(metadata) = fs::metadata(&spare) else { continue };
+
             // A spare with a second name is part of a copy that was made with hard links. Writing to it would
             // change the copy. One that is, or should be, copied on write saves nothing.
             let is_overwritten = |file: File| !in_place::copies(&file) && !in_place::needs_checksums(&file);
-            let is_usable = data.nlink() == 1 && File::open(&spare).is_ok_and(is_overwritten);
+            let is_usable = metadata.nlink() == 1 && File::open(&spare).is_ok_and(is_overwritten);
             if is_usable
                 && self.files.rename(&spare, unnamed).is_ok()
                 && let Ok(file) = BulkFile::open(&*self.files, unnamed)
             {
                 // Only whole blocks can be continued with direct writes.
-                return Some((file, data.len() - data.len() % u64::from(FIRST_BATCH)));
+                return Some((file, metadata.len() - metadata.len() % u64::from(FIRST_BATCH)));
             }
             let _ = self.remove(&spare);
         }
