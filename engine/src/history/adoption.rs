@@ -40,24 +40,30 @@ pub fn staging_dir(snapshots: &Path) -> PathBuf {
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
     // The next start would complete an adoption that an error has interrupted, and delete everything that was logged since.
     finish(&*options.files, &options.dir, log)?;
+
     // `finish` must not need room on a full disk, and here it has no segment to delete.
     if segment::list(log)?.is_empty() {
         make_empty(&*options.files, log)?;
     }
-    let room = staging_dir(&options.dir);
-    make_dir(&*options.files, &room)?;
+
+    let staging = staging_dir(&options.dir);
+    make_dir(&*options.files, &staging)?;
     // No clients are served meanwhile, so no rate limit is needed.
-    let waiting = SnapshotOptions { dir: room, rate_limit: 0, ..options.clone() };
-    take(&waiting, tree, wall_ms, &AtomicBool::new(false))?.expect("a tree that has just arrived is not tentative");
+    let staged = SnapshotOptions { dir: staging, rate_limit: 0, ..options.clone() };
+    take(&staged, tree, wall_ms, &AtomicBool::new(false))?.expect("a tree that has just arrived is not tentative");
+
     finish(&*options.files, &options.dir, log).map(drop)
 }
 
 /// Makes one of the existing snapshots, the one of `zxid`, the whole history, like [`adopt`].
 pub(crate) fn keep_only(files: &dyn Files, snapshots: &Path, log: &Path, zxid: Zxid) -> Result<(), StorageError> {
-    let room = staging_dir(snapshots);
-    make_dir(files, &room)?;
-    let (kept, waiting) = (snapshots.join(snapshot::file_name(zxid)), room.join(snapshot::file_name(zxid)));
-    files.link(&kept, &waiting).map_err(StorageError::io("link the snapshot to", &waiting))?;
+    let staging = staging_dir(snapshots);
+    make_dir(files, &staging)?;
+
+    let kept = snapshots.join(snapshot::file_name(zxid));
+    let staged = staging.join(snapshot::file_name(zxid));
+    files.link(&kept, &staged).map_err(StorageError::io("link the snapshot to", &staged))?;
+
     finish(files, snapshots, log).map(drop)
 }
 
@@ -65,7 +71,10 @@ pub(crate) fn keep_only(files: &dyn Files, snapshots: &Path, log: &Path, zxid: Z
 /// directory that cannot be listed may hold one.
 pub fn is_unfinished(snapshots: &Path) -> bool {
     let staging = staging_dir(snapshots);
-    snapshot::list(&staging).map_or_else(|_| staging.exists(), |adopted| !adopted.is_empty())
+    match snapshot::list(&staging) {
+        Ok(adopted) => !adopted.is_empty(),
+        Err(_) => staging.exists(),
+    }
 }
 
 /// Completes an adoption that a crash interrupted. Call it before a restore. Returns the zxid of the adopted
@@ -74,29 +83,51 @@ pub fn is_unfinished(snapshots: &Path) -> bool {
 /// # Errors
 /// [`StorageError::Io`].
 pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<Zxid>, StorageError> {
-    let room = staging_dir(snapshots);
-    if !room.try_exists().map_err(StorageError::io("inspect", &room))? {
+    let staging = staging_dir(snapshots);
+    if !staging.try_exists().map_err(StorageError::io("inspect", &staging))? {
         return Ok(None);
     }
-    for entry in fs::read_dir(&room).map_err(StorageError::io("list", &room))? {
-        let path = entry.map_err(StorageError::io("list", &room))?.path();
+
+    for entry in fs::read_dir(&staging).map_err(StorageError::io("list", &staging))? {
+        let path = entry.map_err(StorageError::io("list", &staging))?.path();
         if path.extension().is_some_and(|extension| extension == "new") {
             files.remove(&path).map_err(StorageError::io("delete", &path))?;
         }
     }
-    let Some((zxid, adopted)) = snapshot::list(&room)?.into_iter().next() else {
+
+    let Some((zxid, adopted)) = snapshot::list(&staging)?.into_iter().next() else {
         // The previous process may have been killed between the final rename and its syncs. If a power loss undid that rename,
         // the next start would complete the adoption again, and delete everything that was logged since.
         sync_dir(files, snapshots)?;
-        return sync_dir(files, &room).map(|()| None);
+        sync_dir(files, &staging)?;
+        return Ok(None);
     };
     // The previous process may have been killed before it synced the adopted snapshot's name, and the old history is about to go.
-    sync_dir(files, &room)?;
+    sync_dir(files, &staging)?;
+
+    clear_log(files, log)?;
+    for (_, path) in snapshot::list(snapshots)? {
+        removal::remove(files, &path).map_err(StorageError::io("delete the snapshot", &path))?;
+    }
+    // The deletions must be durable before the rename. A snapshot with a higher zxid that reappears after a
+    // power loss would be taken for the newest history.
+    sync_dir(files, snapshots)?;
+
+    let destination = snapshots.join(snapshot::file_name(zxid));
+    files.rename(&adopted, &destination).map_err(StorageError::io("rename the snapshot to", &destination))?;
+    sync_dir(files, snapshots)?;
+    sync_dir(files, &staging)?;
+    Ok(Some(zxid))
+}
+
+/// Durably replaces the log with one empty segment.
+fn clear_log(files: &dyn Files, log: &Path) -> Result<(), StorageError> {
     let segments = segment::list(log)?.into_iter().map(|(_, path)| path).collect();
     let (empty, others) = close_as_empty(files, log, segments)?;
     for path in others.iter().rev() {
         removal::remove(files, path).map_err(StorageError::io("delete the segment", path))?;
     }
+
     match empty {
         Some(path) => {
             removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("truncate the segment", &path))?
@@ -104,16 +135,5 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
         // All of them were damaged. Beside a snapshot, a log without segments counts as missing, which costs the vote.
         None => make_empty(files, log)?,
     }
-    sync_dir(files, log)?;
-    for (_, path) in snapshot::list(snapshots)? {
-        removal::remove(files, &path).map_err(StorageError::io("delete the snapshot", &path))?;
-    }
-    // The deletions must be durable before the rename. A snapshot with a higher zxid that reappears after a
-    // power loss would be taken for the newest history.
-    sync_dir(files, snapshots)?;
-    let destination = snapshots.join(snapshot::file_name(zxid));
-    files.rename(&adopted, &destination).map_err(StorageError::io("rename the snapshot to", &destination))?;
-    sync_dir(files, snapshots)?;
-    sync_dir(files, &room)?;
-    Ok(Some(zxid))
+    sync_dir(files, log)
 }

@@ -152,20 +152,28 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
             Probe::SnapshotInstallResumed.hit();
         }
         Step::KeepCorruptFile(corruption) => scrub::keep(&**files, corruption),
-        Step::KeepCopy if quarantine::has_copy(layout)? => tracing::error!("{step}"),
-        Step::KeepCopy => match quarantine::copy(&**files, layout) {
-            Ok(log) => {
-                tracing::error!("{step}. A copy of the log and the snapshots is quarantined as {}", log.display())
-            }
-            // A full disk must not prevent the start.
-            Err(error) => tracing::error!("{step}; {error}"),
-        },
+        Step::KeepCopy => keep_copy(&**files, layout, step)?,
         Step::Quarantine(corruption) => {
             Probe::CorruptHistorySetAside.hit();
             let log = quarantine::damaged(files, layout, corruption.clone().into())?;
             tracing::error!("{step}. The log is quarantined as {}; read it with `corral-tool log`", log.display());
         }
         Step::ForgetMark => HighWaterMark::forget(&**files, &layout.data_dir)?,
+    }
+    Ok(())
+}
+
+/// Quarantines a copy of the history unless there is one, and logs `step`.
+fn keep_copy(files: &dyn Files, layout: &DataLayout, step: &Step) -> Result<(), StorageError> {
+    if quarantine::has_copy(layout)? {
+        tracing::error!("{step}");
+        return Ok(());
+    }
+
+    match quarantine::copy(files, layout) {
+        Ok(log) => tracing::error!("{step}. A copy of the log and the snapshots is quarantined as {}", log.display()),
+        // A full disk must not prevent the start.
+        Err(error) => tracing::error!("{step}; {error}"),
     }
     Ok(())
 }
@@ -205,17 +213,17 @@ fn make_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
 /// [`StorageError::Refused`].
 pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     let probe = dir.join(".corral-write-probe");
-    match files.create(&probe, false).and_then(|_| files.remove(&probe)) {
-        Err(error) if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-            let hint = match error.kind() {
-                io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths",
-                _ => "",
-            };
-            let why = format!("cannot write to the directory: {error}{hint}");
-            Err(StorageError::Refused { path: dir.to_owned(), why })
-        }
-        _ => Ok(()),
+    let Err(error) = files.create(&probe, false).and_then(|_| files.remove(&probe)) else { return Ok(()) };
+    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        return Ok(());
     }
+
+    let hint = match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths",
+        _ => "",
+    };
+    let why = format!("cannot write to the directory: {error}{hint}");
+    Err(StorageError::Refused { path: dir.to_owned(), why })
 }
 
 /// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing depends on
@@ -229,6 +237,7 @@ fn remove_unfinished(files: &dyn Files, dir: &Path) -> Result<Vec<PathBuf>, Stor
         if path.extension().is_none_or(|extension| extension != "new") {
             continue;
         }
+
         if fs::metadata(&path).map_err(io)?.len() > removal::PIECE {
             let renamed = path.with_extension("old.new");
             files.rename(&path, &renamed).map_err(io)?;

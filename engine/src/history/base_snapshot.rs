@@ -211,10 +211,11 @@ impl Selection {
 
     /// Attributes a failed replay to the snapshots if all of them are corrupt, because a purged log cannot replace them.
     fn attribute(&self, error: StorageError) -> StorageError {
-        let (None, Some(newest), StorageError::Corrupt { file, why, .. }) = (&self.base, self.corrupt.first(), &error)
-        else {
+        if self.base.is_some() {
             return error;
-        };
+        }
+        let Some(newest) = self.corrupt.first() else { return error };
+        let StorageError::Corrupt { file, why, .. } = &error else { return error };
 
         let which = match self.corrupt.len() {
             1 => "the only snapshot".to_owned(),

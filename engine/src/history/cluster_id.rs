@@ -62,7 +62,10 @@ impl Origin {
     /// # Errors
     /// [`StorageError::Corrupt`] and [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Origin, StorageError> {
-        MetadataFile::read(dir, FILE)?.map_or(Ok(Origin::default()), |file| Origin::parse(&file))
+        match MetadataFile::read(dir, FILE)? {
+            Some(file) => Origin::parse(&file),
+            None => Ok(Origin::default()),
+        }
     }
 
     /// Durably records this as the origin of the backup in `dir`.

@@ -40,8 +40,12 @@ pub fn compact(files: &dyn Files, path: &Path, series: &mut Series) -> Result<u6
         // The next start deletes what is left.
         let _ = files.remove(&unnamed);
     }
+
     match compacted {
-        Ok(Some(saved)) => sync_dir(files, path.parent().unwrap_or(path)).map(|()| saved),
+        Ok(Some(saved)) => {
+            sync_dir(files, path.parent().unwrap_or(path))?;
+            Ok(saved)
+        }
         Ok(None) => Ok(0),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
         Err(error) => Err(StorageError::io("compact", path)(error)),
@@ -59,6 +63,7 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
     if marker.exists() {
         return Ok(None);
     }
+
     // A closed segment may not have been truncated to the end in its name yet.
     let end = parse_name(path).and_then(|(_, end)| end).unwrap_or(u32::MAX);
     let header = Header { len: end.min(before.len() as u32) };
@@ -70,9 +75,12 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
         let _ = files.create(&marker, false);
         return Ok(None);
     }
-    if read_back(ColdFile::open(unnamed, series)?)? != (header.len.into(), checksum) {
+
+    let (read_len, read_checksum) = read_back(ColdFile::open(unnamed, series)?)?;
+    if read_len != u64::from(header.len) || read_checksum != checksum {
         return Err(io::Error::other("the compacted file reads back differently from what was written"));
     }
+
     // Another program may have moved the segment away, or mounted a disk over it.
     let named = fs::metadata(path)?;
     if (named.dev(), named.ino()) != (before.dev(), before.ino()) {
@@ -86,7 +94,8 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
 fn marker(path: &Path, segment: &SegmentFile) -> io::Result<PathBuf> {
     let mut header = [0; FIRST_BATCH as usize];
     let len = segment.file().read_at(&mut header, 0)?;
-    let (number, salt) = (parse_name(path).unwrap_or_default().0, SegmentHeader::salt_as_it_is(&header[..len]));
+    let (number, _) = parse_name(path).unwrap_or_default();
+    let salt = SegmentHeader::salt_as_it_is(&header[..len]);
     Ok(path.with_file_name(INCOMPRESSIBLE).join(format!("{number:010}-{salt:016x}")))
 }
 
@@ -102,37 +111,51 @@ fn write(
     let mut compressor = Compressor::default();
     let mut yielder = Yielder::default();
 
-    let (mut head, mut bytes) = (header.encode().to_vec(), Vec::new());
-    let (mut at, mut synced, mut checksum) = (header.first_chunk(), 0, 0);
+    let mut head = header.encode().to_vec();
+    let mut bytes = Vec::new();
+    let mut at = header.first_chunk();
+    let mut synced = 0;
+    let mut checksum = 0;
     for chunk in 0..header.chunks() {
         bytes.resize(header.chunk_len(chunk), 0);
         segment.read_exact(&mut bytes)?;
         checksum = crc32c::crc32c_append(checksum, &bytes);
+
         let packed = compressor.compress(&bytes, &mut yielder)?;
         files.write(&file, &packed, at.into())?;
         head.extend(at.to_be_bytes());
         at += packed.len() as u32;
+
         if at - synced >= SYNC_BYTES {
             files.sync(&file)?;
             synced = at;
         }
     }
+
     head.extend(at.to_be_bytes());
     files.write(&file, &head, 0)?;
+
     // Operators find old segments by their age.
-    let _ = original.modified().and_then(|modified| file.set_modified(modified));
+    if let Ok(modified) = original.modified() {
+        let _ = file.set_modified(modified);
+    }
     files.sync(&file)?;
     Ok((at, checksum))
 }
 
 /// The size and the checksum of the segment in a file.
 fn read_back(file: impl Read) -> io::Result<(u64, u32)> {
-    let (mut segment, mut bytes) = (SegmentStream::new(file)?, vec![0; CHUNK]);
-    let (mut len, mut checksum) = (0, 0);
+    let mut segment = SegmentStream::new(file)?;
+    let mut bytes = vec![0; CHUNK];
+    let mut len = 0;
+    let mut checksum = 0;
+
     loop {
-        match segment.read(&mut bytes)? {
-            0 => return Ok((len, checksum)),
-            read => (len, checksum) = (len + read as u64, crc32c::crc32c_append(checksum, &bytes[..read])),
+        let read = segment.read(&mut bytes)?;
+        if read == 0 {
+            return Ok((len, checksum));
         }
+        len += read as u64;
+        checksum = crc32c::crc32c_append(checksum, &bytes[..read]);
     }
 }

@@ -67,7 +67,7 @@ pub struct StoredEpochs {
     own: Option<Record>,
     copy: Option<Record>,
     /// The file is damaged. Then `own` has what the copy has.
-    damage: Option<Corruption>,
+    corruption: Option<Corruption>,
 }
 
 /// What a member has promised.
@@ -114,46 +114,52 @@ impl Epochs {
         copy_dir: &Path,
         last: Zxid,
     ) -> Result<Epochs, StorageError> {
-        let both = StoredEpochs::read(dir, copy_dir)?;
-        both.check_log(last)?;
+        let stored = StoredEpochs::read(dir, copy_dir)?;
+        stored.check_log(last)?;
 
         let first = if last > Zxid::ZERO { last.epoch().max(FIRST_AS_MEMBER) } else { 0 };
-        let mut record = both.newest().unwrap_or_else(|| Record {
+        let mut record = stored.newest().unwrap_or_else(|| Record {
             accepted: first,
             current: first,
             origin: from_backup::origin(dir),
             ..Record::default()
         });
         // Only the copy is left, and no transactions: the data directory was emptied.
-        record.is_lost |= both.own.is_none() && last == Zxid::ZERO && record.current > 0;
+        if stored.own.is_none() && last == Zxid::ZERO && record.current > 0 {
+            record.is_lost = true;
+        }
 
-        if both.own.is_some() {
+        if stored.own.is_some() {
             // The process that made the promise may have ended before it was durable. From now on others may rely on it.
             sync_dir(&*files, dir)?;
         }
-        let epochs = Epochs { files, dir: OpenedDir::new(dir)?, copy_dir: both.copy_dir.clone(), record };
-        match both {
-            StoredEpochs { damage: None, own, copy, .. } if own.as_ref() == Some(&epochs.record) => {
-                if copy != own {
-                    epochs.store_copy();
-                }
-            }
-            StoredEpochs { damage, own, .. } => {
-                if let Some(damage) = damage {
-                    tracing::warn!("{damage}; restoring it from its copy in the log directory");
-                } else if own.is_some() {
-                    tracing::warn!(
-                        "{}: this file is older than its copy in the log directory; using the copy",
-                        epochs.path().display()
-                    );
-                }
-                epochs.store()?;
-            }
-        }
+
+        let epochs = Epochs { files, dir: OpenedDir::new(dir)?, copy_dir: stored.copy_dir.clone(), record };
+        epochs.repair(&stored)?;
         for dir in epochs.dirs() {
             MetadataFile::keep_spare(&*epochs.files, dir, FILE, &epochs.record.lines());
         }
         Ok(epochs)
+    }
+
+    /// Rewrites the file or its copy if it was missing, outdated or corrupt.
+    fn repair(&self, stored: &StoredEpochs) -> Result<(), StorageError> {
+        if stored.corruption.is_none() && stored.own.as_ref() == Some(&self.record) {
+            if stored.copy != stored.own {
+                self.store_copy();
+            }
+            return Ok(());
+        }
+
+        if let Some(corruption) = &stored.corruption {
+            tracing::warn!("{corruption}; restoring it from its copy in the log directory");
+        } else if stored.own.is_some() {
+            tracing::warn!(
+                "{}: this file is older than its copy in the log directory; using the copy",
+                self.path().display()
+            );
+        }
+        self.store()
     }
 
     /// Returns true if `dir` has an epochs file.
@@ -330,9 +336,14 @@ impl Epochs {
         if record == self.record {
             return Ok(());
         }
+
         let next = Record { change: self.record.change + 1, ..record };
         let before = std::mem::replace(&mut self.record, next);
-        self.store().inspect_err(|_| self.record = before)
+        if let Err(error) = self.store() {
+            self.record = before;
+            return Err(error);
+        }
+        Ok(())
     }
 
     fn store(&self) -> Result<(), StorageError> {
@@ -363,11 +374,11 @@ impl StoredEpochs {
             None => None,
         };
 
-        let (own, damage) = match Corruption::catch(read(dir))? {
+        let (own, corruption) = match Corruption::catch(read(dir))? {
             Err(corruption) if copy.is_some() => (copy.clone(), Some(corruption)),
             own => (own?, None),
         };
-        Ok(StoredEpochs { dir: dir.to_owned(), copy_dir, own, copy, damage })
+        Ok(StoredEpochs { dir: dir.to_owned(), copy_dir, own, copy, corruption })
     }
 
     /// What the member has promised. `None` if `dataDir` has no epochs file.
@@ -439,18 +450,19 @@ impl StoredEpochs {
 
 /// Reads the file in `dir`. Returns `None` if it does not exist.
 fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
-    let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
-    let accepted = note.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
+    let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
+    let accepted = file.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
+
     Ok(Some(Record {
         accepted,
-        current: note.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
-        is_lost: note.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
-        is_incomplete: note.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
-        member: note.optional("member", |id| id.parse().ok().map(ServerId))?,
-        credentials: note.optional("credentials", |text| Some(text.to_owned()))?,
-        origin: Origin::parse(&note)?,
-        standalone_from: note.optional("standalone", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?,
-        change: note.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
+        current: file.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
+        is_lost: file.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
+        is_incomplete: file.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
+        member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
+        credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
+        origin: Origin::parse(&file)?,
+        standalone_from: file.optional("standalone", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?,
+        change: file.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }
 

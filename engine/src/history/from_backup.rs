@@ -40,8 +40,8 @@ pub(super) fn origin(data_dir: &Path) -> Origin {
 
 /// Reads the marker in `data_dir`. `None` if there is none.
 pub fn read(data_dir: &Path) -> Option<Zxid> {
-    let note = MetadataFile::read(data_dir, FILE).ok()??;
-    note.required("last", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()
+    let marker = MetadataFile::read(data_dir, FILE).ok()??;
+    marker.required("last", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()
 }
 
 /// Deletes the marker in `data_dir`, if there is one.

@@ -40,19 +40,20 @@ impl HighWaterMark {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Option<HighWaterMark>, StorageError> {
-        let read = || {
-            let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
-            let history = note.required("history", Identity::parse)?;
-            let logged = note.required("logged", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?;
-            Ok(Some(HighWaterMark { history, logged }))
-        };
-        match read() {
+        match HighWaterMark::read_strictly(dir) {
             Err(error @ StorageError::Corrupt { .. }) => {
                 tracing::warn!("{error}. This file is only advisory and is ignored");
                 Ok(None)
             }
-            known => known,
+            result => result,
         }
+    }
+
+    fn read_strictly(dir: &Path) -> Result<Option<HighWaterMark>, StorageError> {
+        let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
+        let history = file.required("history", Identity::parse)?;
+        let logged = file.required("logged", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))?;
+        Ok(Some(HighWaterMark { history, logged }))
     }
 
     /// Returns true if the mark in `dir` records that the segments' directory had the identity `history`.
@@ -73,7 +74,8 @@ impl HighWaterMark {
     pub(super) fn commit_point(dir: &Path, history: Identity) -> Option<Zxid> {
         let file = MetadataFile::read(dir, FILE).ok()??;
         let committed = file.required("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()?;
-        (file.required("history", Identity::parse).ok()? == history).then_some(committed)
+        let owner = file.required("history", Identity::parse).ok()?;
+        (owner == history).then_some(committed)
     }
 
     /// Like [`HighWaterMark::write`], and records how much of the log is `committed`.

@@ -36,8 +36,8 @@ impl Identity {
     /// # Errors
     /// [`StorageError::Corrupt`] when the file or its checksum is wrong; [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Option<Identity>, StorageError> {
-        let Some(note) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
-        note.required("history", Identity::parse).map(Some)
+        let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
+        file.required("history", Identity::parse).map(Some)
     }
 
     pub(crate) fn parse(digits: &str) -> Option<Identity> {
@@ -58,7 +58,10 @@ impl Identity {
     /// [`StorageError::Io`]; `data_dir` may then have no number.
     pub fn write_all(self, files: &dyn Files, data_dir: &Path, log_dirs: &[&Path]) -> Result<(), StorageError> {
         remove_durably(files, data_dir, FILE)?;
-        log_dirs.iter().chain([&data_dir]).try_for_each(|dir| self.write(files, dir))
+        for dir in log_dirs {
+            self.write(files, dir)?;
+        }
+        self.write(files, data_dir)
     }
 }
 

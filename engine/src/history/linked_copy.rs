@@ -35,38 +35,55 @@ pub(super) fn list(dir: &Path, why: &str) -> Vec<(u32, PathBuf)> {
 /// Links `paths`, which are files in `dir`, into a new directory `name`, and returns that. It is beside `dir`, or inside
 /// it if `dir` is on another file system than its parent.
 pub(super) fn create(files: &dyn Files, dir: &Path, paths: &[PathBuf], name: &str) -> Result<PathBuf, StorageError> {
-    let fill = |to: PathBuf| {
-        make_dir(files, &to)?;
-        let linked = paths.iter().try_for_each(|path| link(files, path, &to).map_err(StorageError::io("keep", path)));
-        linked.and_then(|()| sync_dir(files, &to)).inspect_err(|_| _ = remove(files, &to))?;
-        Ok(to)
-    };
-
-    match fill(dir.with_file_name(name)) {
-        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => fill(dir.join(name)),
-        filled => filled,
+    match create_at(files, paths, dir.with_file_name(name)) {
+        Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {
+            create_at(files, paths, dir.join(name))
+        }
+        result => result,
     }
+}
+
+fn create_at(files: &dyn Files, paths: &[PathBuf], copy: PathBuf) -> Result<PathBuf, StorageError> {
+    make_dir(files, &copy)?;
+    if let Err(error) = link_all(files, paths, &copy) {
+        let _ = remove(files, &copy);
+        return Err(error);
+    }
+    Ok(copy)
+}
+
+fn link_all(files: &dyn Files, paths: &[PathBuf], dir: &Path) -> Result<(), StorageError> {
+    for path in paths {
+        link(files, path, dir).map_err(StorageError::io("keep", path))?;
+    }
+    sync_dir(files, dir)
 }
 
 /// Links a file into `dir` if it exists, or copies it on a file system without hard links.
 fn link(files: &dyn Files, path: &Path, dir: &Path) -> io::Result<()> {
     let to = dir.join(path.file_name().unwrap_or_default());
-    files.link(path, &to).or_else(|error| match error.kind() {
+    let Err(error) = files.link(path, &to) else { return Ok(()) };
+
+    match error.kind() {
         ErrorKind::NotFound => Ok(()),
         ErrorKind::PermissionDenied | ErrorKind::Unsupported => {
-            fs::copy(path, &to).and_then(|_| files.sync(&File::open(&to)?))
+            fs::copy(path, &to)?;
+            files.sync(&File::open(&to)?)
         }
         _ => Err(error),
-    })
+    }
 }
 
 /// Deletes a copy.
 pub(super) fn remove(files: &dyn Files, copy: &Path) -> io::Result<()> {
     let mut paths = fs::read_dir(copy)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.sort();
+
     for path in paths {
         // An incremental deletion begins with a rename, which can fail on a full disk.
-        removal::remove(files, &path).or_else(|_| files.remove(&path))?;
+        if removal::remove(files, &path).is_err() {
+            files.remove(&path)?;
+        }
     }
     files.remove_dir(copy)
 }

@@ -41,12 +41,12 @@ pub fn read(data_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(StorageError::io("read", &path)(error)),
     };
-    let location =
-        bytes.strip_prefix(LOG).and_then(|rest| rest.strip_suffix(b"\n")).filter(|location| !location.is_empty());
-    Ok(location.map(|location| match location {
-        b"." => data_dir.to_owned(),
-        elsewhere => data_dir.join(OsStr::from_bytes(elsewhere)),
-    }))
+
+    match bytes.strip_prefix(LOG).and_then(|rest| rest.strip_suffix(b"\n")) {
+        None | Some(b"") => Ok(None),
+        Some(b".") => Ok(Some(data_dir.to_owned())),
+        Some(location) => Ok(Some(data_dir.join(OsStr::from_bytes(location)))),
+    }
 }
 
 #[cfg(test)]

@@ -68,16 +68,33 @@ struct Space {
     log: u64,
 }
 
-/// The free space after a purge, less what is needed: for the snapshots, and for the log.
-fn balance(free: Space, freed: Space, needed: Space, is_shared: bool) -> [i128; 2] {
+/// The free space after a purge, less what is needed. A shared volume counts as that of the log.
+#[derive(Clone, Copy, Debug)]
+struct Balance {
+    snapshots: i128,
+    log: i128,
+}
+
+impl Balance {
+    /// The bytes that are missing on both volumes together.
+    fn deficit(self) -> i128 {
+        -(self.snapshots.min(0) + self.log.min(0))
+    }
+}
+
+fn balance(free: Space, freed: Space, needed: Space, is_shared: bool) -> Balance {
     let snapshots = i128::from(freed.snapshots) - i128::from(needed.snapshots);
     let log = i128::from(free.log) + i128::from(freed.log) - i128::from(needed.log);
-    if is_shared { [0, log + snapshots] } else { [i128::from(free.snapshots) + snapshots, log] }
+    if is_shared {
+        Balance { snapshots: 0, log: log + snapshots }
+    } else {
+        Balance { snapshots: i128::from(free.snapshots) + snapshots, log }
+    }
 }
 
 /// The largest number of snapshots, up to `most`, with which the least space is missing.
-fn affordable(most: usize, balance: impl Fn(usize) -> [i128; 2]) -> usize {
-    (1..=most).max_by_key(|keep| balance(*keep).iter().map(|bytes| bytes.min(&0)).sum::<i128>()).unwrap_or(most)
+fn affordable(most: usize, balance: impl Fn(usize) -> Balance) -> usize {
+    (1..=most).rev().min_by_key(|keep| balance(*keep).deficit()).unwrap_or(most)
 }
 
 /// Deletes the snapshots in `options.dir` that are not retained, and the [`superseded`] histories that have expired.
@@ -85,13 +102,16 @@ fn affordable(most: usize, balance: impl Fn(usize) -> [i128; 2]) -> usize {
 /// # Errors
 /// [`StorageError::Corrupt`] for the newest snapshot; nothing was deleted then. [`StorageError::Io`].
 pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, StorageError> {
-    let room = |dir: &Path| options.files.room(dir).map_err(StorageError::io("read the free space of", dir));
     let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
-    let (is_shared, spare) = (device(&options.dir) == device(&order.log_dir), spare_bytes(order));
-    let free = Space { snapshots: room(&options.dir)?, log: room(&order.log_dir)?.saturating_add(spare) };
+    let is_shared = device(&options.dir) == device(&order.log_dir);
+
+    let free_space = |dir: &Path| options.files.room(dir).map_err(StorageError::io("read the free space of", dir));
+    let spare = spare_bytes(order);
+    let free = Space { snapshots: free_space(&options.dir)?, log: free_space(&order.log_dir)?.saturating_add(spare) };
+
     let failed_with = if order.lacked_space { free.snapshots.saturating_add(1) } else { 0 };
     let needed = Space { snapshots: order.snapshot_bytes.max(failed_with), log: order.log_bytes };
-    let is_short = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared).iter().any(|bytes| *bytes < 0);
+    let is_short = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared).deficit() > 0;
 
     // Superseded histories go first. They may share files with this one, so the free space is measured again.
     let copies_kept = if is_short { 0 } else { order.keep };
@@ -102,36 +122,37 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
     let mut snapshots = snapshot::list(&options.dir)?;
     snapshots.retain(|(start, path)| *start <= order.newest && !order.damaged.contains(path));
     let sizes: Vec<u64> = snapshots.iter().map(|(_, path)| fs::metadata(path).map_or(0, |file| file.len())).collect();
-    let freed = |keep: usize| {
-        let upto = snapshots.get(keep - 1).map(|(start, _)| *start).filter(|_| order.damaged.is_empty());
-        let covered = order.segments.iter().filter(|(last, _)| Some(*last) <= upto);
-        Space { snapshots: sizes.iter().skip(keep).sum(), log: covered.map(|(_, bytes)| bytes).sum() }
-    };
+
     let most = order.keep.min(snapshots.len() + 1);
-    let keep = affordable(most, |keep| balance(free, freed(keep), needed, is_shared));
-    let ((old, release_log_upto), freed) = (retain(&snapshots, &[], keep), freed(keep));
+    let keep = affordable(most, |keep| balance(free, freed_space(order, &snapshots, &sizes, keep), needed, is_shared));
+    let (old, release_log_upto) = retain(&snapshots, &[], keep);
+    let freed = freed_space(order, &snapshots, &sizes, keep);
+
     if keep < most || !old.is_empty() {
-        let newest = &snapshots[0].1;
-        reader::check(newest, sizes[0], File::open(newest).map_err(StorageError::io("open the snapshot", newest))?)?;
+        let (_, newest) = &snapshots[0];
+        let file = File::open(newest).map_err(StorageError::io("open the snapshot", newest))?;
+        reader::check(newest, sizes[0], file)?;
     }
+
     if keep < most {
+        let (dir, free_bytes) =
+            if free.log < needed.log { (&order.log_dir, free.log) } else { (&options.dir, free.snapshots) };
         tracing::warn!(
-            "disk space is short, so only {keep} of {} snapshots and the log after them are retained; {} has {} MiB free. Enlarge \
-             the volume",
+            "disk space is short, so only {keep} of {} snapshots and the log after them are retained; {} has {} MiB \
+             free. Enlarge the volume",
             order.keep,
-            if free.log < needed.log { &order.log_dir } else { &options.dir }.display(),
-            if free.log < needed.log { free.log } else { free.snapshots } >> 20
+            dir.display(),
+            free_bytes >> 20
         );
     }
+
     for (_, path) in old.iter().rev() {
         // An unlink needs no space, while the rename of an incremental deletion may.
-        let deleted = match is_short {
-            true => options.files.remove(path),
-            false => removal::remove(&*options.files, path),
-        };
+        let deleted = if is_short { options.files.remove(path) } else { removal::remove(&*options.files, path) };
         deleted.map_err(StorageError::io("delete the snapshot", path))?;
     }
-    let headroom = balance(free, freed, needed, is_shared)[1].clamp(0, u64::MAX.into()) as u64;
+
+    let headroom = balance(free, freed, needed, is_shared).log.clamp(0, u64::MAX.into()) as u64;
     let fits_snapshot = free.snapshots.saturating_add(freed.snapshots) >= order.snapshot_bytes;
     let needs_spares = is_shared && headroom < spare + freed.log;
     Ok(Purged {
@@ -142,6 +163,18 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
         is_shared,
         fits_snapshot,
     })
+}
+
+/// The space that is freed if only the newest `keep` of `snapshots`, which have these `sizes`, are retained.
+fn freed_space(order: &PurgeOrder, snapshots: &[(Zxid, PathBuf)], sizes: &[u64], keep: usize) -> Space {
+    let mut freed = Space { snapshots: sizes.iter().skip(keep).sum(), log: 0 };
+    if let Some((oldest_kept, _)) = snapshots.get(keep - 1)
+        && order.damaged.is_empty()
+    {
+        let covered = order.segments.iter().filter(|(last, _)| last <= oldest_kept);
+        freed.log = covered.map(|(_, bytes)| bytes).sum();
+    }
+    freed
 }
 
 /// Shrinks a closed history to one snapshot of its last state, to make space for a leader's snapshot. That needs the memory for a
@@ -156,8 +189,10 @@ pub fn collapse(options: &SnapshotOptions, log: &Path, wall_ms: i64) -> Result<(
     if adoption::is_unfinished(&options.dir) || segment::list(log)?.len() <= 1 {
         return Ok(());
     }
+
     tracing::warn!("disk space is short, so the log in {} is replaced by a snapshot", log.display());
-    adoption::adopt(options, log, &restore(&options.dir, log, 0, |_| ())?.tree.into(), wall_ms)
+    let restored = restore(&options.dir, log, 0, |_| ())?;
+    adoption::adopt(options, log, &restored.tree.into(), wall_ms)
 }
 
 fn is_spare(entry: &fs::DirEntry) -> bool {

@@ -28,15 +28,16 @@ const GIVEN_UP: &str = "given-up";
 /// the new place of the log.
 ///
 /// # Errors
-/// Any [`StorageError`]; the next start quarantines the rest. Returns `damage` if there are no epochs: then nobody knows
+/// Any [`StorageError`]; the next start quarantines the rest. Returns `corruption` if there are no epochs: then nobody knows
 /// what this member has promised, and it must not go on by itself.
-pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, damage: StorageError) -> Result<PathBuf, StorageError> {
+pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
     if StoredEpochs::read(&layout.data_dir, &layout.log_home)?.promised_in_any_copy().is_none() {
-        return Err(damage);
+        return Err(corruption);
     }
+
     // This comes first. From here on the member does not vote, even if some of its history is still in place.
-    let epochs = Epochs::open_with_copy(files.clone(), &layout.data_dir, &layout.log_home, Zxid::ZERO);
-    epochs?.mark_history_lost()?;
+    Epochs::open_with_copy(files.clone(), &layout.data_dir, &layout.log_home, Zxid::ZERO)?.mark_history_lost()?;
+
     move_to_quarantine(&**files, &layout.snapshot_dir(), "damaged")?;
     let quarantined = move_to_quarantine(&**files, &layout.log_dir(), "damaged")?;
     HighWaterMark::forget(&**files, &layout.data_dir)?;
@@ -61,7 +62,11 @@ pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> 
 /// Any [`StorageError`]; the history is unchanged.
 pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
     let snapshots = link_to_quarantine(files, &layout.snapshot_dir())?;
-    link_to_quarantine(files, &layout.log_dir()).inspect_err(|_| _ = linked_copy::remove(files, &snapshots))
+    let log = link_to_quarantine(files, &layout.log_dir());
+    if log.is_err() {
+        let _ = linked_copy::remove(files, &snapshots);
+    }
+    log
 }
 
 /// Returns true if an earlier [`copy`] has the newest snapshot and the first segment.
@@ -126,11 +131,11 @@ fn move_to_quarantine(files: &dyn Files, dir: &Path, why: &str) -> Result<PathBu
 
     let quarantined = dir.with_file_name(free_name(dir, why));
     files.rename(dir, &quarantined).map_err(StorageError::io("quarantine", dir))?;
-    files.make_dir(dir).map_err(|error| {
+    if let Err(error) = files.make_dir(dir) {
         // On a full disk this is tried again.
         let _ = files.rename(&quarantined, dir);
-        StorageError::io("create the directory", dir)(error)
-    })?;
+        return Err(StorageError::io("create the directory", dir)(error));
+    }
     sync_dir(files, dir.parent().unwrap_or(dir))?;
     Ok(quarantined)
 }

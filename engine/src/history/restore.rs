@@ -13,7 +13,7 @@ use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
 use crate::txnlog::{Recovered, recover_after};
 use corral_proto::{TxnEntry, Zxid};
-use crossbeam::channel::bounded;
+use crossbeam::channel::{Sender, bounded};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
@@ -52,7 +52,7 @@ pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) 
 /// Number of newest transactions that a restore keeps in memory for other members.
 pub const NEWEST: usize = 500;
 
-/// Upper bound for the memory of these transactions, in bytes. The last piece that was read is kept even if it
+/// Upper bound for the memory of these transactions, in bytes. The last chunk that was read is kept even if it
 /// is larger.
 pub const NEWEST_BYTES: usize = 64 << 20;
 
@@ -121,8 +121,11 @@ pub(super) fn restore_from(
     Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, provenance))
 }
 
-/// How far the reader thread may be ahead of the replay: bytes of a piece, and number of pieces.
-const AHEAD: (usize, usize) = (256 << 10, 8);
+/// The size in bytes at which the reader thread hands a chunk over.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The number of chunks by which the reader thread may be ahead of the replay.
+const READ_AHEAD_CHUNKS: usize = 8;
 
 /// The newest applied transactions, encoded.
 type Newest = Vec<(Zxid, Vec<u8>)>;
@@ -136,49 +139,65 @@ fn replay(
     mut progress: impl FnMut(u64),
 ) -> Result<(Continuation, Newest), StorageError> {
     std::thread::scope(|scope| {
-        let (ahead, pieces) = bounded::<TxnChunk>(AHEAD.1);
-        let read = move || {
-            let mut piece = TxnChunk::default();
-            let recovered = selection.read_log(Some(log), |record| {
-                piece.bytes.extend_from_slice(record.bytes);
-                piece.ends.push(piece.bytes.len());
-                if piece.bytes.len() >= AHEAD.0 {
-                    let _ = ahead.send(std::mem::take(&mut piece));
-                }
-            });
-            let _ = ahead.send(piece);
-            recovered
-        };
-        let reader = std::thread::Builder::new().name("replay".to_owned()).spawn_scoped(scope, read);
-        let reader = reader.map_err(StorageError::io("start the reader thread for", log))?;
+        let (sender, chunks) = bounded(READ_AHEAD_CHUNKS);
+        let reader = std::thread::Builder::new()
+            .name("replay".to_owned())
+            .spawn_scoped(scope, move || read_chunks(selection, log, &sender))
+            .map_err(StorageError::io("start the reader thread for", log))?;
+
         let mut replayed = 0;
-        let mut kept: VecDeque<TxnChunk> = VecDeque::new();
-        for piece in pieces {
-            let mut records = piece.records();
-            while records.len() > 0 {
-                let covered = tree.prefetch_txns(records.clone());
-                for record in records.by_ref().take(covered) {
-                    let entry = TxnEntry::decode(record).expect("the reader has decoded it before");
-                    tree.apply(&entry, None);
-                    later.observe(&entry, tree.digest());
-                }
-            }
-            drop(records);
-            replayed += piece.ends.len() as u64;
+        let mut newest = VecDeque::new();
+        for chunk in chunks {
+            apply_chunk(&chunk, tree, later);
+            replayed += chunk.ends.len() as u64;
             progress(replayed);
-            kept.push_back(piece);
-            while kept.len() > 1 {
-                let others: usize = kept.iter().skip(1).map(|piece| piece.ends.len()).sum();
-                let bytes: usize = kept.iter().map(|piece| piece.bytes.len()).sum();
-                if others < NEWEST && bytes <= NEWEST_BYTES {
-                    break;
-                }
-                kept.pop_front();
-            }
+
+            newest.push_back(chunk);
+            evict_old_chunks(&mut newest);
         }
-        let recovered = reader.join().expect("the reader thread does not panic")?;
-        Ok((recovered, kept.iter().flat_map(TxnChunk::entries).collect()))
+
+        let continuation = reader.join().expect("the reader thread does not panic")?;
+        Ok((continuation, newest.iter().flat_map(TxnChunk::entries).collect()))
     })
+}
+
+/// Reads the log after the base snapshot, and sends its transactions in chunks.
+fn read_chunks(selection: &Selection, log: &Path, sender: &Sender<TxnChunk>) -> Result<Continuation, StorageError> {
+    let mut chunk = TxnChunk::default();
+    let result = selection.read_log(Some(log), |record| {
+        chunk.bytes.extend_from_slice(record.bytes);
+        chunk.ends.push(chunk.bytes.len());
+        if chunk.bytes.len() >= CHUNK_BYTES {
+            let _ = sender.send(std::mem::take(&mut chunk));
+        }
+    });
+
+    let _ = sender.send(chunk);
+    result
+}
+
+fn apply_chunk(chunk: &TxnChunk, tree: &mut Tree, later: &mut LaterDigests) {
+    let mut records = chunk.records();
+    while records.len() > 0 {
+        let prefetched = tree.prefetch_txns(records.clone());
+        for record in records.by_ref().take(prefetched) {
+            let entry = TxnEntry::decode(record).expect("the reader has decoded it before");
+            tree.apply(&entry, None);
+            later.observe(&entry, tree.digest());
+        }
+    }
+}
+
+/// Drops the oldest chunks as far as [`NEWEST`] allows, or [`NEWEST_BYTES`] requires.
+fn evict_old_chunks(chunks: &mut VecDeque<TxnChunk>) {
+    while chunks.len() > 1 {
+        let later_records: usize = chunks.iter().skip(1).map(|chunk| chunk.ends.len()).sum();
+        let bytes: usize = chunks.iter().map(|chunk| chunk.bytes.len()).sum();
+        if later_records < NEWEST && bytes <= NEWEST_BYTES {
+            break;
+        }
+        chunks.pop_front();
+    }
 }
 
 /// Encoded transactions, one after the other, and the offset where each ends.
@@ -190,8 +209,10 @@ struct TxnChunk {
 
 impl TxnChunk {
     fn records(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
-        let begin = |nth: usize| nth.checked_sub(1).map_or(0, |before| self.ends[before]);
-        self.ends.iter().enumerate().map(move |(nth, end)| &self.bytes[begin(nth)..*end])
+        self.ends.iter().enumerate().map(|(index, end)| {
+            let begin = if index == 0 { 0 } else { self.ends[index - 1] };
+            &self.bytes[begin..*end]
+        })
     }
 
     fn entries(&self) -> impl Iterator<Item = (Zxid, Vec<u8>)> + '_ {
@@ -209,7 +230,10 @@ impl TxnChunk {
 pub fn derive_fuzzy_end(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
     let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
     let newest = tree.newest_write();
-    recover_after(log, tree.last_applied(), |record| _ = tree.apply(&record.entry, None))?;
+    recover_after(log, tree.last_applied(), |record| {
+        tree.apply(&record.entry, None);
+    })?;
+
     // A snapshot that an early release has imported without its log may have later zxids than any log reaches.
     Ok(if newest > tree.last_applied() { tree.exact_from() } else { newest.max(tree.exact_from()) })
 }

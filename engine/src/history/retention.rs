@@ -9,7 +9,7 @@
 use crate::disk::removal;
 use crate::error::StorageError;
 use crate::snapshot;
-use crate::snapshot::writer::{SnapshotOptions, write_when_durable};
+use crate::snapshot::writer::{SnapshotOptions, Taken, write_when_durable};
 use crate::tree::Tree;
 use corral_proto::Zxid;
 use parking_lot::RwLock;
@@ -61,29 +61,44 @@ pub fn take_snapshot(
         taken.file_bytes >> 20,
         taken.took.as_millis()
     );
+
+    let release_log_upto = match keep {
+        Some(keep) => delete_replaced(options, &taken, damaged, keep, cancel),
+        None => None,
+    };
+    SnapshotOutcome::Taken { start: taken.footer.start, took: taken.took, bytes: taken.file_bytes, release_log_upto }
+}
+
+/// Deletes the snapshots that `taken` replaces. Returns the zxid up to which the log may be deleted.
+fn delete_replaced(
+    options: &SnapshotOptions,
+    taken: &Taken,
+    damaged: &[PathBuf],
+    keep: usize,
+    cancel: &AtomicBool,
+) -> Option<Zxid> {
     // A damaged snapshot of the same transaction was replaced under its name.
     let damaged: Vec<PathBuf> = damaged.iter().filter(|path| **path != taken.path).cloned().collect();
-    let release_log_upto = keep.and_then(|keep| match snapshot::list(&options.dir) {
-        Ok(mut snapshots) => {
-            // Somebody may have put newer snapshots into the directory. This server has neither written nor read them, so they
-            // replace nothing.
-            snapshots.retain(|(start, _)| *start <= taken.footer.start);
-            let (old, release_log_upto) = retain(&snapshots, &damaged, keep);
-            let old = old.iter().map(|(_, path)| path).filter(|path| !damaged.contains(path));
-            for path in damaged.iter().chain(old) {
-                if let Err(error) = removal::remove_gently(&*options.files, path, cancel) {
-                    tracing::warn!("cannot delete the snapshot {}: {error}", path.display());
-                }
-            }
-            release_log_upto
-        }
+
+    let mut snapshots = match snapshot::list(&options.dir) {
+        Ok(snapshots) => snapshots,
         Err(error) => {
             tracing::warn!("cannot list old snapshots to delete them: {error}");
-            None
+            return None;
         }
-    });
-    let (start, took, bytes) = (taken.footer.start, taken.took, taken.file_bytes);
-    SnapshotOutcome::Taken { start, took, bytes, release_log_upto }
+    };
+    // Somebody may have put newer snapshots into the directory. This server has neither written nor read them, so they
+    // replace nothing.
+    snapshots.retain(|(start, _)| *start <= taken.footer.start);
+
+    let (old, release_log_upto) = retain(&snapshots, &damaged, keep);
+    let old = old.iter().map(|(_, path)| path).filter(|path| !damaged.contains(path));
+    for path in damaged.iter().chain(old) {
+        if let Err(error) = removal::remove_gently(&*options.files, path, cancel) {
+            tracing::warn!("cannot delete the snapshot {}: {error}", path.display());
+        }
+    }
+    release_log_upto
 }
 
 /// Decides what may be deleted when `keep` snapshots are kept. `snapshots` are sorted, newest first. Returns
@@ -95,11 +110,18 @@ pub fn retain<'a>(
     keep: usize,
 ) -> (&'a [(Zxid, PathBuf)], Option<Zxid>) {
     assert!(snapshots.is_sorted_by(|newer, older| newer.0 >= older.0), "the newest snapshots are kept");
-    let sound = snapshots.iter().enumerate().filter(|(_, (_, path))| !damaged.contains(path));
-    match sound.take(keep).enumerate().find(|(count, _)| count + 1 == keep) {
-        Some((_, (oldest, (start, _)))) => (&snapshots[oldest + 1..], Some(*start)),
-        None => (&[], None),
+
+    let mut intact = 0;
+    for (index, (start, path)) in snapshots.iter().enumerate() {
+        if damaged.contains(path) {
+            continue;
+        }
+        intact += 1;
+        if intact == keep {
+            return (&snapshots[index + 1..], Some(*start));
+        }
     }
+    (&[], None)
 }
 
 #[cfg(test)]

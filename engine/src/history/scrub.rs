@@ -18,6 +18,7 @@ use crate::disk::files::Files;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::{self, reader};
 use crate::txnlog::DurablePart;
+use crate::txnlog::chain::BatchRef;
 use crate::txnlog::compacted::SegmentStream;
 use crate::txnlog::format::{Batch, BatchHeader, FIRST_BATCH, Position, SegmentHeader};
 use std::collections::BTreeSet;
@@ -75,11 +76,12 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file.map_err(StorageError::io("open", path))?,
     };
+
     let outcome = match checked {
         Checked::Segment(part) => check_segment(part, &mut file),
         Checked::Snapshot(_) => reader::check(path, file.size(), &mut file),
     };
-    let damage = match outcome {
+    let corruption = match outcome {
         Ok(()) => return Ok(None),
         Err(StorageError::Corrupt { file, offset, why }) => Corruption { file, offset, why },
         Err(StorageError::Io { source, .. }) if is_bad_medium(&source) => {
@@ -87,15 +89,21 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
         }
         Err(error) => return Err(error),
     };
+
     // The name goes before the contents change. So what was read under this name should have been valid.
     let opened = file.file().metadata().map_err(StorageError::io("read the metadata of", path))?;
     let is_named = fs::metadata(path).is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino()));
-    Ok(is_named.then_some(damage).inspect(|damage| keep(files, damage)))
+    if !is_named {
+        return Ok(None);
+    }
+
+    keep(files, &corruption);
+    Ok(Some(corruption))
 }
 
 /// Keeps a damaged file under a second name. If that fails, the file is lost when it is replaced.
-pub fn keep(files: &dyn Files, damage: &Corruption) {
-    if let Err(error) = damaged_files::keep(files, &damage.file) {
+pub fn keep(files: &dyn Files, corruption: &Corruption) {
+    if let Err(error) = damaged_files::keep(files, &corruption.file) {
         tracing::warn!("{error}");
     }
 }
@@ -117,6 +125,7 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
             _ => StorageError::io("read", &part.path)(source),
         })
     };
+
     let mut bytes = vec![0; FIRST_BATCH as usize];
     fill(&mut bytes, 0)?;
     let SegmentHeader { number, salt, block, .. } =
@@ -124,7 +133,9 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
     if number != part.number {
         return Err(corrupt(0, "the segment header does not match the file name"));
     }
-    let (mut at, mut before) = (FIRST_BATCH, None);
+
+    let mut at = FIRST_BATCH;
+    let mut previous = None;
     while at < part.end {
         bytes.resize(block.bytes(), 0);
         fill(&mut bytes, at)?;
@@ -133,14 +144,16 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
         if padded as u64 > u64::from(part.end - at) {
             return Err(corrupt(at.into(), "the batch extends beyond the end of the log"));
         }
+
         bytes.resize(padded, 0);
         fill(&mut bytes[block.bytes()..], at)?;
         let batch = Batch::parse(&bytes, salt, at).map_err(|(offset, why)| corrupt(offset, why))?;
-        if before.is_some_and(|before| before != (header.prev, header.prev_crc)) {
+        if previous.is_some_and(|previous| previous != BatchRef::before(&header)) {
             return Err(corrupt(at.into(), "the batch here does not follow the one before it"));
         }
+
         at += padded as u32;
-        before = Some((Position { segment: number, offset: at }, batch.crc()));
+        previous = Some(BatchRef { at: Position { segment: number, offset: at }, crc: batch.crc() });
     }
     Ok(())
 }

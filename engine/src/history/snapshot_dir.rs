@@ -43,17 +43,17 @@ impl SnapshotDir {
     ///
     /// # Errors
     /// As for [`SnapshotDir::check`].
-    pub fn store_high_water_mark(&self, files: &dyn Files, note: HighWaterMark) -> Result<(), StorageError> {
-        self.store_progress(files, note, Zxid::ZERO)
+    pub fn store_high_water_mark(&self, files: &dyn Files, mark: HighWaterMark) -> Result<(), StorageError> {
+        self.store_progress(files, mark, Zxid::ZERO)
     }
 
     /// The same, and records how much of the log is `committed`.
     ///
     /// # Errors
     /// As for [`SnapshotDir::store_high_water_mark`].
-    pub fn store_progress(&self, files: &dyn Files, note: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
+    pub fn store_progress(&self, files: &dyn Files, mark: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
         self.data.check()?;
-        note.write_with_commit_point(files, self.data.path(), committed)
+        mark.write_with_commit_point(files, self.data.path(), committed)
     }
 
     /// The periodic check. Makes a deleted snapshot directory again, and logs every other problem once. Returns
@@ -67,25 +67,30 @@ impl SnapshotDir {
                     tracing::error!("{} was deleted; recreating it, but the snapshots in it are lost", path.display());
                     self.snapshots = made;
                 }
-                Err(error) => return self.report(&error),
-            }
-        }
-        match self.check() {
-            Ok(()) => {
-                if std::mem::take(&mut self.is_reported) {
-                    tracing::info!("{} can be used again", path.display());
+                Err(error) => {
+                    self.report(&error);
+                    return false;
                 }
-                true
             }
-            Err(error) => self.report(&error),
         }
+
+        if let Err(error) = self.check() {
+            self.report(&error);
+            return false;
+        }
+
+        if self.is_reported {
+            self.is_reported = false;
+            tracing::info!("{} can be used again", path.display());
+        }
+        true
     }
 
-    fn report(&mut self, error: &StorageError) -> bool {
-        if !std::mem::replace(&mut self.is_reported, true) {
+    fn report(&mut self, error: &StorageError) {
+        if !self.is_reported {
+            self.is_reported = true;
             tracing::error!("{error}. Writes continue, but no snapshots are taken, so the log grows");
         }
-        false
     }
 }
 

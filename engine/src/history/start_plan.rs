@@ -390,7 +390,10 @@ impl StartPlan {
 
     /// A standalone server has no leader that could complete the data of a former member.
     fn check_standalone(&self, last_logged: Zxid) -> Result<(), Refusal> {
-        let (None, Some(promised)) = (self.layout.member, self.promised()) else { return Ok(()) };
+        if self.layout.member.is_some() {
+            return Ok(());
+        }
+        let Some(promised) = self.promised() else { return Ok(()) };
 
         let has_snapshot = self.newest_snapshot().is_some() || self.inventory.adopted.is_some();
         if promised.is_incomplete && has_snapshot {
@@ -432,7 +435,9 @@ pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Ide
     }
 
     for (dir, identity) in [(data_dir, data), (log_home, log)] {
-        if let (Err(Corruption { file, why, .. }), None) = (&dir.identity, identity) {
+        if let Err(Corruption { file, why, .. }) = &dir.identity
+            && identity.is_none()
+        {
             let data_dir = data_dir.path.clone();
             return Err(Reason::CorruptIdentity { why: why.clone(), data_dir, log_dir: log_dir.path.clone() }.at(file));
         }

@@ -154,10 +154,14 @@ impl StoredHistory {
             return Err(LocateError::LogNotFound { searched: self.layout.log_home.clone() });
         }
 
+        let log_identity = self.log_identity()?;
+        if self.identity.is_none() {
+            return Ok(());
+        }
+
         let log = self.log.clone();
         let data_dir = self.layout.data_dir.clone();
-        match self.log_identity()? {
-            _ if self.identity.is_none() => return Ok(()),
+        match log_identity {
             None => return Err(LocateError::UnmarkedLog { log, data_dir }),
             other if other != self.identity => return Err(LocateError::ForeignLog { log, data_dir }),
             Some(_) => {}
@@ -175,7 +179,8 @@ impl StoredHistory {
     }
 
     fn log_identity(&self) -> Result<Option<Identity>, StorageError> {
-        Ok(start_plan::identities(&self.inventory)?.1)
+        let (_, log_identity) = start_plan::identities(&self.inventory)?;
+        Ok(log_identity)
     }
 
     /// The directories, for a standalone server that accepts no loss.
@@ -199,6 +204,7 @@ impl StoredHistory {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(Hold(None))),
             Err(error) => return Err(StorageError::io("open", &path)(error)),
         };
+
         match file.try_lock_shared() {
             Ok(()) => Ok(Some(Hold(Some(file)))),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -279,6 +285,7 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return refuse(path, "no such directory"),
         Err(error) => return Err(StorageError::io("read", path)(error)),
     }
+
     if !segment::list(path)?.is_empty() {
         return Ok(path.to_owned());
     }
@@ -290,6 +297,7 @@ fn log_in(path: &Path) -> Result<PathBuf, StorageError> {
     if path.ends_with(LOG_DIR) {
         return Ok(path.to_owned());
     }
+
     refuse(
         path,
         "there is no log here: neither segments (log-…) nor a corral-log directory; if the server has a dataLogDir, \

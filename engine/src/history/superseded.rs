@@ -38,8 +38,12 @@ pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Res
     let copy = |dir: &Path, paths: &[PathBuf]| {
         linked_copy::create(files, dir, paths, &linked_copy::name(dir, SUPERSEDED, number))
     };
-    let first = copy(&dir, &Vec::from_iter(snapshots))?;
-    copy(&layout.log_dir(), segments).inspect_err(|_| _ = linked_copy::remove(files, &first))
+    let snapshot_copy = copy(&dir, &Vec::from_iter(snapshots))?;
+    let log_copy = copy(&layout.log_dir(), segments);
+    if log_copy.is_err() {
+        let _ = linked_copy::remove(files, &snapshot_copy);
+    }
+    log_copy
 }
 
 /// Deletes all copies.

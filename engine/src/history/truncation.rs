@@ -72,6 +72,15 @@ impl TruncatedBatch {
     }
 }
 
+/// The log, divided at the target of a truncation.
+struct LogScan {
+    recovered: Recovered,
+    /// The batch with the last kept record.
+    cut: Option<TruncatedBatch>,
+    /// The number of records after the target.
+    beyond: u64,
+}
+
 /// Truncates the snapshots in `snapshots` and the log of `options`, so that the last transaction is the last
 /// one up to `upto`. Nothing else may use the directories during the call. The new segment has the usual size,
 /// or more if the kept records need it.
@@ -96,44 +105,26 @@ pub fn truncate_preserving(
     // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`reset_to_snapshot`]). The next
     // start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
-    let (base, dropped) = judge_snapshots(snapshots, upto)?;
-    let mut cut: Option<TruncatedBatch> = None;
-    let mut beyond = 0;
-    let followed = follow(&options.dir, base, |batch, record| {
-        let zxid = record.entry.header.zxid;
-        if zxid > upto {
-            beyond += 1;
-            return;
-        }
-        let cut = match &mut cut {
-            Some(cut) if cut.prev == batch.prev && cut.prev_last == batch.prev_last => cut,
-            cut => cut.insert(TruncatedBatch {
-                prev: batch.prev,
-                prev_crc: batch.prev_crc,
-                prev_last: batch.prev_last,
-                kept: Vec::new(),
-            }),
-        };
-        cut.kept.push((zxid, record.bytes.to_vec()));
-    });
-    let refuse = |path: PathBuf, why: String| {
-        Probe::TruncationRefused.hit();
-        StorageError::Refused { path, why: format!("the log cannot be truncated to {upto}: {why}") }
+
+    let (base, dropped) = select_base(snapshots, upto)?;
+    let LogScan { recovered, cut, beyond } = match scan_log(&options.dir, base, upto) {
+        Err(StorageError::Corrupt { file, why, .. }) => return Err(refusal(file, upto, &why)),
+        result => result?,
     };
-    let recovered = followed.map_err(|error| match error {
-        StorageError::Corrupt { file, why, .. } => refuse(file, why),
-        error => error,
-    })?;
+
     let end = cut.as_ref().and_then(TruncatedBatch::last).map_or(base, |last| last.max(base));
     let drops_anything = beyond > 0 || !dropped.is_empty();
     if drops_anything && !reaches(end, upto, beyond > 0) && !mutation::is_on(Mutation::TruncationNeedsNoProof) {
-        return Err(refuse(snapshots.to_owned(), format!("the remaining data would end with transaction {end}")));
+        let why = format!("the remaining data would end with transaction {end}");
+        return Err(refusal(snapshots.to_owned(), upto, &why));
     }
+
     // A damaged part of the log that the snapshot covers may have the last kept transactions.
     let cut = cut.filter(|cut| !cut.last().is_some_and(|last| is_before(last, base)));
-    if !dropped.is_empty() || beyond > 0 && cut.is_none() {
+    if !dropped.is_empty() || (beyond > 0 && cut.is_none()) {
         preserve()?;
     }
+
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;
     for path in &dropped {
@@ -142,6 +133,7 @@ pub fn truncate_preserving(
         // Delete the newest first and make each deletion durable: an older snapshot alone is always valid.
         sync_dir(&*options.files, snapshots)?;
     }
+
     if beyond > 0 {
         match cut {
             Some(cut) => rewrite_kept_records(options, &recovered, cut)?,
@@ -152,6 +144,37 @@ pub fn truncate_preserving(
         SegmentFactory::new(options, SmallRng::from_os_rng()).adopt(&Recovered { unused: Vec::new(), ..recovered })?;
     }
     Ok(Truncated { records: beyond, snapshots: dropped, base })
+}
+
+/// Reads the log in `dir` after the snapshot of `base`, and finds the batch at which it is truncated.
+fn scan_log(dir: &Path, base: Zxid, upto: Zxid) -> Result<LogScan, StorageError> {
+    let mut cut: Option<TruncatedBatch> = None;
+    let mut beyond = 0;
+
+    let recovered = follow(dir, base, |batch, record| {
+        let zxid = record.entry.header.zxid;
+        if zxid > upto {
+            beyond += 1;
+            return;
+        }
+
+        let cut = match &mut cut {
+            Some(cut) if cut.prev == batch.prev && cut.prev_last == batch.prev_last => cut,
+            cut => cut.insert(TruncatedBatch {
+                prev: batch.prev,
+                prev_crc: batch.prev_crc,
+                prev_last: batch.prev_last,
+                kept: Vec::new(),
+            }),
+        };
+        cut.kept.push((zxid, record.bytes.to_vec()));
+    })?;
+    Ok(LogScan { recovered, cut, beyond })
+}
+
+fn refusal(path: PathBuf, upto: Zxid, why: &str) -> StorageError {
+    Probe::TruncationRefused.hit();
+    StorageError::Refused { path, why: format!("the log cannot be truncated to {upto}: {why}") }
 }
 
 /// Returns true if a history that ends with `end` is the state at `upto`. `log_continues` says that the log has records after
@@ -166,7 +189,7 @@ fn reaches(end: Zxid, upto: Zxid, log_continues: bool) -> bool {
 
 /// Finds the newest snapshot that holds nothing after `upto`. Returns its zxid (zero if there is none) and all
 /// newer snapshots, newest first. Those hold more, or are damaged.
-fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), StorageError> {
+fn select_base(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), StorageError> {
     let selection = Snapshots::list(snapshots)?.select(|start, path| {
         if snapshot::holds_more(start, upto) {
             return Ok(None);
@@ -182,7 +205,9 @@ fn judge_snapshots(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>),
             }
             Ok(())
         })?;
-        Ok((summary.footer.end.max(newest) <= upto.max(start)).then_some(summary.footer))
+
+        let is_usable = summary.footer.end.max(newest) <= upto.max(start);
+        Ok(is_usable.then_some(summary.footer))
     })?;
 
     // Corrupt snapshots are dropped too. Another version might be able to read one, and would bring transactions back.
@@ -196,17 +221,22 @@ fn rewrite_kept_records(options: &LogOptions, recovered: &Recovered, cut: Trunca
     let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
     // The new segment continues the recovered log, so that must be durable first.
     factory.adopt(&Recovered { unused: Vec::new(), ..recovered.clone() })?;
+
     let mut group = GroupCommit::new(cut.prev_last, options.mode.block, Duration::ZERO);
-    cut.kept.iter().for_each(|(zxid, bytes)| group.append_encoded(*zxid, bytes, Duration::ZERO));
+    for (zxid, bytes) in &cut.kept {
+        group.append_encoded(*zxid, bytes, Duration::ZERO);
+    }
     let batch = group.take(Duration::ZERO).expect("a truncated batch keeps at least one record");
     assert!(group.is_empty(), "a part of a batch fits into one batch");
-    let room = round_up(FIRST_BATCH as usize + batch.padded_len()) as u64;
-    let segment = factory.make(recovered.next_segment, options.segment_bytes.max(room))?;
+
+    let needed = round_up(FIRST_BATCH as usize + batch.padded_len()) as u64;
+    let segment = factory.make(recovered.next_segment, options.segment_bytes.max(needed))?;
     let at = Position { segment: segment.header.number, offset: FIRST_BATCH };
     let placed = batch.place(segment.header.salt, at, cut.prev, cut.prev_crc, cut.prev);
-    let written = options.files.write(&segment.file, &placed.bytes, FIRST_BATCH.into());
-    let synced = written.and_then(|()| options.files.sync(&segment.file));
-    synced.map_err(StorageError::io("write the log", &segment.path))
+
+    let io = StorageError::io("write the log", &segment.path);
+    options.files.write(&segment.file, &placed.bytes, FIRST_BATCH.into()).map_err(io)?;
+    options.files.sync(&segment.file).map_err(io)
 }
 
 /// Replaces the whole history when no record of the log is needed: by the remaining snapshot, or by an empty
@@ -217,8 +247,13 @@ fn reset_to_snapshot(snapshots: &Path, log: &LogOptions, base: Zxid) -> Result<(
     if base > Zxid::ZERO {
         return adoption::keep_only(&*log.files, snapshots, &log.dir, base);
     }
-    let (dir, files) = (snapshots.to_owned(), log.files.clone());
-    let options = SnapshotOptions { files, dir, compression: Compression::None, rate_limit: 0 };
+
+    let options = SnapshotOptions {
+        files: log.files.clone(),
+        dir: snapshots.to_owned(),
+        compression: Compression::None,
+        rate_limit: 0,
+    };
     adoption::adopt(&options, &log.dir, &RwLock::new(Tree::new(0)), 0)
 }
 
