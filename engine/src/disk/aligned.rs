@@ -109,9 +109,10 @@ impl Pool {
     /// Takes a chunk, or allocates a larger one if `len` bytes need it. The memory may still hold the data of
     /// its last user.
     pub fn take(&self, len: usize) -> Region {
-        let buf = match len > self.size {
-            true => AlignedBuf::zeroed(len),
-            false => self.idle.lock().pop().unwrap_or_else(|| AlignedBuf::zeroed(self.size)),
+        let buf = if len > self.size {
+            AlignedBuf::zeroed(len)
+        } else {
+            self.idle.lock().pop().unwrap_or_else(|| AlignedBuf::zeroed(self.size))
         };
         let len = buf.len();
         Region { chunk: Arc::new(Chunk { buf: Some(buf), pool: self.clone() }), start: 0, len, shared: 0..0 }
@@ -183,6 +184,7 @@ impl Region {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         let is_free = self.shared.is_empty() || part.end <= self.shared.start || part.start >= self.shared.end;
         assert!(is_free, "shared bytes do not change");
+
         // SAFETY: as above; `&mut self` is the only access to these bytes, because they are not shared, and there is
         // never a reference to more of the chunk.
         unsafe { std::slice::from_raw_parts_mut(self.chunk.memory().add(self.start + part.start), part.len()) }
@@ -195,6 +197,7 @@ impl Region {
     pub fn share(&mut self, part: Range<usize>) -> Bytes {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         assert!(self.shared.is_empty() || self.shared.end == part.start, "{part:?} follows {:?}", self.shared);
+
         let begin = if self.shared.is_empty() { part.start } else { self.shared.start };
         self.shared = begin..part.end;
         // This region overlaps `self`, but nobody can write to it: `freeze` gives up the only way.
@@ -205,6 +208,7 @@ impl Region {
     pub fn split_off(&mut self, len: usize) -> Region {
         assert!(len.is_multiple_of(BlockSize::MIN.bytes()) && len <= self.len, "a region is whole blocks");
         assert!(self.shared.end <= len, "shared bytes stay in their region");
+
         let rest = Region { chunk: self.chunk.clone(), start: self.start + len, len: self.len - len, shared: 0..0 };
         self.len = len;
         rest

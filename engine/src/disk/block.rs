@@ -197,11 +197,11 @@ fn read_device(sys: &Path, folder: &Path, depth: usize) -> Option<BlockDevice> {
         partition,
         model: ["device/model", "device/name", "dm/name", "md/level"].into_iter().find_map(read),
         driver: fs::canonicalize(disk.join("device/driver")).ok().and_then(|driver| file_name(&driver)),
-        rotational: number("queue/rotational").map(|is| is != 0),
+        rotational: number("queue/rotational").map(|flag| flag != 0),
         logical_block_bytes: number("queue/logical_block_size"),
         physical_block_bytes: number("queue/physical_block_size"),
         write_cache: read("queue/write_cache"),
-        fua: number("queue/fua").map(|has| has != 0),
+        fua: number("queue/fua").map(|flag| flag != 0),
         scheduler: read("queue/scheduler").map(|list| chosen(&list)),
         numa_node: numa_node(&disk.join("device")),
         file,
@@ -222,7 +222,9 @@ pub(super) fn file_name(path: &Path) -> Option<String> {
 
 /// The value in a file of `/sys`, unless it is empty.
 pub(super) fn attribute(file: &Path) -> Option<String> {
-    Some(fs::read_to_string(file).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
+    let contents = fs::read_to_string(file).ok()?;
+    let value = contents.trim();
+    (!value.is_empty()).then(|| value.to_owned())
 }
 
 /// The directories of a disk's controllers, given the disk's link `device`. For a multipath NVMe namespace, that link leads to a
@@ -232,6 +234,7 @@ pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
     if !hardware.file_name().is_some_and(|name| name.to_string_lossy().starts_with("nvme-subsys")) {
         return vec![hardware];
     }
+
     let is_controller = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().strip_prefix("nvme").is_some_and(|number| number.parse::<u32>().is_ok())
     };
@@ -246,7 +249,8 @@ pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
 fn numa_node(hardware: &Path) -> Option<u64> {
     let node = |folder: &Path| attribute(&folder.join("numa_node"))?.parse().ok();
     let mut nodes = controllers(hardware).into_iter().map(|controller| controller.ancestors().find_map(node));
-    nodes.next()?.filter(|first| nodes.all(|other| other == Some(*first)))
+    let first = nodes.next()??;
+    nodes.all(|other| other == Some(first)).then_some(first)
 }
 
 /// Returns the name in brackets, as in `none [mq-deadline] bfq`. A list with one name has no brackets.

@@ -20,11 +20,13 @@ use std::path::{Path, PathBuf};
 pub fn make_like_segment<'a>(path: &Path, pieces: impl IntoIterator<Item = &'a AlignedBuf>) -> io::Result<File> {
     let mut bulk = BulkFile::create(&RealFiles, path)?;
     in_place::prefer(&bulk.file);
+
     let mut at = 0;
     for piece in pieces {
         bulk.write(&RealFiles, piece.as_slice(), at)?;
         at += piece.len() as u64;
     }
+
     bulk.file.sync_all()?;
     Ok(bulk.file)
 }
@@ -51,14 +53,16 @@ impl BulkFile {
     /// # Errors
     /// The I/O error.
     pub(crate) fn open(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
-        let (io, sync, block) = (LogIo::UringDirect, LogSync::None, BlockSize::MAX);
-        let mode = WriteMode { io, sync, block, why: String::new() };
+        let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::None, block: BlockSize::MAX, why: String::new() };
         BulkFile::new(path, |is_direct| files.open(path, is_direct.then_some(&mode)))
     }
 
     fn new(path: &Path, open: impl Fn(bool) -> io::Result<File>) -> io::Result<BulkFile> {
-        let opened = open(true).map(|file| (file, true)).or_else(|_| open(false).map(|file| (file, false)));
-        opened.map(|(file, is_direct)| BulkFile { path: path.to_owned(), file, is_direct })
+        let (file, is_direct) = match open(true) {
+            Ok(file) => (file, true),
+            Err(_) => (open(false)?, false),
+        };
+        Ok(BulkFile { path: path.to_owned(), file, is_direct })
     }
 
     /// The file, for everything but writes.
@@ -79,7 +83,8 @@ impl BulkFile {
         match files.write(&self.file, bytes, at) {
             // A file system may accept the flag and refuse the writes, or only those of some lengths (open(2)).
             Err(error) if self.is_direct && direct::is_refusal(&error) => {
-                (self.file, self.is_direct) = (files.open(&self.path, None)?, false);
+                self.file = files.open(&self.path, None)?;
+                self.is_direct = false;
                 files.write(&self.file, bytes, at)
             }
             written => written,

@@ -69,6 +69,7 @@ impl<'a> ColdFile<'a> {
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path);
         let is_direct = direct.is_ok();
         let file = direct.or_else(|_| ColdFile::open_buffered(path))?;
+
         let len = file.metadata()?.len();
         let buf = AlignedBuf::zeroed(len.min(CHUNK as u64) as usize);
         Ok(ColdFile { path: path.to_owned(), file, is_direct, len, buf, rest: 0..0, at: 0, series })
@@ -100,12 +101,14 @@ impl<'a> ColdFile<'a> {
         if self.series.is_cancelled() {
             return Err(io::Error::other("cancelled"));
         }
+
         // A read may end early. The next one must still begin at a whole block.
         let skipped = self.at as usize % round_up(1);
         let from = self.at - skipped as u64;
         let read = match self.file.read_at(self.buf.as_mut_slice(), from) {
             Err(error) if self.is_direct && error.kind() == ErrorKind::InvalidInput => {
-                (self.file, self.is_direct) = (ColdFile::open_buffered(&self.path)?, false);
+                self.file = ColdFile::open_buffered(&self.path)?;
+                self.is_direct = false;
                 self.file.read_at(self.buf.as_mut_slice(), from)?
             }
             read => read?,
@@ -113,6 +116,7 @@ impl<'a> ColdFile<'a> {
         if !self.is_direct {
             let _ = fadvise(&self.file, from, NonZeroU64::new(read as u64), Advice::DontNeed);
         }
+
         self.rest = skipped.min(read)..read;
         self.series.pace.after(self.rest.len() as u64);
         Ok(())
@@ -125,6 +129,7 @@ impl Read for ColdFile<'_> {
         if self.rest.is_empty() && self.at < self.len {
             self.fill()?;
         }
+
         let len = out.len().min(self.rest.len());
         out[..len].copy_from_slice(&self.buf.as_slice()[self.rest.start..self.rest.start + len]);
         self.rest.start += len;

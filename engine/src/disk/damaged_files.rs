@@ -26,23 +26,31 @@ const PREFIX: &str = "damaged-";
 pub fn keep(files: &dyn Files, path: &Path) -> Result<PathBuf, StorageError> {
     let dir = path.parent().unwrap_or(path);
     let kept = dir.join(format!("{PREFIX}{}", path.file_name().unwrap_or_default().display()));
-    let linked = list(dir).and_then(|mut others| {
-        others.retain(|other| *other != kept);
-        let surplus = (others.len() + 1).saturating_sub(KEPT);
-        others.iter().take(surplus).try_for_each(|other| removal::remove(files, other))?;
-        if kept.exists() {
-            removal::remove(files, &kept)?;
-        }
-        files.link(path, &kept)
-    });
-    linked.map_err(StorageError::io("keep a copy of", path))?;
+    link_with_eviction(files, dir, path, &kept).map_err(StorageError::io("keep a copy of", path))?;
     Ok(kept)
+}
+
+/// Links `path` as `kept`, after deleting the files that would exceed [`KEPT`].
+fn link_with_eviction(files: &dyn Files, dir: &Path, path: &Path, kept: &Path) -> io::Result<()> {
+    let mut others = list(dir)?;
+    others.retain(|other| other != kept);
+    let surplus = (others.len() + 1).saturating_sub(KEPT);
+    for other in others.iter().take(surplus) {
+        removal::remove(files, other)?;
+    }
+
+    if kept.exists() {
+        removal::remove(files, kept)?;
+    }
+    files.link(path, kept)
 }
 
 /// Deletes all kept files in `dir`, because the disk is full. Returns false if there are none.
 pub fn make_room(files: &dyn Files, dir: &Path) -> bool {
     let kept = list(dir).unwrap_or_default();
-    kept.iter().for_each(|path| drop(removal::remove(files, path)));
+    for path in &kept {
+        let _ = removal::remove(files, path);
+    }
     !kept.is_empty()
 }
 
@@ -51,7 +59,9 @@ fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut kept = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        kept.extend(Some(path).filter(|path| is_kept(path.file_name())));
+        if is_kept(path.file_name()) {
+            kept.push(path);
+        }
     }
     kept.sort();
     Ok(kept)

@@ -23,18 +23,18 @@ const FS_JOURNAL_DATA_FL: u32 = 0x4000;
 /// Checks that writes to `file`, which was opened with `O_DIRECT`, bypass the page cache. Returns the required alignment
 /// of offsets, lengths and memory in bytes, or `None` if it is unknown.
 pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
-    let seen = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
+    let stat = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
     // Kernels before 6.1 and some file systems do not report it.
-    let is_reported = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::DIOALIGN);
+    let is_reported = StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::DIOALIGN);
     let is_in_memory = [TMPFS, RAMFS].contains(&in_place::type_of(file)?);
-    let is_buffered = if is_reported { seen.stx_dio_offset_align == 0 } else { has_buffering_attribute(file) };
+    let is_buffered = if is_reported { stat.stx_dio_offset_align == 0 } else { has_buffering_attribute(file) };
 
     // On a btrfs RAID, copying is the log's own choice, and must not invalidate a configured `uring-direct`.
     let must_copy = in_place::copies(file) && !in_place::needs_checksums(file);
     if is_buffered || is_in_memory || must_copy {
         return Err(not_direct());
     }
-    Ok(is_reported.then(|| seen.stx_dio_offset_align.max(seen.stx_dio_mem_align).into()))
+    Ok(is_reported.then(|| stat.stx_dio_offset_align.max(stat.stx_dio_mem_align).into()))
 }
 
 fn has_buffering_attribute(file: &File) -> bool {
@@ -83,22 +83,37 @@ pub(super) fn test(dir: &Path, block: BlockSize) -> io::Result<Option<u64>> {
     if system.is_some_and(|system| system.journals_data() || system.is_in_memory()) {
         return Err(not_direct());
     }
+
     let path = dir.join(".corral-direct-io-probe");
-    let open = |options: &mut OpenOptions, path: &Path| options.custom_flags(libc::O_DIRECT).open(path);
-    let tried = open(OpenOptions::new().write(true).create(true).truncate(true), &path).and_then(|file| {
-        // As new segments are made.
-        in_place::prefer(&file);
-        let needed = alignment(&file)?;
-        let blocks = AlignedBuf::zeroed(2 * block.bytes());
-        let written = file.write_all_at(&blocks.as_slice()[block.bytes()..2 * block.bytes()], block.bytes() as u64);
-        written.or_else(|error| if is_unsupported(&error) { Err(error) } else { Ok(()) }).map(|()| needed)
-    });
+    let result = write_probe(&path, block);
     let _ = std::fs::remove_file(&path);
-    let Err(error) = &tried else { return tried };
-    if is_unsupported(error) {
-        return tried;
+
+    if let Err(error) = &result
+        && !is_unsupported(error)
+    {
+        let others = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
+        for other in others {
+            if let Ok(file) = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&other)
+                && let Ok(needed) = alignment(&file)
+            {
+                return Ok(needed);
+            }
+        }
     }
-    let others = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
-    let mut alignments = others.map(|other| alignment(&open(OpenOptions::new().read(true), &other)?));
-    alignments.find(Result::is_ok).unwrap_or(tried)
+    result
+}
+
+/// Creates a file at `path` and writes its second block with direct I/O. Returns the required alignment.
+fn write_probe(path: &Path, block: BlockSize) -> io::Result<Option<u64>> {
+    let file = OpenOptions::new().write(true).create(true).truncate(true).custom_flags(libc::O_DIRECT).open(path)?;
+    // As new segments are made.
+    in_place::prefer(&file);
+    let needed = alignment(&file)?;
+
+    let blocks = AlignedBuf::zeroed(2 * block.bytes());
+    let second_block = &blocks.as_slice()[block.bytes()..2 * block.bytes()];
+    match file.write_all_at(second_block, block.bytes() as u64) {
+        Err(error) if is_unsupported(&error) => Err(error),
+        _ => Ok(needed),
+    }
 }

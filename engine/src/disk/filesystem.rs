@@ -41,20 +41,34 @@ pub struct MountedAs {
 
 impl MountedAs {
     fn of(dir: &Path) -> MountedAs {
-        let Ok(seen) = rustix::fs::statx(CWD, dir, AtFlags::empty(), StatxFlags::MNT_ID) else {
+        let Ok(stat) = rustix::fs::statx(CWD, dir, AtFlags::empty(), StatxFlags::MNT_ID) else {
             return MountedAs::default();
         };
-        let has_id = StatxFlags::from_bits_retain(seen.stx_mask).contains(StatxFlags::MNT_ID);
-        MountedAs { id: has_id.then_some(seen.stx_mnt_id), device: Some((seen.stx_dev_major, seen.stx_dev_minor)) }
+        let has_id = StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::MNT_ID);
+        MountedAs { id: has_id.then_some(stat.stx_mnt_id), device: Some((stat.stx_dev_major, stat.stx_dev_minor)) }
     }
 
     /// Compares it with the columns of a line, which are also there without a number.
-    fn is(self, columns: &[&str]) -> (bool, bool) {
+    fn compare(self, columns: &[&str], point: &Path) -> MountMatch {
         let id = columns.first().and_then(|id| id.parse().ok());
         let device = columns.get(2).and_then(|device| device.split_once(':'));
         let device = device.and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
-        (self.id.is_some() && self.id == id, self.device.is_some() && self.device == device)
+
+        MountMatch {
+            has_id: self.id.is_some() && self.id == id,
+            has_device: self.device.is_some() && self.device == device,
+            depth: point.components().count(),
+        }
     }
+}
+
+/// How well a line of the mount table matches a directory. The fields are in the order of their precedence.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MountMatch {
+    has_id: bool,
+    has_device: bool,
+    /// The number of components in the mount point.
+    depth: usize,
 }
 
 /// The file system of a directory.
@@ -106,8 +120,12 @@ impl FileSystem {
     /// The directory in which an overlay stores what is written. `None` for other file systems, and if this process does not
     /// see it, as in most containers.
     pub(super) fn upper_dir(&self) -> Option<PathBuf> {
-        let mut options = self.options.split(',').filter(|_| self.kind == "overlay");
-        let dir = PathBuf::from(unescape(options.find_map(|option| option.strip_prefix("upperdir="))?));
+        if self.kind != "overlay" {
+            return None;
+        }
+
+        let escaped = self.options.split(',').find_map(|option| option.strip_prefix("upperdir="))?;
+        let dir = PathBuf::from(unescape(escaped));
         (dir.is_absolute() && dir.is_dir()).then_some(dir)
     }
 }
@@ -115,26 +133,27 @@ impl FileSystem {
 /// Finds the mount that holds `dir` in the text of `/proc/self/mountinfo`: the one that the kernel names. If that is
 /// not known, it is the one with the deepest mount point, and the last of several on the same point.
 pub fn find(mountinfo: &str, dir: &Path, mounted: MountedAs) -> Option<FileSystem> {
-    let mut found: Option<((bool, bool, usize), FileSystem)> = None;
+    let mut found: Option<(MountMatch, FileSystem)> = None;
     for line in mountinfo.lines() {
         // proc(5): id parent major:minor root point options [optional…] - type source super-options
         let Some((left, right)) = line.split_once(" - ") else { continue };
-        let (left, right): (Vec<&str>, Vec<&str>) = (left.split(' ').collect(), right.split(' ').collect());
-        let (Some(point), Some(options), [kind, device, rest @ ..]) = (left.get(4), left.get(5), &right[..]) else {
-            continue;
-        };
+        let left: Vec<&str> = left.split(' ').collect();
+        let right: Vec<&str> = right.split(' ').collect();
+        let [_, _, _, _, point, options, ..] = &left[..] else { continue };
+        let [kind, device, rest @ ..] = &right[..] else { continue };
         let point = unescape(point);
-        let (is_mount, is_device) = mounted.is(&left);
+
         // A disk that was mounted over a parent later hides deeper mount points, and they stay in the table.
-        let fits = (is_mount, is_device, Path::new(&point).components().count());
-        if (is_mount || dir.starts_with(&point)) && found.as_ref().is_none_or(|(best, _)| *best <= fits) {
+        let rank = mounted.compare(&left, Path::new(&point));
+        let holds_dir = rank.has_id || dir.starts_with(&point);
+        if holds_dir && found.as_ref().is_none_or(|(best, _)| *best <= rank) {
             let file_system = FileSystem {
                 dir: dir.display().to_string(),
                 kind: (*kind).to_owned(),
                 device: unescape(device),
                 options: [&[*options], rest].concat().join(","),
             };
-            found = Some((fits, file_system));
+            found = Some((rank, file_system));
         }
     }
     found.map(|(_, file_system)| file_system)
@@ -146,9 +165,15 @@ pub fn unescape(field: &str) -> String {
     let mut parts = field.split('\\');
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let code = part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        out.push(code.map_or('\\', char::from));
-        out.push_str(if code.is_some() { &part[3..] } else { part });
+        if let Some(digits) = part.get(..3)
+            && let Ok(code) = u8::from_str_radix(digits, 8)
+        {
+            out.push(char::from(code));
+            out.push_str(&part[3..]);
+        } else {
+            out.push('\\');
+            out.push_str(part);
+        }
     }
     out
 }

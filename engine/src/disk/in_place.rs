@@ -75,11 +75,9 @@ pub fn copies(file: &File) -> bool {
 /// Returns true if btrfs does so with new segments in `dir`: on a RAID, and on zoned disks.
 /// Leaves no file there.
 pub fn copies_in(dir: &Path) -> bool {
-    let unnamed = OpenOptions::new().write(true).custom_flags(libc::O_TMPFILE).open(dir);
-    unnamed.is_ok_and(|file| {
-        prefer(&file);
-        copies(&file)
-    })
+    let Ok(file) = OpenOptions::new().write(true).custom_flags(libc::O_TMPFILE).open(dir) else { return false };
+    prefer(&file);
+    copies(&file)
 }
 
 #[cfg(test)]

@@ -30,13 +30,10 @@ impl MetadataFile {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(StorageError::Io { op: "read", path, source }),
         };
-        let lines = std::str::from_utf8(&bytes).ok().and_then(|text| {
-            let lines = &text[..text.rfind(CHECKSUM)?];
-            (with_checksum(lines) == text).then(|| lines.to_owned())
-        });
-        match lines {
-            Some(lines) => Ok(Some(MetadataFile { path, lines })),
-            None => Err(damaged(path, "the checksum of this file is wrong")),
+
+        match verified_lines(&bytes) {
+            Some(lines) => Ok(Some(MetadataFile { path, lines: lines.to_owned() })),
+            None => Err(corrupt(path, "the checksum of this file is wrong")),
         }
     }
 
@@ -67,7 +64,9 @@ impl MetadataFile {
     /// [`StorageError::Corrupt`] if `parse` returns `None`.
     pub(crate) fn optional<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>, StorageError> {
         let value = self.lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        value.map(|value| parse(value).ok_or_else(|| self.lacks(name))).transpose()
+        let Some(value) = value else { return Ok(None) };
+        let parsed = parse(value).ok_or_else(|| self.invalid_value(name))?;
+        Ok(Some(parsed))
     }
 
     /// The value of `name`.
@@ -75,11 +74,11 @@ impl MetadataFile {
     /// # Errors
     /// [`StorageError::Corrupt`] if the file has no such line, or if `parse` returns `None`.
     pub(crate) fn required<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, StorageError> {
-        self.optional(name, parse)?.ok_or_else(|| self.lacks(name))
+        self.optional(name, parse)?.ok_or_else(|| self.invalid_value(name))
     }
 
-    fn lacks(&self, name: &str) -> StorageError {
-        damaged(self.path.clone(), &format!("this file has no valid value for \"{name}\""))
+    fn invalid_value(&self, name: &str) -> StorageError {
+        corrupt(self.path.clone(), &format!("this file has no valid value for \"{name}\""))
     }
 }
 
@@ -89,7 +88,14 @@ fn with_checksum(lines: &str) -> String {
     format!("{lines}{CHECKSUM}{:08x}\n", crc32c::crc32c(lines.as_bytes()))
 }
 
-fn damaged(file: PathBuf, why: &str) -> StorageError {
+/// The lines before the checksum, if that is valid.
+fn verified_lines(bytes: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let lines = &text[..text.rfind(CHECKSUM)?];
+    (with_checksum(lines) == text).then_some(lines)
+}
+
+fn corrupt(file: PathBuf, why: &str) -> StorageError {
     Corruption { file, offset: 0, why: why.to_owned() }.into()
 }
 

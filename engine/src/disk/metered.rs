@@ -105,11 +105,16 @@ impl Metered {
     /// Writes the header of a new block, and returns the memory behind it.
     fn allocate(layout: Layout, allocate: impl FnOnce(Layout) -> *mut u8) -> *mut u8 {
         let Some((whole, header)) = Metered::with_header(layout) else { return std::ptr::null_mut() };
-        let (block, account) = (allocate(whole), CURRENT.get());
+        let block = allocate(whole);
+        let account = CURRENT.get();
         if block.is_null() {
             return block;
         }
-        account.inspect(|account| _ = account.0.fetch_add(layout.size(), Ordering::Relaxed));
+
+        if let Some(Account(bytes)) = account {
+            bytes.fetch_add(layout.size(), Ordering::Relaxed);
+        }
+
         // SAFETY: the block has the layout `whole`, which begins with the header.
         unsafe {
             block.cast::<Option<Account>>().write(account);
@@ -136,25 +141,27 @@ unsafe impl GlobalAlloc for Metered {
         // SAFETY: `memory` came from this allocator with `layout`, so its header is in front of it.
         unsafe {
             let block = memory.sub(header);
-            let account = block.cast::<Option<Account>>().read();
-            account.inspect(|account| _ = account.0.fetch_sub(layout.size(), Ordering::Relaxed));
+            if let Some(Account(bytes)) = block.cast::<Option<Account>>().read() {
+                bytes.fetch_sub(layout.size(), Ordering::Relaxed);
+            }
             System.dealloc(block, whole);
         }
     }
 
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         let resized = Layout::from_size_align(size, layout.align()).ok().and_then(Metered::with_header);
-        let (Some((whole, header)), Some((resized, _))) = (Metered::with_header(layout), resized) else {
-            return std::ptr::null_mut();
-        };
+        let Some((resized, _)) = resized else { return std::ptr::null_mut() };
+        let Some((whole, header)) = Metered::with_header(layout) else { return std::ptr::null_mut() };
+
         // SAFETY: as in `dealloc`. The system copies the header along with the contents.
         unsafe {
             let block = System.realloc(memory.sub(header), whole, resized.size());
             if block.is_null() {
                 return block;
             }
-            let account = block.cast::<Option<Account>>().read();
-            account.inspect(|account| _ = account.0.fetch_add(size.wrapping_sub(layout.size()), Ordering::Relaxed));
+            if let Some(Account(bytes)) = block.cast::<Option<Account>>().read() {
+                bytes.fetch_add(size.wrapping_sub(layout.size()), Ordering::Relaxed);
+            }
             block.add(header)
         }
     }

@@ -193,24 +193,26 @@ impl WriteMode {
 
         let durability = Durability::of(dir);
         let ignores_dsync = durability.why_unsynced(LogSync::Dsync);
-        let wished = io;
+        let configured_io = io;
         let (io, mut why) = match io {
             Some(io) => (io, format!("log.io={io} as configured")),
             None => auto_io(&ring, &direct, ignores_dsync.as_deref()),
         };
 
         // A configured `pwrite` stays buffered by default, as the way to avoid both io_uring and direct I/O.
-        let has_direct_pwrite = wished.is_none() && direct.is_ok() && block.is_none_or(|size| size == BlockSize::MAX);
+        let has_direct_pwrite =
+            configured_io.is_none() && direct.is_ok() && block.is_none_or(|size| size == BlockSize::MAX);
         let is_direct = io == LogIo::UringDirect || has_direct_pwrite;
-        let preferred = (io, sync.unwrap_or_else(|| auto_sync(is_direct, ignores_dsync.is_some())));
+        let preferred_sync = sync.unwrap_or_else(|| auto_sync(is_direct, ignores_dsync.is_some()));
+        let preferred = (io, preferred_sync);
 
         let mut fastest = preferred;
         if let Some(sync) = sync {
             why.push_str(&format!(", log.sync={sync} as configured"));
-        } else if preferred.1 == LogSync::Dsync
+        } else if preferred_sync == LogSync::Dsync
             && let Some(trial) = trial()
         {
-            fastest = trial.fastest(if ring.is_ok() { wished } else { Some(LogIo::Pwrite) });
+            fastest = trial.fastest(if ring.is_ok() { configured_io } else { Some(LogIo::Pwrite) });
             if fastest != preferred {
                 let measured = format!("measured on this disk: {}", trial.figures(fastest));
                 why = if ring.is_ok() { measured } else { format!("{why}; {measured}") };
@@ -272,6 +274,7 @@ impl WriteMode {
         if self.io == LogIo::Pwrite && self.sync == LogSync::Dsync {
             flags |= libc::O_DSYNC;
         }
+
         let file = OpenOptions::new().write(true).custom_flags(flags).open(path)?;
         if self.io == LogIo::UringDirect {
             direct::alignment(&file)?;

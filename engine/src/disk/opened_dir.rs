@@ -44,15 +44,16 @@ impl OpenedDir {
     /// [`StorageError::Refused`] if it leads to another one or nowhere; [`StorageError::Io`].
     pub fn check(&self) -> Result<(), StorageError> {
         let number = |data: Metadata| (data.dev(), data.ino());
-        let is = match fs::metadata(&self.path).map(number) {
+        let problem = match fs::metadata(&self.path).map(number) {
             Ok(now) if self.dir.metadata().is_ok_and(|opened| number(opened) == now) => return Ok(()),
             Ok(_) => "is no longer the directory that the server opened at startup",
             Err(error) if error.kind() == ErrorKind::NotFound => "directory no longer exists",
             Err(error) => return Err(StorageError::io("read the metadata of", &self.path)(error)),
         };
+
         let why = format!(
-            "this {is}; was a disk mounted over it? If so, the mount hides its files: unmount the disk, or stop the \
-             server and move the files onto it"
+            "this {problem}; was a disk mounted over it? If so, the mount hides its files: unmount the disk, or stop \
+             the server and move the files onto it"
         );
         Err(StorageError::Refused { path: self.path.clone(), why })
     }

@@ -73,8 +73,9 @@ impl Pwrite {
     pub(crate) fn wait_for_write(&mut self) {
         if let Some(helper) = &self.helper
             && self.done.is_empty()
+            && let Ok(completion) = helper.completions.recv()
         {
-            self.done.extend(helper.completions.recv());
+            self.done.push(completion);
         }
     }
 }

@@ -43,11 +43,11 @@ impl Shrinking {
     /// # Errors
     /// The I/O error.
     pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
-        let data = fs::metadata(path)?;
-        if data.len() <= end || data.nlink() > 1 {
+        let metadata = fs::metadata(path)?;
+        if metadata.len() <= end || metadata.nlink() > 1 {
             return Ok(None);
         }
-        Ok(Some(Shrinking { file: files.open(path, None)?, len: data.len(), end, unnamed: None }))
+        Ok(Some(Shrinking { file: files.open(path, None)?, len: metadata.len(), end, unnamed: None }))
     }
 
     /// Takes the name of the file at `path` away. `None` if nothing is left to do then. If a crash interrupts the rest,
@@ -56,18 +56,20 @@ impl Shrinking {
     /// # Errors
     /// The I/O error.
     pub fn delete(files: &dyn Files, path: &Path) -> io::Result<Option<Shrinking>> {
-        let data = match fs::metadata(path) {
+        let metadata = match fs::metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            data => data?,
+            metadata => metadata?,
         };
-        if data.len() <= PIECE || data.nlink() > 1 {
-            return files.remove(path).map(|()| None);
+        if metadata.len() <= PIECE || metadata.nlink() > 1 {
+            files.remove(path)?;
+            return Ok(None);
         }
+
         let unnamed = path.with_extension("new");
         files.rename(path, &unnamed)?;
         files.sync_dir(path.parent().unwrap_or(path))?;
         let file = files.open(&unnamed, None)?;
-        Ok(Some(Shrinking { file, len: data.len(), end: 0, unnamed: Some(unnamed) }))
+        Ok(Some(Shrinking { file, len: metadata.len(), end: 0, unnamed: Some(unnamed) }))
     }
 
     /// Frees a piece. Returns false when that was the last one.
@@ -76,12 +78,16 @@ impl Shrinking {
     /// The I/O error.
     pub fn step(&mut self, files: &dyn Files) -> io::Result<bool> {
         let is_shared = self.file.metadata()?.nlink() > 1;
-        if let Some(unnamed) = self.unnamed.as_ref().filter(|_| is_shared || self.len <= PIECE) {
-            return files.remove(unnamed).map(|()| false);
+        if let Some(unnamed) = &self.unnamed
+            && (is_shared || self.len <= PIECE)
+        {
+            files.remove(unnamed)?;
+            return Ok(false);
         }
         if is_shared {
             return Ok(false);
         }
+
         self.len = self.len.saturating_sub(PIECE).max(self.end);
         files.set_len(&self.file, self.len)?;
         // Sync now, so that these blocks are freed before the next ones and not together with them.

@@ -49,14 +49,18 @@ pub(crate) fn remove_durably(files: &dyn Files, dir: &Path, name: &str) -> Resul
 /// # Errors
 /// [`StorageError::Io`]. The file then has either the old or the new contents.
 pub fn replace_file(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
-    let (path, unnamed) = (dir.join(name), dir.join(format!("{name}.new")));
-    let written = files.create(&unnamed, false).and_then(|file| {
-        files.write(&file, bytes, 0)?;
-        files.sync(&file)
-    });
-    written.map_err(StorageError::io("write", &unnamed))?;
+    let path = dir.join(name);
+    let unnamed = dir.join(format!("{name}.new"));
+
+    create_synced(files, &unnamed, bytes).map_err(StorageError::io("write", &unnamed))?;
     files.rename(&unnamed, &path).map_err(StorageError::io("replace", &path))?;
     sync_dir(files, dir)
+}
+
+fn create_synced(files: &dyn Files, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = files.create(path, false)?;
+    files.write(&file, bytes, 0)?;
+    files.sync(&file)
 }
 
 /// Replaces a file like [`replace_file`], and needs no room if it has a spare. The new contents go to the spare. Once they
@@ -66,27 +70,32 @@ pub fn replace_file(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> 
 /// As for [`replace_file`], if there was no usable spare.
 pub fn replace_in_turn(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
     let spare = dir.join(spare_name(name));
-    let overwritten = files.open(&spare, None).and_then(|file| {
-        if file.metadata()?.nlink() > 1 {
-            return Err(io::ErrorKind::ResourceBusy.into());
-        }
-        files.write(&file, bytes, 0)?;
-        files.set_len(&file, bytes.len() as u64)?;
-        files.sync(&file)
-    });
-    if overwritten.and_then(|()| files.exchange(&spare, &dir.join(name))).is_ok() {
+    if overwrite_spare(files, &spare, bytes).is_ok() && files.exchange(&spare, &dir.join(name)).is_ok() {
         return sync_dir(files, dir);
     }
+
     replace_file(files, dir, name, bytes)?;
     keep_spare(files, dir, name, bytes);
     Ok(())
+}
+
+/// Overwrites a spare in place and syncs it. Fails if it has another hard link.
+fn overwrite_spare(files: &dyn Files, spare: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = files.open(spare, None)?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(io::ErrorKind::ResourceBusy.into());
+    }
+
+    files.write(&file, bytes, 0)?;
+    files.set_len(&file, bytes.len() as u64)?;
+    files.sync(&file)
 }
 
 /// Makes a spare for the file `name`, unless it has one. On a full disk it gets none.
 pub fn keep_spare(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) {
     let spare = spare_name(name);
     // A copy of the directory that was made with hard links has the same files. Their contents must stay.
-    let is_usable = fs::metadata(dir.join(&spare)).is_ok_and(|data| data.nlink() == 1 && data.len() > 0);
+    let is_usable = fs::metadata(dir.join(&spare)).is_ok_and(|metadata| metadata.nlink() == 1 && metadata.len() > 0);
     if !is_usable {
         let _ = replace_file(files, dir, &spare, bytes);
     }

@@ -173,6 +173,7 @@ impl Ring {
         if self.watched.len() == WATCHED_MAX || !self.ring.params().is_setup_single_issuer() {
             return None;
         }
+
         let id = WatchId(SOCKET_BIT | next_number());
         self.watched.insert(id, (socket, number));
         self.arm(id, socket);
@@ -182,7 +183,7 @@ impl Ring {
     /// Ends a [`Ring::watch`]. There are no more events of this socket. A watch of another ring has ended with that.
     pub fn unwatch(&mut self, id: WatchId) {
         if self.watched.remove(&id).is_some() {
-            self.events.retain(|(of, _)| *of != id);
+            self.events.retain(|(watch, _)| *watch != id);
             self.disarm(id);
         }
     }
@@ -208,6 +209,7 @@ impl Ring {
     /// passed. Returns true if `epoll` is readable. On false the caller can skip its call of `epoll_wait`.
     pub fn wait(&mut self, epoll: RawFd, timeout: Duration) -> io::Result<bool> {
         self.arm_poll(epoll);
+
         // [`Disk::completions`] may have found some after the caller took the last ones.
         let timespec = Timespec::from(if self.events.is_empty() { timeout } else { Duration::ZERO });
         self.record_start();
@@ -217,6 +219,7 @@ impl Ring {
                 if matches!(error.raw_os_error(), Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN)) => {}
             Err(error) => return Err(error),
         }
+
         self.reap();
         Ok(!self.poll_armed)
     }
@@ -267,10 +270,10 @@ impl Ring {
 
     /// Records the start time of all queued writes. Call it right before the system call that submits them.
     fn record_start(&mut self) {
-        let queued = self.in_flight.iter_mut().rev().take_while(|it| it.begun.is_none());
+        let queued = self.in_flight.iter_mut().rev().take_while(|write| write.begun.is_none());
         let mut now = None;
-        for it in queued {
-            it.begun = Some(*now.get_or_insert_with(Instant::now));
+        for write in queued {
+            write.begun = Some(*now.get_or_insert_with(Instant::now));
         }
     }
 
@@ -288,65 +291,85 @@ impl Ring {
         let mut now = None;
         loop {
             let Some(entry) = self.ring.completion().next() else { return };
-            let (token, result) = (entry.user_data(), entry.result());
+            let token = entry.user_data();
             if token == POLL {
                 self.poll_armed = false;
-                continue;
-            }
-            if token & SOCKET_BIT != 0 {
-                let id = WatchId(token & !SYNC_BIT);
-                if token & SYNC_BIT != 0 {
-                    // The kernel was about to report an event.
-                    if result == -libc::EALREADY {
-                        self.disarm(id);
-                    }
-                    continue;
-                }
-                if let Some((socket, number)) = self.watched.get(&id).copied() {
-                    self.events.push((id, SocketEvent::new(number, result)));
-                    // The kernel ends a watch when it has no room for an event.
-                    if result >= 0 && !cqueue::more(entry.flags()) {
-                        self.arm(id, socket);
-                    }
-                }
-                continue;
-            }
-            let (synced, token) = (token & SYNC_BIT != 0, token & !SYNC_BIT);
-            let at = self.in_flight.iter().position(|it| it.write.token == token).expect("completed once");
-            let it = &mut self.in_flight[at];
-            let write = &it.write;
-            // If the queue was full, the kernel may have got the write before its start time was recorded.
-            let age = it.begun.map_or(Duration::ZERO, |begun| *now.get_or_insert_with(Instant::now) - begun);
-            let took = match it.written {
-                Some(written) => WriteTimes { write: written, flush: Some(age - written) },
-                None => WriteTimes { write: age, flush: None },
-            };
-            if result >= 0 && !synced {
-                if result as usize != write.data.len() {
-                    // There was no room for the rest (write(2)).
-                    let why = format!("short write: {result} of {} bytes were written", write.data.len());
-                    let error = io::Error::new(io::ErrorKind::StorageFull, why);
-                    self.finish(at, Err(error), took);
-                } else if matches!(self.sync, LogSync::Fdatasync | LogSync::Fsync) {
-                    let flags = if self.sync == LogSync::Fsync { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
-                    it.written = Some(age);
-                    let sync = opcode::Fsync::new(Fd(write.file.as_raw_fd())).flags(flags);
-                    // SAFETY: the file stays open as long as its write is in `in_flight`.
-                    unsafe { self.push(sync.build().user_data(token | SYNC_BIT)) };
-                } else {
-                    self.finish(at, Ok(()), took);
-                }
-            } else if result >= 0 {
-                self.finish(at, Ok(()), took);
+            } else if token & SOCKET_BIT != 0 {
+                self.on_socket_completion(&entry);
             } else {
-                self.finish(at, Err(io::Error::from_raw_os_error(-result)), took);
+                self.on_write_completion(&entry, &mut now);
             }
         }
     }
 
+    /// Handles an event of a watched socket, or the result of removing its watch.
+    fn on_socket_completion(&mut self, entry: &cqueue::Entry) {
+        let id = WatchId(entry.user_data() & !SYNC_BIT);
+        let is_removal = entry.user_data() & SYNC_BIT != 0;
+        let result = entry.result();
+
+        if is_removal {
+            // The kernel was about to report an event.
+            if result == -libc::EALREADY {
+                self.disarm(id);
+            }
+            return;
+        }
+
+        let Some((socket, number)) = self.watched.get(&id).copied() else { return };
+        self.events.push((id, SocketEvent::new(number, result)));
+        // The kernel ends a watch when it has no room for an event.
+        if result >= 0 && !cqueue::more(entry.flags()) {
+            self.arm(id, socket);
+        }
+    }
+
+    /// Handles the result of a write or of its sync. Completions reaped together share the clock reading `now`.
+    fn on_write_completion(&mut self, entry: &cqueue::Entry, now: &mut Option<Instant>) {
+        let token = entry.user_data() & !SYNC_BIT;
+        let is_sync = entry.user_data() & SYNC_BIT != 0;
+        let at = self.in_flight.iter().position(|pending| pending.write.token == token).expect("completed once");
+        let pending = &mut self.in_flight[at];
+
+        let age = match pending.begun {
+            Some(begun) => *now.get_or_insert_with(Instant::now) - begun,
+            // If the queue was full, the kernel may have got the write before its start time was recorded.
+            None => Duration::ZERO,
+        };
+        let took = match pending.written {
+            Some(written) => WriteTimes { write: written, flush: Some(age - written) },
+            None => WriteTimes { write: age, flush: None },
+        };
+
+        let result = entry.result();
+        let len = pending.write.data.len();
+        if result < 0 {
+            self.finish(at, Err(io::Error::from_raw_os_error(-result)), took);
+        } else if !is_sync && result as usize != len {
+            // There was no room for the rest (write(2)).
+            let why = format!("short write: {result} of {len} bytes were written");
+            self.finish(at, Err(io::Error::new(io::ErrorKind::StorageFull, why)), took);
+        } else if !is_sync && matches!(self.sync, LogSync::Fdatasync | LogSync::Fsync) {
+            pending.written = Some(age);
+            self.queue_sync(at);
+        } else {
+            self.finish(at, Ok(()), took);
+        }
+    }
+
+    /// Queues the sync for the write in flight with index `at`.
+    fn queue_sync(&mut self, at: usize) {
+        let write = &self.in_flight[at].write;
+        let flags = if self.sync == LogSync::Fsync { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
+        let sync =
+            opcode::Fsync::new(Fd(write.file.as_raw_fd())).flags(flags).build().user_data(write.token | SYNC_BIT);
+        // SAFETY: the file stays open as long as its write is in `in_flight`.
+        unsafe { self.push(sync) };
+    }
+
     fn finish(&mut self, at: usize, result: io::Result<()>, took: WriteTimes) {
-        let it = self.in_flight.remove(at).expect("the caller has found it");
-        self.done.push(Completion { token: it.write.token, result, took });
+        let finished = self.in_flight.remove(at).expect("the caller has found it");
+        self.done.push(Completion { token: finished.write.token, result, took });
     }
 }
 
@@ -360,6 +383,7 @@ impl Disk for Ring {
             .rw_flags(flags)
             .build()
             .user_data(write.token);
+
         self.in_flight.push_back(InFlight { write, begun: None, written: None });
         // SAFETY: `in_flight` owns the bytes and the file until the completion was collected, and `Bytes`
         // neither moves nor changes its contents.
@@ -382,7 +406,9 @@ impl Drop for Ring {
         while !self.in_flight.is_empty() {
             if self.ring.submit_and_wait(1).is_err_and(|error| error.raw_os_error() != Some(libc::EINTR)) {
                 // Waiting failed. Leak the buffers, because the kernel may still read them.
-                std::mem::take(&mut self.in_flight).into_iter().for_each(std::mem::forget);
+                for pending in std::mem::take(&mut self.in_flight) {
+                    std::mem::forget(pending);
+                }
                 return;
             }
             self.reap();

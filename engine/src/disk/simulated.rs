@@ -66,7 +66,7 @@ struct State {
     fault: Option<(u32, io::ErrorKind)>,
     is_read_only: bool,
     /// Free bytes for new files.
-    room: u64,
+    free_space: u64,
     /// The most bytes that all files may take, if there is a limit.
     capacity: Option<u64>,
     /// Number of file operations so far.
@@ -83,8 +83,15 @@ struct Node {
     is_dir: bool,
     durable: Vec<u8>,
     pending: Vec<Change>,
-    /// The durable names of the node, then its names after each later change, with the number of the change.
-    names: Vec<(u64, BTreeSet<Entry>)>,
+    /// The durable names of the node, then its names after each later change.
+    names: Vec<Names>,
+}
+
+/// All names that a node has at one moment.
+struct Names {
+    /// The number of the change that has led to them.
+    change: u64,
+    entries: BTreeSet<Entry>,
 }
 
 /// A change to the contents of a file that is not synced yet.
@@ -127,7 +134,7 @@ impl Node {
     }
 
     fn newest(&self) -> BTreeSet<Entry> {
-        self.names.last().expect("one at least").1.clone()
+        self.names.last().expect("one at least").entries.clone()
     }
 
     /// A disk with larger physical blocks reads the data beside a write and writes it again. So that data may
@@ -160,6 +167,7 @@ impl Node {
                 Change::Len(_) => {}
             }
         }
+
         if self.durable.len() > before && rng.random() {
             let sectors = before / SECTOR..=self.durable.len() / SECTOR;
             self.durable.truncate(rng.random_range(sectors) * SECTOR);
@@ -172,7 +180,10 @@ impl State {
     fn unused(&self) -> u64 {
         let files = self.nodes.iter().filter(|node| !node.is_dir).filter_map(|node| node.handle.metadata().ok());
         let used = files.filter(|file| file.nlink() > 0).map(|file| file.len());
-        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(used.sum())).min(self.room)
+        match self.capacity {
+            Some(capacity) => capacity.saturating_sub(used.sum()).min(self.free_space),
+            None => self.free_space,
+        }
     }
 
     fn step(&mut self) -> io::Result<()> {
@@ -180,6 +191,7 @@ impl State {
         if self.is_read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
+
         match &mut self.fault {
             Some((0, kind)) => {
                 let failed = Err((*kind).into());
@@ -189,6 +201,7 @@ impl State {
             Some((left, _)) => *left -= 1,
             None => {}
         }
+
         match &mut self.fuse {
             Some(0) => Err(io::Error::other("the simulated power has failed")),
             Some(left) => {
@@ -220,23 +233,46 @@ impl State {
         let node = self.by_inode(inode).expect("every file is known");
         let mut names = node.newest();
         change(&mut names);
-        node.names.push((number, names));
+        node.names.push(Names { change: number, entries: names });
+    }
+
+    fn add_name(&mut self, inode: u64, name: Entry) {
+        self.change(inode, |names| {
+            names.insert(name);
+        });
+    }
+
+    fn remove_name(&mut self, inode: u64, name: &Entry) {
+        self.change(inode, |names| {
+            names.remove(name);
+        });
+    }
+
+    /// Records a rename as one atomic change.
+    fn replace_name(&mut self, inode: u64, old: &Entry, new: &Entry) {
+        self.change(inode, |names| {
+            names.remove(old);
+            names.insert(new.clone());
+        });
     }
 
     /// Records that node `by` took the name `entry` over, with its newest change. A node that lost the name to a file that was
     /// deleted since cannot get it back either.
     fn takes(&mut self, by: u64, entry: &Entry) {
-        let change = self.changes;
-        let had = |node: &&Node| node.inode != by && node.newest().contains(entry);
-        let taken = |node: &Node| Taken { entry: entry.clone(), from: node.inode, by, change };
-        self.taken.extend(self.nodes.iter().filter(had).map(taken));
+        for node in &self.nodes {
+            if node.inode != by && node.newest().contains(entry) {
+                self.taken.push(Taken { entry: entry.clone(), from: node.inode, by, change: self.changes });
+            }
+        }
     }
 
-    fn add(&mut self, path: &Path, names: Vec<(u64, BTreeSet<Entry>)>, durable: Vec<u8>) -> u64 {
+    fn add(&mut self, path: &Path, durable_names: BTreeSet<Entry>, durable: Vec<u8>) -> u64 {
         let handle = File::open(path).expect("it was just created");
-        let data = handle.metadata().expect("it is open");
-        let (inode, is_dir) = (data.ino(), data.is_dir());
-        self.nodes.push(Node { handle, inode, is_dir, durable, pending: Vec::new(), names });
+        let metadata = handle.metadata().expect("it is open");
+        let inode = metadata.ino();
+
+        let names = vec![Names { change: 0, entries: durable_names }];
+        self.nodes.push(Node { handle, inode, is_dir: metadata.is_dir(), durable, pending: Vec::new(), names });
         inode
     }
 
@@ -244,14 +280,16 @@ impl State {
     fn settle(&mut self, dir: &Path) {
         let mut paths: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
         paths.sort();
+
         for path in paths {
             let name = entry(&path);
             if let Some(known) = self.at(&path) {
-                known.names[0].1.insert(name);
+                known.names[0].entries.insert(name);
                 continue;
             }
+
             let bytes = if path.is_dir() { Vec::new() } else { fs::read(&path).unwrap() };
-            self.add(&path, vec![(0, BTreeSet::from([name]))], bytes);
+            self.add(&path, BTreeSet::from([name]), bytes);
             if path.is_dir() {
                 self.settle(&path);
             }
@@ -262,28 +300,22 @@ impl State {
     fn draw_names(&mut self) -> Vec<BTreeSet<Entry>> {
         let State { rng, nodes, .. } = self;
         let mut chosen: Vec<usize> = nodes.iter().map(|node| rng.random_range(0..node.names.len())).collect();
+
         let mut lost: Vec<BTreeSet<Entry>> = vec![BTreeSet::new(); nodes.len()];
         for taken in &self.taken {
             let by = self.nodes.iter().position(|node| node.inode == taken.by).expect("every file is known");
             let from = self.nodes.iter().position(|node| node.inode == taken.from).expect("every file is known");
-            if self.nodes[by].names[chosen[by]].0 >= taken.change {
+            if self.nodes[by].names[chosen[by]].change >= taken.change {
                 lost[from].insert(taken.entry.clone());
             }
         }
-        loop {
-            let mut owners: BTreeMap<&Entry, usize> = BTreeMap::new();
-            let mut clash = None;
-            for (index, node) in self.nodes.iter().enumerate() {
-                for name in node.names[chosen[index]].1.difference(&lost[index]) {
-                    clash = clash.or(owners.insert(name, index).map(|other| (name, other, index)));
-                }
-            }
-            let Some((name, one, other)) = clash else { break };
+
+        while let Some((name, one, other)) = self.find_clash(&chosen, &lost) {
             // Two nodes have the same name. One of them gave it up before the other got it, so that change must
             // have happened too.
             let gives_up = |index: usize| {
-                let later = self.nodes[index].names.iter().enumerate().skip(chosen[index]);
-                later.filter(|(_, (_, names))| !names.contains(name)).map(|(at, _)| at).next()
+                let names = &self.nodes[index].names;
+                (chosen[index]..names.len()).find(|at| !names[*at].entries.contains(name))
             };
             match (gives_up(one), gives_up(other)) {
                 (Some(at), _) => chosen[one] = at,
@@ -291,8 +323,55 @@ impl State {
                 (None, None) => panic!("two files have the name {name:?}"),
             }
         }
+
         let names = self.nodes.iter().zip(chosen).zip(&lost);
-        names.map(|((node, chosen), lost)| node.names[chosen].1.difference(lost).cloned().collect()).collect()
+        names.map(|((node, chosen), lost)| node.names[chosen].entries.difference(lost).cloned().collect()).collect()
+    }
+
+    /// Finds a name that two nodes would have. Returns it with their indices.
+    fn find_clash<'a>(&'a self, chosen: &[usize], lost: &'a [BTreeSet<Entry>]) -> Option<(&'a Entry, usize, usize)> {
+        let mut owners: BTreeMap<&Entry, usize> = BTreeMap::new();
+        for (index, node) in self.nodes.iter().enumerate() {
+            for name in node.names[chosen[index]].entries.difference(&lost[index]) {
+                if let Some(other) = owners.insert(name, index) {
+                    return Some((name, other, index));
+                }
+            }
+        }
+        None
+    }
+
+    /// Replaces the contents of the real directory with the durable contents of the nodes, under these `names`. Forgets
+    /// all nodes.
+    fn rebuild_directory(&mut self, names: &[BTreeSet<Entry>]) {
+        for entry in fs::read_dir(&self.root).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                fs::remove_dir_all(path).unwrap();
+            } else {
+                fs::remove_file(path).unwrap();
+            }
+        }
+
+        let nodes = std::mem::take(&mut self.nodes);
+        let mut created: BTreeMap<u64, PathBuf> = BTreeMap::new();
+        let mut dirs = vec![(inode(&self.root).unwrap(), self.root.clone())];
+        while let Some((dir, dir_path)) = dirs.pop() {
+            for (node, names) in nodes.iter().zip(names) {
+                for (_, name) in names.iter().filter(|(in_dir, _)| *in_dir == dir) {
+                    let path = dir_path.join(name);
+                    if let Some(other) = created.get(&node.inode) {
+                        fs::hard_link(other, &path).unwrap();
+                    } else if node.is_dir {
+                        fs::create_dir(&path).unwrap();
+                        dirs.push((node.inode, path));
+                    } else {
+                        fs::write(&path, &node.durable).unwrap();
+                        created.insert(node.inode, path);
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -312,7 +391,7 @@ impl SimulatedDisk {
             fuse: None,
             fault: None,
             is_read_only: false,
-            room: u64::MAX,
+            free_space: u64::MAX,
             capacity: None,
             calls: 0,
             written: 0,
@@ -325,7 +404,11 @@ impl SimulatedDisk {
     /// and synced its own changes.
     pub fn settle(&self) {
         let state = &mut *self.0.lock();
-        (state.in_flight, state.done, state.nodes, state.taken) = Default::default();
+        state.in_flight.clear();
+        state.done.clear();
+        state.nodes.clear();
+        state.taken.clear();
+
         let root = state.root.clone();
         state.settle(&root);
     }
@@ -366,8 +449,8 @@ impl SimulatedDisk {
     }
 
     /// Sets the free space for new files. It does not shrink when files are written.
-    pub fn set_room(&self, room: u64) {
-        self.0.lock().room = room;
+    pub fn set_room(&self, free_space: u64) {
+        self.0.lock().free_space = free_space;
     }
 
     /// Limits the bytes that all files may take.
@@ -377,7 +460,7 @@ impl SimulatedDisk {
 
     /// Returns true if there is no free space.
     pub fn is_full(&self) -> bool {
-        self.0.lock().room == 0
+        self.0.lock().free_space == 0
     }
 
     /// Returns true unless the power has failed.
@@ -432,6 +515,7 @@ impl SimulatedDisk {
     pub fn kill(&self) {
         let state = &mut *self.0.lock();
         state.done.clear();
+
         for write in std::mem::take(&mut state.in_flight) {
             let odds = [0.0, 0.7, 1.0][state.rng.random_range(0..3)];
             for (index, sector) in write.data.chunks(SECTOR).enumerate() {
@@ -442,7 +526,9 @@ impl SimulatedDisk {
                 }
             }
         }
-        (state.fuse, state.fault) = (None, None);
+
+        state.fuse = None;
+        state.fault = None;
     }
 
     /// Makes the power fail. Afterwards the directory holds what survived.
@@ -453,37 +539,16 @@ impl SimulatedDisk {
             let change = Change::Write(write.offset as usize, write.data.to_vec());
             state.node(&write.file).pending.push(change);
         }
+
         let names = state.draw_names();
         for node in &mut state.nodes {
             node.lose_power(&mut state.rng, state.physical);
         }
-        for entry in fs::read_dir(&state.root).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() { fs::remove_dir_all(path).unwrap() } else { fs::remove_file(path).unwrap() }
-        }
-        let nodes = std::mem::take(&mut state.nodes);
-        let mut made: BTreeMap<u64, PathBuf> = BTreeMap::new();
-        let mut dirs = vec![(inode(&state.root).unwrap(), state.root.clone())];
-        while let Some((dir, dir_path)) = dirs.pop() {
-            for (node, names) in nodes.iter().zip(&names) {
-                for (_, name) in names.iter().filter(|(in_dir, _)| *in_dir == dir) {
-                    let path = dir_path.join(name);
-                    match made.get(&node.inode) {
-                        Some(other) => fs::hard_link(other, &path).unwrap(),
-                        None if node.is_dir => {
-                            fs::create_dir(&path).unwrap();
-                            dirs.push((node.inode, path));
-                        }
-                        None => {
-                            fs::write(&path, &node.durable).unwrap();
-                            made.insert(node.inode, path);
-                        }
-                    }
-                }
-            }
-        }
-        drop(nodes);
-        (state.fuse, state.fault, state.taken) = (None, None, Vec::new());
+        state.rebuild_directory(&names);
+
+        state.fuse = None;
+        state.fault = None;
+        state.taken.clear();
         let root = state.root.clone();
         state.settle(&root);
     }
@@ -493,16 +558,18 @@ impl Files for SimulatedDisk {
     fn create(&self, path: &Path, _: bool) -> io::Result<File> {
         let state = &mut *self.0.lock();
         state.step()?;
-        if state.room == 0 {
+        if state.free_space == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
+
         if state.at(path).is_some() {
             fs::remove_file(path)?;
         }
         let file = File::create(path)?;
-        let made = state.add(path, vec![(0, BTreeSet::new())], Vec::new());
+
+        let made = state.add(path, BTreeSet::new(), Vec::new());
         let name = entry(path);
-        state.change(made, |names| _ = names.insert(name.clone()));
+        state.add_name(made, name.clone());
         state.takes(made, &name);
         Ok(file)
     }
@@ -519,10 +586,14 @@ impl Files for SimulatedDisk {
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
-        let growth = || file.metadata().map(|old| (at + bytes.len() as u64).saturating_sub(old.len()));
-        if state.capacity.is_some() && growth()? > state.unused() {
-            return Err(io::ErrorKind::StorageFull.into());
+        if state.capacity.is_some() {
+            let old_len = file.metadata()?.len();
+            let growth = (at + bytes.len() as u64).saturating_sub(old_len);
+            if growth > state.unused() {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
         }
+
         file.write_all_at(bytes, at)?;
         state.written += bytes.len() as u64;
         state.node(file).pending.push(Change::Write(at as usize, bytes.to_vec()));
@@ -547,27 +618,30 @@ impl Files for SimulatedDisk {
     fn sync_all(&self, _: &Path) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
-        state.nodes.iter_mut().for_each(Node::sync);
+        for node in &mut state.nodes {
+            node.sync();
+        }
         Ok(())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
+
         let moved = inode(from).ok_or(io::ErrorKind::NotFound)?;
-        let (old, new) = (entry(from), entry(to));
+        let old = entry(from);
+        let new = entry(to);
         fs::rename(from, to)?;
-        if old.0 == new.0 {
-            state.change(moved, |names| {
-                names.remove(&old);
-                names.insert(new.clone());
-            });
+
+        let is_same_dir = old.0 == new.0;
+        if is_same_dir {
+            state.replace_name(moved, &old, &new);
             state.takes(moved, &new);
         } else {
             // Each of the two directories may be synced without the other.
-            state.change(moved, |names| _ = names.insert(new.clone()));
+            state.add_name(moved, new.clone());
             state.takes(moved, &new);
-            state.change(moved, |names| _ = names.remove(&old));
+            state.remove_name(moved, &old);
         }
         Ok(())
     }
@@ -575,20 +649,17 @@ impl Files for SimulatedDisk {
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
-        let (first, second) =
-            (inode(one).ok_or(io::ErrorKind::NotFound)?, inode(other).ok_or(io::ErrorKind::NotFound)?);
-        let (one_entry, other_entry) = (entry(one), entry(other));
+
+        let first = inode(one).ok_or(io::ErrorKind::NotFound)?;
+        let second = inode(other).ok_or(io::ErrorKind::NotFound)?;
+        let one_entry = entry(one);
+        let other_entry = entry(other);
         RealFiles.exchange(one, other)?;
+
         if first != second {
-            let mut renamed = |node, from: &Entry, to: &Entry| {
-                state.change(node, |names| {
-                    names.remove(from);
-                    names.insert(to.clone());
-                });
-            };
             // A power loss that undoes only one of the two leaves a clash, and that is resolved in favour of both.
-            renamed(first, &one_entry, &other_entry);
-            renamed(second, &other_entry, &one_entry);
+            state.replace_name(first, &one_entry, &other_entry);
+            state.replace_name(second, &other_entry, &one_entry);
         }
         Ok(())
     }
@@ -598,13 +669,14 @@ impl Files for SimulatedDisk {
         state.step()?;
         fs::hard_link(from, to)?;
         let linked = inode(from).expect("it was just linked");
-        state.change(linked, |names| _ = names.insert(entry(to)));
+        state.add_name(linked, entry(to));
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
+
         let removed = inode(path).ok_or(io::ErrorKind::NotFound)?;
         let name = entry(path);
         if path.is_dir() {
@@ -612,7 +684,7 @@ impl Files for SimulatedDisk {
         } else {
             fs::remove_file(path)?
         }
-        state.change(removed, |names| _ = names.remove(&name));
+        state.remove_name(removed, &name);
         Ok(())
     }
 
@@ -624,34 +696,40 @@ impl Files for SimulatedDisk {
         let state = &mut *self.0.lock();
         state.step()?;
         fs::create_dir(path)?;
-        let made = state.add(path, vec![(0, BTreeSet::new())], Vec::new());
-        state.change(made, |names| _ = names.insert(entry(path)));
+        let made = state.add(path, BTreeSet::new(), Vec::new());
+        state.add_name(made, entry(path));
         Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let state = &mut *self.0.lock();
         state.step()?;
+
         let dir = inode(dir).ok_or(io::ErrorKind::NotFound)?;
+        let in_this_dir = |names: &Names| -> Vec<Entry> {
+            names.entries.iter().filter(|(in_dir, _)| *in_dir == dir).cloned().collect()
+        };
         for node in &mut state.nodes {
-            let here = |names: &BTreeSet<Entry>| -> Vec<Entry> {
-                names.iter().filter(|(in_dir, _)| *in_dir == dir).cloned().collect()
-            };
-            let changed = node.names.windows(2).rposition(|pair| here(&pair[0].1) != here(&pair[1].1));
-            node.names.drain(..changed.map_or(0, |before| before + 1));
+            let last_outdated = node.names.windows(2).rposition(|pair| in_this_dir(&pair[0]) != in_this_dir(&pair[1]));
+            if let Some(last_outdated) = last_outdated {
+                node.names.drain(..=last_outdated);
+            }
         }
+
         // A name that was taken over durably never returns to its previous owner.
-        let taken = std::mem::take(&mut state.taken);
-        for taken in taken {
-            let is_durable = state.by_inode(taken.by).is_some_and(|by| by.names[0].0 >= taken.change);
+        for taken in std::mem::take(&mut state.taken) {
+            let is_durable = state.by_inode(taken.by).is_some_and(|by| by.names[0].change >= taken.change);
             if is_durable {
                 let from = state.by_inode(taken.from).expect("every file is known");
-                from.names.iter_mut().for_each(|(_, names)| _ = names.remove(&taken.entry));
+                for names in &mut from.names {
+                    names.entries.remove(&taken.entry);
+                }
             } else {
                 state.taken.push(taken);
             }
         }
-        state.nodes.retain(|node| node.names.len() > 1 || !node.names[0].1.is_empty());
+
+        state.nodes.retain(|node| node.names.len() > 1 || !node.names[0].entries.is_empty());
         let State { taken, nodes, .. } = state;
         let is_there = |inode: u64| nodes.iter().any(|node| node.inode == inode);
         taken.retain(|taken| is_there(taken.by) && is_there(taken.from));

@@ -126,7 +126,8 @@ fn nvme_paths(dir: &Path, name: &str) -> Vec<PathBuf> {
     let prefix = format!("nvme{subsystem}c");
     let suffix = format!("n{namespace}");
 
-    let is_path = |entry: &PathBuf| file_name(entry).is_some_and(|it| it.starts_with(&prefix) && it.ends_with(&suffix));
+    let is_path =
+        |entry: &PathBuf| file_name(entry).is_some_and(|name| name.starts_with(&prefix) && name.ends_with(&suffix));
     let controllers = block::controllers(&dir.join("device"));
     controllers.iter().flat_map(|controller| entries(controller)).filter(is_path).collect()
 }
@@ -139,7 +140,8 @@ fn nvme_drive(dir: &Path, device: &BlockDevice) -> Option<String> {
     }
 
     let hardware = fs::canonicalize(dir.join("device")).ok()?;
-    let is_remote = |controller: &PathBuf| attribute(&controller.join("transport")).is_some_and(|it| it != "pcie");
+    let is_remote =
+        |controller: &PathBuf| attribute(&controller.join("transport")).is_some_and(|transport| transport != "pcie");
     if block::controllers(&hardware).iter().any(is_remote) {
         return None;
     }

@@ -80,8 +80,8 @@ impl Trial {
 
     /// Like [`Trial::kept`], for a log with this block size.
     pub fn kept_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
-        let note = MetadataFile::read(home, FILE).ok()??;
-        let text = |name: &str| note.required(name, |text| Some(text.to_owned())).ok();
+        let file = MetadataFile::read(home, FILE).ok()??;
+        let text = |name: &str| file.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
 
         // Earlier releases always measured the largest block, and did not record it.
@@ -134,11 +134,14 @@ impl Trial {
 
     /// What a write takes in this mode and, if that is another one, in the first of the [`modes`].
     pub fn figures(&self, mode: Mode) -> String {
-        let us = |mode| self.times.median_us(mode).unwrap_or_default();
+        let median_us = |mode| self.times.median_us(mode).unwrap_or_default();
+        let mut text = format!("a write takes {} us with {}", median_us(mode), name(mode));
+
         let default = self.default_mode();
-        let first =
-            if mode == default { String::new() } else { format!(", and {} us with {}", us(default), name(default)) };
-        format!("a write takes {} us with {}{first}", us(mode), name(mode))
+        if mode != default {
+            let _ = write!(text, ", and {} us with {}", median_us(default), name(default));
+        }
+        text
     }
 }
 
@@ -155,6 +158,7 @@ fn location(dir: &Path) -> String {
         (None, Some(system)) => vec![system.device.clone()],
         (None, None) => Vec::new(),
     };
+
     let kind = system.map_or("unknown".to_owned(), |system| system.kind);
     let location = [vec![kind], devices].concat().join(" ");
     location.chars().map(|c| if c.is_control() { '?' } else { c }).collect()

@@ -67,6 +67,7 @@ impl Times {
             if spent >= LIMIT {
                 break;
             }
+
             for turn in 0..modes.len() {
                 let mode = (round + turn) % modes.len();
                 // This one pays for the change of the mode, and does not count.
@@ -77,6 +78,7 @@ impl Times {
                     elapsed += took;
                     writes.push(took.as_micros().try_into().unwrap_or(u32::MAX));
                 }
+
                 spent += elapsed;
                 times.rounds[mode].extend(median(&writes));
             }
@@ -98,8 +100,11 @@ impl Times {
 
     fn is_clearly_faster(&self, one: usize, other: usize) -> bool {
         let rounds = self.rounds[one].iter().zip(&self.rounds[other]);
-        let (count, lost) = (rounds.len(), rounds.filter(|(one, other)| one >= other).count());
-        let Some((time, limit)) = median(&self.rounds[one]).zip(median(&self.rounds[other])) else { return false };
+        let count = rounds.len();
+        let lost = rounds.filter(|(one, other)| one >= other).count();
+
+        let Some(time) = median(&self.rounds[one]) else { return false };
+        let Some(limit) = median(&self.rounds[other]) else { return false };
 
         let ratio_max =
             if self.modes[one].0 == self.modes[other].0 { LATENCY_RATIO_MAX } else { PWRITE_LATENCY_RATIO_MAX };

@@ -37,7 +37,9 @@ struct Removed([PathBuf; 2]);
 
 impl Drop for Removed {
     fn drop(&mut self) {
-        self.0.iter().for_each(|path| _ = fs::remove_file(path));
+        for path in &self.0 {
+            let _ = fs::remove_file(path);
+        }
     }
 }
 
@@ -48,7 +50,7 @@ impl Writes {
     /// The I/O error, also if a mode does not work there.
     pub(super) fn open(dir: &Path, modes: &[Mode], block: BlockSize) -> io::Result<Writes> {
         // Direct writes would meet the cached pages of the others in the same file.
-        let files = Removed(["trial-direct.new", "trial-cached.new"].map(|name| dir.join(name)));
+        let files = Removed([dir.join("trial-direct.new"), dir.join("trial-cached.new")]);
         for path in &files.0 {
             bulk::make_like_segment(path, [&AlignedBuf::zeroed(FILE_BYTES)])?;
         }
@@ -74,6 +76,7 @@ impl TimedDisk for Writes {
         self.count += 1;
         let offset = self.count * self.data.len() as u64 % FILE_BYTES as u64;
         device.submit(Write { token: self.count, file: file.clone(), offset, data: self.data.clone() });
+
         if let Device::Ring(ring) = device {
             ring.wait_for_write()?;
         }
