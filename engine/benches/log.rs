@@ -39,7 +39,8 @@ fn temp_dir() -> TempDir {
 fn encode(c: &mut Criterion) {
     let mut group = c.benchmark_group("encode");
     for bytes in [100, 1024] {
-        let (data, mut out) = (vec![7; bytes], Vec::with_capacity(4096));
+        let data = vec![7; bytes];
+        let mut out = Vec::with_capacity(4096);
         group.bench_function(BenchmarkId::new("record", bytes), |b| {
             b.iter(|| {
                 out.clear();
@@ -47,8 +48,11 @@ fn encode(c: &mut Criterion) {
             });
         });
     }
+
     // Appends to the open batch, with record head and checksum. Every 4096 records, all batches are taken out.
-    let (data, mut log, mut zxid) = (vec![7; 100], GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO), 0);
+    let data = vec![7; 100];
+    let mut log = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+    let mut zxid = 0;
     group.bench_function("append to the batch", |b| {
         b.iter(|| {
             zxid += 1;
@@ -89,6 +93,7 @@ impl Rig {
             pipeline_depth: 1,
             group_commit_delay: Duration::ZERO,
         };
+
         let device = Device::open(mode).expect("this mode works here");
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
         Rig { log: Log::open(&options, device, &recovered, wake).expect("a log"), ready, zxid: 0, _dir: dir }
@@ -100,6 +105,7 @@ impl Rig {
             self.zxid += 1;
             self.log.group.append(&set(self.zxid, data), NOW);
         }
+
         let mut begin = Instant::now();
         loop {
             self.log.submit(NOW, |_| ()).expect("the disk works");
@@ -118,6 +124,7 @@ fn commit(c: &mut Criterion) {
     let mut group = c.benchmark_group("commit");
     group.sample_size(20).warm_up_time(Duration::from_millis(300)).measurement_time(Duration::from_secs(1));
     let data = [7; 100];
+
     for io in [LogIo::UringDirect, LogIo::UringBuffered, LogIo::Pwrite] {
         for sync in [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None] {
             let dir = temp_dir();
@@ -128,6 +135,7 @@ fn commit(c: &mut Criterion) {
                     continue;
                 }
             };
+
             let mut rig = Rig::new(&mode, dir);
             for records in [1, 256] {
                 group.bench_function(BenchmarkId::new(format!("{io}/{sync}"), records), |b| {
@@ -147,6 +155,7 @@ fn recovery(c: &mut Criterion) {
     for _ in 0..1000 {
         rig.commit(256, &data);
     }
+
     let bytes = rig.log.counters().written_bytes;
     let mut group = c.benchmark_group("recovery");
     group.sample_size(10).throughput(Throughput::Bytes(bytes));

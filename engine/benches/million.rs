@@ -28,6 +28,7 @@ fn main() {
         let shape = Shape { nodes: nodes.parse().expect("a number"), parents: parents.parse().expect("a number") };
         return if part == "build" { build(shape, dir.as_ref()) } else { restore(shape, dir.as_ref()) };
     }
+
     let nodes = if args.iter().any(|arg| arg == "--bench") { 1_000_000 } else { 4_000 };
     let dir =
         std::env::var("CORRAL_BENCH_DIR").map_or_else(|_| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);
@@ -133,6 +134,7 @@ fn build(shape: Shape, dir: &Path) {
         black_box((grown.tree.data(id).map(<[u8]>::to_vec), grown.tree.stat(id)));
     }
     shape.per_node("get", began);
+
     let began = cpu_time();
     for node in shape.scattered() {
         shape.path(node, &mut path);
@@ -140,6 +142,7 @@ fn build(shape: Shape, dir: &Path) {
         assert_eq!(grown.tree.find(&path), None);
     }
     shape.per_node("look for a missing node", began);
+
     let began = cpu_time();
     for node in shape.scattered() {
         shape.path(node, &mut path);
@@ -158,6 +161,7 @@ fn build(shape: Shape, dir: &Path) {
         });
     }
     shape.per_node("walk", began);
+
     let options = SnapshotOptions {
         files: corral_engine::disk::files::real(),
         dir: dir.to_owned(),
@@ -177,6 +181,7 @@ fn build(shape: Shape, dir: &Path) {
     }
     shape.per_node("set to 0 to 200 bytes", began);
     shape.memory("set to 0 to 200 bytes", before);
+
     let began = cpu_time();
     for node in shape.scattered() {
         shape.path(node, &mut path);

@@ -24,7 +24,10 @@ fn scattered<'a>(shape: &'a Shape, at: &mut usize) -> &'a str {
 
 fn apply(c: &mut Criterion, shape: &Shape, grown: &mut Grown) {
     let mut group = c.benchmark_group(format!("{}/apply", shape.name));
-    let (mut at, mut version, data) = (0, 0, vec![8; shape.data_len]);
+    let mut at = 0;
+    let mut version = 0;
+    let data = vec![8; shape.data_len];
+
     group.bench_function("setData", |b| {
         b.iter(|| {
             version += 1;
@@ -48,12 +51,16 @@ fn read(c: &mut Criterion, shape: &Shape, grown: Grown) {
         let id = grown.tree.find(scattered(shape, at)).expect("the node exists");
         black_box((grown.tree.data(id).map(<[u8]>::len), grown.tree.stat(id)));
     };
+
     let mut at = 0;
     group.bench_function("alone", |b| b.iter(|| get(&mut at)));
+
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            let (mut at, mut version, data) = (1, 0, vec![9; shape.data_len]);
+            let mut at = 1;
+            let mut version = 0;
+            let data = vec![9; shape.data_len];
             while !stop.load(Relaxed) {
                 let mut grown = tree.write();
                 for _ in 0..HOLD {

@@ -68,8 +68,10 @@ impl<T> Chunk<T> {
         match self {
             Chunk::Small(elements) => elements.resize(len, value),
             Chunk::Huge(page) => {
-                // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
-                (page.len..len).for_each(|at| unsafe { page.memory.add(at).write(value) });
+                for at in page.len..len {
+                    // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
+                    unsafe { page.memory.add(at).write(value) };
+                }
                 page.len = len;
             }
         }
@@ -143,8 +145,12 @@ impl CacheLines {
     /// Adds all lines of `bytes`.
     #[inline]
     pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
-        bytes.chunks(CACHE_LINE).for_each(|line| self.add(&line[0]));
-        bytes.last().into_iter().for_each(|last| self.add(last));
+        for line in bytes.chunks(CACHE_LINE) {
+            self.add(&line[0]);
+        }
+        if let Some(last) = bytes.last() {
+            self.add(last);
+        }
     }
 
     fn flush(&mut self) {
@@ -176,6 +182,7 @@ impl<T> HugePage<T> {
         let Ok(mapped) = (unsafe { mmap_anonymous(null_mut(), 2 * BYTES, access, MapFlags::PRIVATE) }) else {
             handle_alloc_error(Layout::new::<[u8; BYTES]>())
         };
+
         // Only newer kernels align a mapping by themselves. Addresses are handed out downwards, so the highest aligned part adjoins
         // the previous chunk, and the kernel counts both as one mapping against `vm.max_map_count`.
         let below = BYTES - mapped.addr() % BYTES;

@@ -91,6 +91,7 @@ impl Histogram {
         if all.is_empty() {
             return Summary::default();
         }
+
         let max = all.lowest_equivalent(all.max());
         Summary {
             count: all.len(),
@@ -112,13 +113,16 @@ impl Histogram {
     pub fn cumulative(&self, bounds: &[u64]) -> Vec<u64> {
         let mut buckets = self.0.iter_recorded().peekable();
         let mut count = 0;
-        let upto = |bound: &u64| {
-            while let Some(bucket) = buckets.next_if(|it| self.0.lowest_equivalent(it.value_iterated_to()) <= *bound) {
+        let mut counts = Vec::with_capacity(bounds.len());
+
+        for &bound in bounds {
+            while let Some(bucket) = buckets.next_if(|next| self.0.lowest_equivalent(next.value_iterated_to()) <= bound)
+            {
                 count += bucket.count_since_last_iteration();
             }
-            count
-        };
-        bounds.iter().map(upto).collect()
+            counts.push(count);
+        }
+        counts
     }
 
     /// Parses the text that [`fmt::Display`] writes. Returns `None` for anything else.
@@ -126,8 +130,7 @@ impl Histogram {
         let mut histogram = Histogram::default();
         for pair in text.split_ascii_whitespace() {
             let (value, count) = pair.split_once(':')?;
-            let (value, count) = (value.parse().ok()?, count.parse().ok()?);
-            histogram.record_n(value, count);
+            histogram.record_n(value.parse().ok()?, count.parse().ok()?);
         }
         Some(histogram)
     }

@@ -85,10 +85,11 @@ impl<T> Slots<T> {
     where
         T: Copy,
     {
-        let part = self.parts.get(index as usize / Self::PER_CHUNK);
-        part.and_then(|part| part.slots.get(index as usize % Self::PER_CHUNK))
-            .into_iter()
-            .for_each(|slot| lines.add(slot));
+        if let Some(part) = self.parts.get(index as usize / Self::PER_CHUNK)
+            && let Some(slot) = part.slots.get(index as usize % Self::PER_CHUNK)
+        {
+            lines.add(slot);
+        }
     }
 
     /// Inserts the value that `make` returns for its index, and returns that index. It is below `u32::MAX`.
@@ -98,6 +99,7 @@ impl<T> Slots<T> {
             self.parts.push(Part { slots: Chunk::small(), free: END, used: 0 });
             self.vacant.insert(number);
         }
+
         let part = &mut self.parts[number];
         if part.used == 0 && number > 0 {
             part.slots = self.spare.take().unwrap_or_else(Chunk::huge);
@@ -106,13 +108,17 @@ impl<T> Slots<T> {
             part.free = part.slots.len() as u32;
             part.slots.push(Slot::Free { next: END });
         }
+
         let at = part.free as usize;
         let index = number * Self::PER_CHUNK + at;
         assert!(index < END as usize, "a slab holds fewer than 2^32 - 1 values");
         let Slot::Free { next } = std::mem::replace(&mut part.slots[at], Slot::Used(make(index as u32))) else {
             unreachable!("a free list has only free slots")
         };
-        (part.free, part.used, self.len) = (next, part.used + 1, self.len + 1);
+
+        part.free = next;
+        part.used += 1;
+        self.len += 1;
         if part.used as usize == Self::PER_CHUNK {
             self.vacant.remove(&number);
         }
@@ -121,19 +127,26 @@ impl<T> Slots<T> {
 
     /// Removes the value at `index`, which must be in use.
     pub fn remove(&mut self, index: u32) -> T {
-        let (number, at) = (index as usize / Self::PER_CHUNK, index as usize % Self::PER_CHUNK);
+        let number = index as usize / Self::PER_CHUNK;
+        let at = index as usize % Self::PER_CHUNK;
         let part = &mut self.parts[number];
         let Slot::Used(value) = std::mem::replace(&mut part.slots[at], Slot::Free { next: part.free }) else {
             panic!("a value is removed once")
         };
+
         if part.used as usize == Self::PER_CHUNK {
             self.vacant.insert(number);
         }
-        (part.free, part.used, self.len) = (at as u32, part.used - 1, self.len - 1);
+        part.free = at as u32;
+        part.used -= 1;
+        self.len -= 1;
+
         if part.used == 0 {
             let mut empty = std::mem::replace(&mut part.slots, Chunk::small());
             empty.truncate(0);
-            (part.free, self.spare) = (END, (number > 0).then_some(empty));
+            part.free = END;
+            self.spare = (number > 0).then_some(empty);
+
             while self.parts.pop_if(|last| last.used == 0).is_some() {
                 self.vacant.remove(&self.parts.len());
             }

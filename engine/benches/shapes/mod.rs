@@ -64,9 +64,11 @@ impl Shape {
                 directories.push((directory, rng.random_range(0..1_000_000_usize)));
             }
         }
+
         let leaves = (0..DIRECTORY).flat_map(|leaf| {
             directories.iter().map(move |(directory, first_block)| {
-                let (month, block) = (1 + leaf % 12, first_block + leaf);
+                let month = 1 + leaf % 12;
+                let block = first_block + leaf;
                 format!("{directory}/2026{month:02}_{block:07}_{block:07}_0")
             })
         });
@@ -76,12 +78,17 @@ impl Shape {
     /// Builds the tree. Half of each leaf's data is random and the rest is zero, so that it compresses moderately.
     pub(crate) fn grow(&self) -> Grown {
         let mut grown = Grown { tree: Tree::new(1), zxid: 0 };
-        self.parents.iter().for_each(|path| grown.create(path, b""));
-        let (mut rng, mut data) = (SmallRng::seed_from_u64(2), vec![0; self.data_len]);
+        for path in &self.parents {
+            grown.create(path, b"");
+        }
+
+        let mut rng = SmallRng::seed_from_u64(2);
+        let mut data = vec![0; self.data_len];
         for path in &self.leaves {
             rng.fill_bytes(&mut data[..self.data_len / 2]);
             grown.create(path, &data);
         }
+
         assert!(self.leaves.iter().all(|path| grown.tree.find(path).is_some()), "all leaves were created");
         grown
     }

@@ -88,6 +88,7 @@ impl Header {
         bytes[12..20].copy_from_slice(&self.start.0.to_be_bytes());
         bytes[20..28].copy_from_slice(&self.wall_ms.to_be_bytes());
         bytes[28] = self.compression as u8;
+
         let crc = crc32c::crc32c(&bytes[..32]);
         bytes[32..].copy_from_slice(&crc.to_be_bytes());
         (bytes, crc)
@@ -97,9 +98,9 @@ impl Header {
     /// checksum has the same place in every version.
     pub fn other_version(bytes: &[u8]) -> Option<u32> {
         let bytes = bytes.get(..Header::LEN).filter(|bytes| &bytes[..8] == MAGIC)?;
-        let int = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-        let is_other = !FORMAT_VERSIONS.contains(&int(8));
-        (int(32) == crc32c::crc32c(&bytes[..32]) && is_other).then(|| int(8))
+        let version = u32_at(bytes, 8);
+        let is_intact = u32_at(bytes, 32) == crc32c::crc32c(&bytes[..32]);
+        (is_intact && !FORMAT_VERSIONS.contains(&version)).then_some(version)
     }
 
     /// Like [`Header::decode`], with the error as text.
@@ -114,21 +115,19 @@ impl Header {
             return Err(HeaderError::Magic);
         }
         let crc = crc32c::crc32c(&bytes[..32]);
-        let mut d = Decoder::new(&bytes[8..]);
-        let mut int = || d.int().expect("the length was checked");
-        let version = int() as u32;
-        let long = |high: i32, low: i32| (i64::from(high) << 32) | i64::from(low as u32);
-        let (start, wall_ms) = (long(int(), int()), long(int(), int()));
-        let _compression = int();
-        if int() as u32 != crc {
+        if u32_at(bytes, 32) != crc {
             return Err(HeaderError::Checksum);
         }
+
+        let version = u32_at(bytes, 8);
         if !FORMAT_VERSIONS.contains(&version) {
             return Err(HeaderError::Version(version));
         }
         let compression = Compression::ALL.into_iter().find(|known| *known as u8 == bytes[28]);
         let compression = compression.ok_or(HeaderError::Compression(bytes[28]))?;
-        Ok((Header { start: Zxid(start), wall_ms, compression }, crc))
+
+        let header = Header { start: Zxid(i64_at(bytes, 12)), wall_ms: i64_at(bytes, 20), compression };
+        Ok((header, crc))
     }
 }
 
@@ -195,18 +194,23 @@ impl BlockHeader {
 
     /// Parses the header of a block. The payload follows it.
     pub fn parse(bytes: &[u8; BlockHeader::LEN]) -> Result<BlockHeader, &'static str> {
-        let mut d = Decoder::new(bytes);
-        let mut int = || d.int().expect("the length is fixed") as u32;
-        if int() != BLOCK_MAGIC {
+        if u32_at(bytes, 0) != BLOCK_MAGIC {
             return Err("no block begins here");
         }
-        let kind = match int().to_be_bytes() {
+        let kind = match bytes[4..8] {
             [1, 0, 0, 0] => Kind::Sessions,
             [2, 0, 0, 0] => Kind::Nodes,
             [3, 0, 0, 0] => Kind::Footer,
             _ => return Err("a block has an unknown kind"),
         };
-        let header = BlockHeader { kind, stored_len: int(), raw_len: int(), count: int(), crc: int() };
+
+        let header = BlockHeader {
+            kind,
+            stored_len: u32_at(bytes, 8),
+            raw_len: u32_at(bytes, 12),
+            count: u32_at(bytes, 16),
+            crc: u32_at(bytes, 20),
+        };
         if header.stored_len > BLOCK_BYTES_MAX || header.raw_len > BLOCK_BYTES_MAX {
             return Err("a block has an invalid size");
         }
@@ -248,13 +252,17 @@ pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) 
     put_string(out, path);
     put_buffer(out, image.data);
     out.put_u32(acl);
+
     let stat = &image.stat;
-    for long in [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime, stat.owner.0] {
-        out.put_i64(long);
-    }
-    for int in [stat.version, stat.created, stat.aversion] {
-        out.put_i32(int);
-    }
+    out.put_i64(stat.czxid.0);
+    out.put_i64(stat.mzxid.0);
+    out.put_i64(stat.pzxid.0);
+    out.put_i64(stat.ctime);
+    out.put_i64(stat.mtime);
+    out.put_i64(stat.owner.0);
+    out.put_i32(stat.version);
+    out.put_i32(stat.created);
+    out.put_i32(stat.aversion);
 }
 
 /// Why bytes are not a valid record.
@@ -280,23 +288,22 @@ pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordEr
         let bytes = d.buffer()?.ok_or(RecordError::NullAcl)?;
         return AclList::from_encoded(bytes).map(NodeRecord::Acl).map_err(RecordError::Malformed);
     }
+
     let path = d.string("a path")?;
     let data = d.buffer()?;
     let acl = d.int()? as u32;
-    let mut long = || d.long();
-    let [czxid, mzxid, pzxid, ctime, mtime, owner] = [long()?, long()?, long()?, long()?, long()?, long()?];
-    let mut int = || d.int();
-    let [version, created, aversion] = [int()?, int()?, int()?];
+
+    // The fields are in the order of the encoding.
     let stat = StatPersisted {
-        czxid: Zxid(czxid),
-        mzxid: Zxid(mzxid),
-        pzxid: Zxid(pzxid),
-        ctime,
-        mtime,
-        version,
-        created,
-        aversion,
-        owner: SessionId(owner),
+        czxid: Zxid(d.long()?),
+        mzxid: Zxid(d.long()?),
+        pzxid: Zxid(d.long()?),
+        ctime: d.long()?,
+        mtime: d.long()?,
+        owner: SessionId(d.long()?),
+        version: d.int()?,
+        created: d.int()?,
+        aversion: d.int()?,
     };
     Ok(NodeRecord::Node { path, image: NodeImage { data, acl: AclList::OPEN, stat }, acl })
 }
@@ -329,18 +336,33 @@ impl Footer {
         out.put_i64(self.end.0);
         out.put_u64(self.nodes);
         out.put_u64(self.raw_bytes);
-        self.digest.into_iter().for_each(|digest| out.put_u64(digest.0));
+        if let Some(digest) = self.digest {
+            out.put_u64(digest.0);
+        }
     }
 
     /// Parses the payload of a footer.
     pub fn parse(bytes: &[u8]) -> Result<Footer, &'static str> {
-        if ![Footer::LEN_BEFORE, Footer::LEN].contains(&bytes.len()) {
-            return Err("the footer has the wrong size");
-        }
-        let mut d = Decoder::new(bytes);
-        let mut long = || d.long().expect("the length was checked");
-        let (start, end) = (Zxid(long()), Zxid(long()));
-        let (nodes, raw_bytes) = (long() as u64, long() as u64);
-        Ok(Footer { start, end, nodes, raw_bytes, digest: d.long().ok().map(|sum| TreeDigest(sum as u64)) })
+        let digest = match bytes.len() {
+            Footer::LEN => Some(TreeDigest(i64_at(bytes, 32) as u64)),
+            Footer::LEN_BEFORE => None,
+            _ => return Err("the footer has the wrong size"),
+        };
+
+        Ok(Footer {
+            start: Zxid(i64_at(bytes, 0)),
+            end: Zxid(i64_at(bytes, 8)),
+            nodes: i64_at(bytes, 16) as u64,
+            raw_bytes: i64_at(bytes, 24) as u64,
+            digest,
+        })
     }
+}
+
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+}
+
+fn i64_at(bytes: &[u8], at: usize) -> i64 {
+    i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }

@@ -29,24 +29,30 @@ fn key(header: &Header) -> String {
 /// # Errors
 /// When a file cannot be read or written.
 pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
-    match super::list(dir)?.first().filter(|(start, _)| *start < end) {
-        Some((_, path)) => {
-            MetadataFile::write(files, dir, FILE, &format!("{}={:016x}\n", key(&read_header(path)?), end.0))
-        }
-        None => Ok(()),
+    let snapshots = super::list(dir)?;
+    let Some((start, path)) = snapshots.first() else { return Ok(()) };
+    if end <= *start {
+        return Ok(());
     }
+
+    let header = read_header(path)?;
+    MetadataFile::write(files, dir, FILE, &format!("{}={:016x}\n", key(&header), end.0))
 }
 
 /// Widens the range in the footer of the snapshot at `path` to the recorded one.
 pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Footer, StorageError> {
     let parse = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
     let end = match MetadataFile::read(path.parent().unwrap_or(path), FILE) {
-        Ok(Some(note)) => note.optional(&key(header), parse)?,
+        Ok(Some(file)) => file.optional(&key(header), parse)?,
         Ok(None) | Err(StorageError::Corrupt { .. }) => None,
         Err(error) => return Err(error),
     };
-    // The digest in such a footer is that of the fuzzy image.
-    Ok(end.filter(|end| *end > footer.end).map_or(footer, |end| Footer { end, digest: None, ..footer }))
+
+    match end {
+        // The digest in such a footer is that of the fuzzy image.
+        Some(end) if end > footer.end => Ok(Footer { end, digest: None, ..footer }),
+        _ => Ok(footer),
+    }
 }
 
 fn read_header(path: &Path) -> Result<Header, StorageError> {

@@ -32,7 +32,10 @@ pub fn file_name(start: Zxid) -> String {
 /// The transaction in the name of a snapshot. `None` if `path` does not name a snapshot.
 pub fn start(path: &Path) -> Option<Zxid> {
     let digits = path.file_name()?.to_str()?.strip_prefix("snapshot-")?;
-    i64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16).map(Zxid)
+    if digits.len() != 16 {
+        return None;
+    }
+    i64::from_str_radix(digits, 16).ok().map(Zxid)
 }
 
 /// Lists the snapshots in `dir`, newest first. Ignores other files.
@@ -40,7 +43,9 @@ pub fn list(dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
     let mut snapshots = Vec::new();
     for entry in fs::read_dir(dir).map_err(StorageError::io("list", dir))? {
         let path = entry.map_err(StorageError::io("list", dir))?.path();
-        snapshots.extend(start(&path).map(|start| (start, path)));
+        if let Some(start) = start(&path) {
+            snapshots.push((start, path));
+        }
     }
     snapshots.sort_by_key(|(start, _)| std::cmp::Reverse(*start));
     Ok(snapshots)

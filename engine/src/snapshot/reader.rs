@@ -72,21 +72,24 @@ pub fn read(
     let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
     let mut source = Source { reader: BufReader::with_capacity(1 << 20, file), path: path.to_owned(), at: 0, size };
     let (header, crc) = source.header()?;
+
     let corrupt = |offset: u64, why: String| StorageError::Corrupt { file: path.to_owned(), offset, why };
     std::thread::scope(|scope| {
-        let (ahead, checked) = bounded(AHEAD);
+        let (sender, blocks) = bounded(AHEAD);
         std::thread::Builder::new()
             .name("replay".to_owned())
-            .spawn_scoped(scope, move || source.check_all(header, crc, &ahead))
+            .spawn_scoped(scope, move || source.check_all(header, crc, &sender))
             .map_err(StorageError::io("start the reader thread for", path))?;
+
         let mut state = Contents { header, acls: Vec::new(), blocks: 0, nodes: 0, raw_bytes: 0 };
         loop {
-            let block = checked.recv().expect("the last message is an error or the footer")?;
+            let block = blocks.recv().expect("the last message is an error or the footer")?;
             let footer = state.take(&block, &mut each).map_err(|error| corrupt(block.begins, error.to_string()))?;
             if let Some(footer) = footer {
                 let footer = fuzzy_range::widen(path, &header, footer)?;
                 return Ok(Summary { header, footer, blocks: state.blocks, file_bytes: size });
             }
+
             let done = ReadProgress { bytes: block.ends, of: size, nodes: state.nodes };
             each(SnapshotItem::Progress(done)).map_err(|why| corrupt(block.begins, why))?;
         }
@@ -151,6 +154,7 @@ impl Contents {
         each: &mut impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
     ) -> Result<Option<Footer>, BlockError> {
         self.blocks += 1;
+
         let d = &mut Decoder::new(&block.payload);
         match block.kind {
             Kind::Sessions => {
@@ -175,11 +179,14 @@ impl Contents {
             }
             Kind::Footer => {
                 let footer = Footer::parse(&block.payload).map_err(BlockError::InvalidFooter)?;
-                let belongs =
-                    (footer.start, footer.nodes, footer.raw_bytes) == (self.header.start, self.nodes, self.raw_bytes);
-                return if belongs { Ok(Some(footer)) } else { Err(BlockError::FooterMismatch) };
+                if footer.start != self.header.start || footer.nodes != self.nodes || footer.raw_bytes != self.raw_bytes
+                {
+                    return Err(BlockError::FooterMismatch);
+                }
+                return Ok(Some(footer));
             }
         }
+
         self.raw_bytes += block.payload.len() as u64;
         if d.is_empty() { Ok(None) } else { Err(BlockError::TrailingBytes) }
     }
@@ -193,8 +200,8 @@ impl Contents {
 pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> Result<(Tree, Summary), StorageError> {
     let mut tree = Builder::new(seed);
     let mut reserved = false;
-    let summary = read(path, |piece| {
-        match piece {
+    let summary = read(path, |item| {
+        match item {
             SnapshotItem::Session(id, timeout_ms) => tree.session(id, timeout_ms),
             SnapshotItem::Node(path, image) => tree.node(path, &image)?,
             SnapshotItem::Progress(done) => {
@@ -209,6 +216,7 @@ pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> R
         }
         Ok(())
     })?;
+
     let Footer { start, end, digest, .. } = summary.footer;
     if end < start {
         let why = "the footer's range ends before it begins".to_owned();
@@ -235,11 +243,11 @@ impl<R: Read> Source<R> {
     }
 
     /// Sends all blocks up to the footer or the first damaged one. Stops early if the receiver is gone.
-    fn check_all(&mut self, header: Header, mut crc: u32, ahead: &Sender<Result<Block, StorageError>>) {
+    fn check_all(&mut self, header: Header, mut crc: u32, sender: &Sender<Result<Block, StorageError>>) {
         loop {
             let block = self.block(header.compression, &mut crc);
-            let last = block.as_ref().map_or(true, |block| block.kind == Kind::Footer);
-            if ahead.send(block).is_err() || last {
+            let has_more = block.as_ref().is_ok_and(|block| block.kind != Kind::Footer);
+            if sender.send(block).is_err() || !has_more {
                 return;
             }
         }
@@ -250,11 +258,13 @@ impl<R: Read> Source<R> {
         let bytes = self.take(BlockHeader::LEN as u64)?;
         let bytes: &[u8; BlockHeader::LEN] = bytes.as_slice().try_into().expect("take returns the requested length");
         let block = BlockHeader::parse(bytes).map_err(|why| self.corrupt(begins, why))?;
+
         let stored = self.take(block.stored_len.into())?;
         if block.checksum(&stored, *crc) != block.crc {
             return Err(self.corrupt(begins, "the checksum of a block is wrong"));
         }
         *crc = block.crc;
+
         let len = block.raw_len as usize;
         let payload = match compression {
             Compression::None => stored,
@@ -264,6 +274,7 @@ impl<R: Read> Source<R> {
         if payload.len() != len {
             return Err(self.corrupt(begins, "the size of a block does not match its header"));
         }
+
         if block.kind == Kind::Footer && self.at != self.size {
             return Err(self.corrupt(self.at, "unexpected data follows the footer"));
         }
@@ -274,6 +285,7 @@ impl<R: Read> Source<R> {
         if self.size - self.at < len {
             return Err(self.corrupt(self.at, "the file ends before its footer"));
         }
+
         let mut bytes = vec![0; len as usize];
         self.reader.read_exact(&mut bytes).map_err(StorageError::io("read the snapshot", &self.path))?;
         self.at += len;

@@ -14,8 +14,10 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 
-/// The first pause after a failed snapshot, and the longest one.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// The first pause after a failed snapshot.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+/// The longest pause.
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// Counts what was logged since the last snapshot.
 #[derive(Debug)]
@@ -95,7 +97,10 @@ impl Schedule {
 
     /// Call this when a snapshot begins. Draws the size of the log at which the next one is due.
     pub fn restart(&mut self) {
-        (self.count, self.bytes, self.retry_at) = (0, 0, None);
+        self.count = 0;
+        self.bytes = 0;
+        self.retry_at = None;
+
         self.count_due = self.count_max / 2 + self.random.random_range(0..self.count_max.div_ceil(2));
         self.bytes_due = self.bytes_max / 2 + self.random.random_range(0..=self.bytes_max / 2);
     }
@@ -107,7 +112,7 @@ impl Schedule {
 
     /// Call this when the snapshot has failed. Returns the pause until the retry.
     pub fn failed(&mut self, now: Duration) -> Duration {
-        let pause = (RETRY.0 * 2u32.saturating_pow(self.failures)).min(RETRY.1);
+        let pause = (BACKOFF_MIN * 2u32.saturating_pow(self.failures)).min(BACKOFF_MAX);
         self.failures = (self.failures + 1).min(16);
         self.retry_at = Some(now + pause);
         pause
@@ -193,7 +198,7 @@ mod tests {
         schedule.restart();
         schedule.taken();
         assert_eq!((schedule.is_due(now), schedule.deadline()), (false, None));
-        assert_eq!(schedule.failed(now), RETRY.0);
+        assert_eq!(schedule.failed(now), BACKOFF_MIN);
     }
 
     #[test]

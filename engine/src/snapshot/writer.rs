@@ -27,7 +27,7 @@ use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
 use crate::yielding::Yielder;
 use bytes::BufMut;
-use corral_proto::{TreeDigest, Zxid};
+use corral_proto::{SessionId, Zxid};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -103,57 +103,110 @@ pub fn write_when_durable(
         }
         (tree.last_applied(), tree.sessions().clone())
     };
+
     let path = options.dir.join(file_name(start));
     let unnamed = path.with_extension("new");
     let header = Header { start, wall_ms, compression: options.compression };
-    let written = (|| {
-        let mut out = BlockWriter::create(options.files.clone(), &unnamed, &header, options.rate_limit)?;
-        let mut payload = Vec::with_capacity(BLOCK_BYTES * 2);
-        let mut count = 0;
-        for (id, timeout_ms) in &sessions {
-            payload.put_i64(id.0);
-            payload.put_i32(*timeout_ms);
-            count += 1;
-            if payload.len() >= out.block_bytes() {
-                out.block(Kind::Sessions, std::mem::take(&mut count), &mut payload)?;
-            }
-        }
-        out.block(Kind::Sessions, count, &mut payload)?;
-        let Some((nodes, end, digest)) = walk(tree, &mut out, &mut payload, cancel)? else { return Ok(None) };
-        let footer = Footer { start, end, nodes, raw_bytes: out.raw_bytes, digest: Some(digest) };
-        footer.encode(&mut payload);
-        out.block(Kind::Footer, 1, &mut payload)?;
-        let file_bytes = out.finish()?;
-        while !is_durable(end) {
-            if cancel.load(Ordering::Relaxed) {
-                return Ok(None);
-            }
-            std::thread::sleep(WAIT);
-        }
-        options.files.rename(&unnamed, &path).map_err(StorageError::io("rename the snapshot to", &path))?;
-        sync_dir(&*options.files, &options.dir)?;
-        Ok(Some(Taken { path: path.clone(), footer, file_bytes, took: began.elapsed() }))
-    })();
-    if !matches!(written, Ok(Some(_))) {
+
+    let published = match write_file(options, &unnamed, &header, &sessions, tree, cancel) {
+        Ok(Some(file)) => publish(options, file, &unnamed, &path, cancel, is_durable),
+        unfinished => unfinished,
+    };
+    if !matches!(published, Ok(Some(_))) {
         let _ = options.files.remove(&unnamed);
     }
-    written
+
+    let Some(WrittenFile { footer, file_bytes }) = published? else { return Ok(None) };
+    Ok(Some(Taken { path, footer, file_bytes, took: began.elapsed() }))
 }
 
-/// Writes all nodes. Returns their number, the last applied transaction and the tree's digest at the end of the
-/// walk, or `None` if the snapshot was cancelled.
-fn walk(
+/// A snapshot that is durable under its temporary name.
+struct WrittenFile {
+    footer: Footer,
+    file_bytes: u64,
+}
+
+/// Writes a whole snapshot to `path` and syncs it. Returns `None` if it was cancelled.
+fn write_file(
+    options: &SnapshotOptions,
+    path: &Path,
+    header: &Header,
+    sessions: &BTreeMap<SessionId, i32>,
     tree: &RwLock<Tree>,
+    cancel: &AtomicBool,
+) -> Result<Option<WrittenFile>, StorageError> {
+    let mut out = BlockWriter::create(options.files.clone(), path, header, options.rate_limit)?;
+    let mut payload = Vec::with_capacity(BLOCK_BYTES * 2);
+
+    write_sessions(sessions, &mut out, &mut payload)?;
+    let Some(footer) = write_nodes(tree, header.start, &mut out, &mut payload, cancel)? else { return Ok(None) };
+
+    footer.encode(&mut payload);
+    out.block(Kind::Footer, 1, &mut payload)?;
+    let file_bytes = out.finish()?;
+    Ok(Some(WrittenFile { footer, file_bytes }))
+}
+
+/// Renames `file` from `unnamed` to `path` once the log is durable up to its last transaction. Returns `None` if the
+/// snapshot was cancelled before that.
+fn publish(
+    options: &SnapshotOptions,
+    file: WrittenFile,
+    unnamed: &Path,
+    path: &Path,
+    cancel: &AtomicBool,
+    is_durable: impl Fn(Zxid) -> bool,
+) -> Result<Option<WrittenFile>, StorageError> {
+    while !is_durable(file.footer.end) {
+        if cancel.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        std::thread::sleep(WAIT);
+    }
+
+    options.files.rename(unnamed, path).map_err(StorageError::io("rename the snapshot to", path))?;
+    sync_dir(&*options.files, &options.dir)?;
+    Ok(Some(file))
+}
+
+fn write_sessions(
+    sessions: &BTreeMap<SessionId, i32>,
+    out: &mut BlockWriter,
+    payload: &mut Vec<u8>,
+) -> Result<(), StorageError> {
+    let mut count = 0;
+    for (id, timeout_ms) in sessions {
+        payload.put_i64(id.0);
+        payload.put_i32(*timeout_ms);
+        count += 1;
+
+        if payload.len() >= out.block_bytes() {
+            out.block(Kind::Sessions, count, payload)?;
+            count = 0;
+        }
+    }
+    out.block(Kind::Sessions, count, payload)
+}
+
+/// Writes all nodes. Returns the footer, with the last applied transaction and the tree's digest at the end of the
+/// walk, or `None` if the snapshot was cancelled.
+fn write_nodes(
+    tree: &RwLock<Tree>,
+    start: Zxid,
     out: &mut BlockWriter,
     payload: &mut Vec<u8>,
     cancel: &AtomicBool,
-) -> Result<Option<(u64, Zxid, TreeDigest)>, StorageError> {
+) -> Result<Option<Footer>, StorageError> {
     let mut acls: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
-    let (mut count, mut nodes, mut walk) = (0u32, 0u64, SiblingWalk::new(&tree.read()));
+    let mut count = 0u32;
+    let mut nodes = 0u64;
+    let mut walk = SiblingWalk::new(&tree.read());
+
     loop {
         if cancel.load(Ordering::Relaxed) {
             return Ok(None);
         }
+
         let before = payload.len();
         let tree = tree.read();
         let has_more = walk.step(&tree, WALK_NODES, |path, image| {
@@ -167,20 +220,23 @@ fn walk(
                     acl
                 }
             };
+
             put_node(payload, path, &image, acl);
             count += 1;
             nodes += 1;
             payload.len() - before < WALK_BYTES
         });
-        let end = (tree.last_applied(), tree.digest());
+        let end = tree.last_applied();
+        let digest = tree.digest();
         drop(tree);
         out.yielder.yield_if_due();
 
         if payload.len() >= out.block_bytes() || !has_more {
-            out.block(Kind::Nodes, std::mem::take(&mut count), payload)?;
+            out.block(Kind::Nodes, count, payload)?;
+            count = 0;
         }
         if !has_more {
-            return Ok(Some((nodes, end.0, end.1)));
+            return Ok(Some(Footer { start, end, nodes, raw_bytes: out.raw_bytes, digest: Some(digest) }));
         }
     }
 }
@@ -252,12 +308,14 @@ impl BlockWriter {
                 &compressed
             }
         };
-        let header = BlockHeader::new(kind, count, payload.len(), stored, self.crc).ok_or_else(|| {
+
+        let Some(header) = BlockHeader::new(kind, count, payload.len(), stored, self.crc) else {
             let why = format!("a node is too large for a snapshot: {} MiB; store less in it", payload.len() >> 20);
-            StorageError::Refused { path: self.path.clone(), why }
-        })?;
+            return Err(StorageError::Refused { path: self.path.clone(), why });
+        };
         self.crc = header.crc;
         self.raw_bytes += payload.len() as u64;
+
         self.put(&header.encode())?;
         // `stored` may borrow from `payload`, so clear `payload` only after this.
         self.put(stored)?;
@@ -267,11 +325,12 @@ impl BlockWriter {
 
     fn put(&mut self, mut bytes: &[u8]) -> Result<(), StorageError> {
         while !bytes.is_empty() {
-            let room = self.buf.len() - self.filled;
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
-            self.buf.as_mut_slice()[self.filled..self.filled + now.len()].copy_from_slice(now);
-            self.filled += now.len();
-            bytes = later;
+            let free_space = self.buf.len() - self.filled;
+            let (part, rest) = bytes.split_at(free_space.min(bytes.len()));
+            self.buf.as_mut_slice()[self.filled..self.filled + part.len()].copy_from_slice(part);
+            self.filled += part.len();
+            bytes = rest;
+
             if self.filled == self.buf.len() {
                 self.flush(self.filled)?;
             }
@@ -291,12 +350,14 @@ impl BlockWriter {
     /// Writes the rest, makes the file durable, and returns its size in bytes.
     fn finish(mut self) -> Result<u64, StorageError> {
         let size = self.written + self.filled as u64;
+
         // Direct writes are whole blocks. The file is cut to its real length afterwards.
         let len = round_up(self.filled);
         self.buf.as_mut_slice()[self.filled..len].fill(0);
         if len > 0 {
             self.flush(len)?;
         }
+
         self.files
             .set_len(self.file.file(), size)
             .map_err(StorageError::io("set the length of the snapshot", &self.path))?;

@@ -43,6 +43,7 @@ impl AclTable {
             self.lists[id.slot()].as_mut().expect("has users").users += 1;
             return *id;
         }
+
         let encoded: Arc<[u8]> = acl.encoded().into();
         let shared = Some(Shared { encoded: encoded.clone(), users: 1 });
         let id = self.free.pop().unwrap_or(AclId::new(self.lists.len()));

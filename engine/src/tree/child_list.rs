@@ -55,8 +55,13 @@ impl ChildList {
     pub fn new(tree: &Tree, parent: NodeId) -> ChildList {
         let fields = tree.nodes.rare(parent);
         let settled = vec![0; tree.nodes.slots().div_ceil(64)];
-        let (next, missing) = (fields.first_child, fields.num_children as u32);
-        ChildList { parent, path: tree.path(parent), next, missing, settled }
+        ChildList {
+            parent,
+            path: tree.path(parent),
+            next: fields.first_child,
+            missing: fields.num_children as u32,
+            settled,
+        }
     }
 
     /// Accounts for a change of the tree. May append an encoded name to `names`.
@@ -64,9 +69,14 @@ impl ChildList {
         if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
             return;
         }
-        let Some((_, name)) = path::split(&change.path).filter(|(parent, _)| *parent == self.path) else { return };
+        let Some((parent, name)) = path::split(&change.path) else { return };
+        if parent != self.path {
+            return;
+        }
+
         let Position { id, next_sibling } = change.position;
-        if self.settle(id) && change.kind == EventType::NodeDeleted {
+        let was_pending = self.settle(id);
+        if was_pending && change.kind == EventType::NodeDeleted {
             self.list(name, names);
             if self.next == id {
                 self.next = next_sibling;
@@ -81,15 +91,16 @@ impl ChildList {
             if names.len() >= enough {
                 break;
             }
+
             let id = self.next;
-            match tree.nodes.find(id) {
-                Some(node) if tree.nodes.parent(node) == self.parent && self.settle(id) => {
-                    self.next = node.next_sibling
-                }
-                _ => return Progress::Lost,
+            let Some(node) = tree.nodes.find(id) else { return Progress::Lost };
+            if tree.nodes.parent(node) != self.parent || !self.settle(id) {
+                return Progress::Lost;
             }
+            self.next = node.next_sibling;
             self.list(tree.nodes.name(id), names);
         }
+
         if self.missing == 0 { Progress::Complete } else { Progress::Partial }
     }
 
@@ -102,8 +113,11 @@ impl ChildList {
 
     /// Returns true if the node was not settled before. A number that the tree did not have at the beginning always was.
     fn settle(&mut self, NodeId(number): NodeId) -> bool {
+        let Some(word) = self.settled.get_mut(number as usize / 64) else { return false };
         let bit = 1 << (number % 64);
-        self.settled.get_mut(number as usize / 64).is_some_and(|word| std::mem::replace(word, *word | bit) & bit == 0)
+        let was_clear = *word & bit == 0;
+        *word |= bit;
+        was_clear
     }
 }
 

@@ -44,15 +44,18 @@ impl ChildWalk {
         while self.passed.last().is_some_and(|last| !last.exists_in(tree)) {
             self.passed.pop();
         }
+
         let next = match self.passed.last() {
             Some(last) => tree.nodes.get(last.id).next_sibling,
             None if self.parent.exists_in(tree) => tree.nodes.rare(self.parent.id).first_child,
             None => NodeId::NONE,
         };
-        (next != NodeId::NONE).then(|| {
-            self.passed.push(Seen::now(tree, next));
-            (next, tree.nodes.name(next))
-        })
+        if next == NodeId::NONE {
+            return None;
+        }
+
+        self.passed.push(Seen::now(tree, next));
+        Some((next, tree.nodes.name(next)))
     }
 }
 

@@ -26,16 +26,22 @@ pub fn number(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
     if !counts(path) {
         return 0;
     }
+
     // The path of the root counts as empty.
-    let (path, data) = (if path == "/" { "" } else { path }.as_bytes(), data.unwrap_or_default());
+    let path = if path == "/" { &[] } else { path.as_bytes() };
+    let data = data.unwrap_or_default();
     let content = path.len() + data.len();
+
     let mut bytes = [0; SHORT];
     if content + StatPersisted::LEN > SHORT {
         let stat = stat_bytes(stat);
         let mut crc = Hasher::new();
-        [path, data, &stat].iter().for_each(|part| crc.update(part));
+        crc.update(path);
+        crc.update(data);
+        crc.update(&stat);
         return crc.finalize();
     }
+
     // The cost is mostly per call, not per byte, so one call over a joined buffer is faster than three. The
     // small numbers of the stat are written first: a CPU can read them as larger words only some time after
     // they were written.
@@ -55,8 +61,12 @@ pub fn number_after(path: &str, number: u32, before: &StatPersisted, after: &Sta
     if !counts(path) {
         return 0;
     }
-    let (mut difference, after) = (stat_bytes(before), stat_bytes(after));
-    difference.iter_mut().zip(after).for_each(|(byte, other)| *byte ^= other);
+
+    let mut difference = stat_bytes(before);
+    for (byte, other) in difference.iter_mut().zip(&stat_bytes(after)) {
+        *byte ^= other;
+    }
+
     // The hasher inverts the checksum at the start and at the end.
     let mut crc = Hasher::new_with_initial(!0);
     crc.update(&difference);
@@ -81,12 +91,15 @@ fn stat_bytes(stat: &StatPersisted) -> [u8; StatPersisted::LEN] {
 
 /// Writes the stat in the order that Apache uses.
 fn put_stat(stat: &StatPersisted, bytes: &mut [u8]) {
-    let longs = [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime];
-    let ints = [stat.version, stat.created, stat.aversion];
-    let (head, tail) = bytes.split_at_mut(size_of_val(&longs));
-    head.chunks_exact_mut(8).zip(longs).for_each(|(to, long)| to.copy_from_slice(&long.to_be_bytes()));
-    tail.chunks_exact_mut(4).zip(ints).for_each(|(to, int)| to.copy_from_slice(&int.to_be_bytes()));
-    tail[size_of_val(&ints)..].copy_from_slice(&stat.owner.0.to_be_bytes());
+    bytes[0..8].copy_from_slice(&stat.czxid.0.to_be_bytes());
+    bytes[8..16].copy_from_slice(&stat.mzxid.0.to_be_bytes());
+    bytes[16..24].copy_from_slice(&stat.pzxid.0.to_be_bytes());
+    bytes[24..32].copy_from_slice(&stat.ctime.to_be_bytes());
+    bytes[32..40].copy_from_slice(&stat.mtime.to_be_bytes());
+    bytes[40..44].copy_from_slice(&stat.version.to_be_bytes());
+    bytes[44..48].copy_from_slice(&stat.created.to_be_bytes());
+    bytes[48..52].copy_from_slice(&stat.aversion.to_be_bytes());
+    bytes[52..].copy_from_slice(&stat.owner.0.to_be_bytes());
 }
 
 /// The digests of a tree and of its leader's tree differ after the same transaction.
@@ -129,16 +142,20 @@ pub(super) struct DigestHistory {
 impl DigestHistory {
     /// Records that the tree has the digest `here` after transaction `zxid`. Compares it with the leader's
     /// digest, if that is known.
-    pub(super) fn is(&mut self, zxid: Zxid, here: TreeDigest, leaders: Option<TreeDigest>) {
+    pub(super) fn record(&mut self, zxid: Zxid, here: TreeDigest, leaders: Option<TreeDigest>) {
         if zxid.0 % EVERY == 0 {
             self.past.push_back((zxid, here));
-            self.past.drain(..self.past.len().saturating_sub(REMEMBERED));
+            if self.past.len() > REMEMBERED {
+                self.past.pop_front();
+            }
         }
-        if let Some(leaders) = leaders {
-            let is_other = here != leaders;
-            self.differences += u64::from(is_other);
-            let first = self.difference.unwrap_or(Difference { zxid, here, leaders });
-            self.difference = is_other.then_some(first);
+
+        let Some(leaders) = leaders else { return };
+        if here == leaders {
+            self.difference = None;
+        } else {
+            self.differences += 1;
+            self.difference.get_or_insert(Difference { zxid, here, leaders });
         }
     }
 
@@ -200,22 +217,22 @@ mod tests {
     fn the_first_difference_is_kept_until_the_digests_agree_again() {
         let mut digests = DigestHistory::default();
         let [here, leaders] = [1, 2].map(TreeDigest);
-        digests.is(Zxid(1), here, Some(here));
-        digests.is(Zxid(2), here, Some(leaders));
-        digests.is(Zxid(3), here, None);
-        digests.is(Zxid(4), here, Some(leaders));
+        digests.record(Zxid(1), here, Some(here));
+        digests.record(Zxid(2), here, Some(leaders));
+        digests.record(Zxid(3), here, None);
+        digests.record(Zxid(4), here, Some(leaders));
         assert_eq!(
             (digests.difference(), digests.differences()),
             (Some(Difference { zxid: Zxid(2), here, leaders }), 2)
         );
-        digests.is(Zxid(5), here, Some(here));
+        digests.record(Zxid(5), here, Some(here));
         assert_eq!((digests.difference(), digests.differences()), (None, 2));
     }
 
     #[test]
     fn the_newest_of_every_128_transactions_are_remembered() {
         let mut digests = DigestHistory::default();
-        (1..=EVERY * 2000).for_each(|zxid| digests.is(Zxid(zxid), TreeDigest(zxid as u64), None));
+        (1..=EVERY * 2000).for_each(|zxid| digests.record(Zxid(zxid), TreeDigest(zxid as u64), None));
         let past: Vec<_> = digests.past().collect();
         assert_eq!(
             (past.len(), past[0].0, past.last().unwrap().0),

@@ -46,12 +46,13 @@ impl StringRef {
 
     fn new(at: u32, head: usize, tail: Option<usize>) -> StringRef {
         let is_short = row(head + tail.unwrap_or(0)).is_some();
-        let tail = tail.map(|len| NonZeroU16::MIN.saturating_add(if is_short { len as u16 } else { 0 }));
-        StringRef {
-            at,
-            head: if is_short { head as u16 } else { StringRef::LONG },
-            tail: tail.unwrap_or(StringRef::NULL),
-        }
+        let head = if is_short { head as u16 } else { StringRef::LONG };
+        let tail = match tail {
+            Some(len) if is_short => NonZeroU16::MIN.saturating_add(len as u16),
+            Some(_) => NonZeroU16::MIN,
+            None => StringRef::NULL,
+        };
+        StringRef { at, head, tail }
     }
 
     /// The row and the total length of a short string. `None` for a long one.
@@ -97,7 +98,9 @@ impl Row {
     /// The chunk of a slot, and the slot's byte offset there.
     #[inline]
     fn locate(&self, at: u32) -> (usize, usize) {
-        ((at / self.slots_per_chunk) as usize, (at % self.slots_per_chunk) as usize * self.slot_bytes)
+        let chunk = (at / self.slots_per_chunk) as usize;
+        let offset = (at % self.slots_per_chunk) as usize * self.slot_bytes;
+        (chunk, offset)
     }
 
     #[inline]
@@ -126,17 +129,21 @@ impl Row {
     fn swap_remove(&mut self, at: u32) {
         assert!(at < self.used, "a string is removed once");
         self.used -= 1;
-        let (to, from) = (self.locate(at), self.locate(self.used));
-        let (before, last) = self.chunks.split_at_mut(from.0);
-        let moved = from.1..from.1 + self.slot_bytes;
-        match before.get_mut(to.0) {
-            Some(chunk) => chunk[to.1..][..self.slot_bytes].copy_from_slice(&last[0][moved]),
-            None => last[0].copy_within(moved, to.1),
+
+        let (to_chunk, to_offset) = self.locate(at);
+        let (from_chunk, from_offset) = self.locate(self.used);
+        let (earlier, rest) = self.chunks.split_at_mut(from_chunk);
+        let source = &mut rest[0];
+        let moved = from_offset..from_offset + self.slot_bytes;
+        match earlier.get_mut(to_chunk) {
+            Some(chunk) => chunk[to_offset..][..self.slot_bytes].copy_from_slice(&source[moved]),
+            None => source.copy_within(moved, to_offset),
         }
-        last[0].truncate(from.1);
+        source.truncate(from_offset);
+
         // An empty chunk is kept for a while, so that strings that come and go at its edge cause no allocations.
-        self.chunks
-            .truncate(self.used.saturating_add(self.slots_per_chunk / 4).div_ceil(self.slots_per_chunk) as usize);
+        let kept_slots = self.used.saturating_add(self.slots_per_chunk / 4);
+        self.chunks.truncate(kept_slots.div_ceil(self.slots_per_chunk) as usize);
     }
 }
 
@@ -188,6 +195,7 @@ impl Heap {
         let rest = tail.unwrap_or_default();
         let len = head.len() + rest.len();
         self.bytes += len as u64;
+
         let at = match row(len) {
             Some(row) => {
                 self.rows.extend((self.rows.len()..=row).map(Row::new));
@@ -205,9 +213,12 @@ impl Heap {
 
     /// Replaces the tail of a string of `owner`. Another string may move.
     pub(super) fn replace(&mut self, owner: u32, old: StringRef, tail: Option<&[u8]>) -> (StringRef, Option<Moved>) {
-        let (rest, (head, before)) = (tail.unwrap_or_default(), self.get(old));
-        let (head_len, old_len) = (head.len(), head.len() + before.map_or(0, <[u8]>::len));
+        let (head, old_tail) = self.get(old);
+        let head_len = head.len();
+        let old_len = head_len + old_tail.map_or(0, <[u8]>::len);
+        let rest = tail.unwrap_or_default();
         let len = head_len + rest.len();
+
         let string = match old.short() {
             Some((index, _)) if row(len) == Some(index) => &mut self.rows[index].slot_mut(old.at)[OWNER..],
             None if len == old_len => &mut self.long[old.at as usize].bytes[..],
@@ -217,6 +228,7 @@ impl Heap {
                 return (stored, self.remove(old));
             }
         };
+
         string[head_len..len].copy_from_slice(rest);
         self.bytes = self.bytes + len as u64 - old_len as u64;
         (StringRef::new(old.at, head_len, tail.map(<[u8]>::len)), None)
@@ -228,13 +240,16 @@ impl Heap {
             self.bytes -= self.long.remove(stored.at as usize).bytes.len() as u64;
             return None;
         };
+
         self.bytes -= len as u64;
         let row = &mut self.rows[row];
         row.swap_remove(stored.at);
-        (stored.at < row.used).then(|| {
-            let owner = row.slot(stored.at).first_chunk().expect("a slot begins with its owner");
-            Moved { owner: u32::from_be_bytes(*owner), from: row.used, to: stored.at }
-        })
+        if stored.at >= row.used {
+            return None;
+        }
+
+        let owner = row.slot(stored.at).first_chunk().expect("a slot begins with its owner");
+        Some(Moved { owner: u32::from_be_bytes(*owner), from: row.used, to: stored.at })
     }
 }
 

@@ -60,7 +60,9 @@ impl Tree {
     /// because slots of deleted nodes take time, too.
     pub fn walk(&self, from: u32, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> Option<u32> {
         let mut path = String::new();
-        let last = from.saturating_add(u32::try_from(limit.saturating_mul(SLOTS_PER_NODE)).unwrap_or(u32::MAX));
+        let slots = u32::try_from(limit.saturating_mul(SLOTS_PER_NODE)).unwrap_or(u32::MAX);
+        let last = from.saturating_add(slots);
+
         for (seen, id) in self.nodes.ids_within(from, last).enumerate() {
             self.nodes.copy_path(id, &mut path);
             if !each(&path, self.image(id)) || seen + 1 == limit {
@@ -101,10 +103,13 @@ impl Tree {
     /// The missing part.
     pub fn check_whole(&self) -> Result<(), PartialTree> {
         self.has_reached_fuzzy_end()?;
-        match self.acls.find(AclList::UNKNOWN).and_then(|acl| self.first_path(|id| self.nodes.rare(id).acl == acl)) {
-            Some(path) => Err(PartialTree::MissingAcl { path }),
-            None => Ok(()),
+
+        if let Some(unknown) = self.acls.find(AclList::UNKNOWN)
+            && let Some(path) = self.first_path(|id| self.nodes.rare(id).acl == unknown)
+        {
+            return Err(PartialTree::MissingAcl { path });
         }
+        Ok(())
     }
 
     /// Like [`Tree::check_whole`].
@@ -137,19 +142,37 @@ impl Tree {
     }
 
     fn child_or_placeholder(&mut self, parent: NodeId, path: &str) -> NodeId {
-        self.find(path).unwrap_or_else(|| {
-            let stat = StatPersisted::new(Zxid::ZERO, 0, SessionId::NONE);
-            let id = self.insert(parent, path, &NodeImage { data: None, acl: AclList::UNKNOWN, stat });
-            self.nodes.update(id, path, |node| node.placeholder = true);
-            self.placeholders += 1;
-            id
-        })
+        if let Some(id) = self.find(path) {
+            return id;
+        }
+
+        let stat = StatPersisted::new(Zxid::ZERO, 0, SessionId::NONE);
+        let id = self.insert(parent, path, &NodeImage { data: None, acl: AclList::UNKNOWN, stat });
+        self.nodes.update(id, path, |node| node.placeholder = true);
+        self.placeholders += 1;
+        id
+    }
+
+    /// Finds the node at a valid `path`. If it is missing, creates it and its missing ancestors as placeholders.
+    fn node_or_placeholder(&mut self, path: &str) -> NodeId {
+        if let Some(id) = self.find(path) {
+            return id;
+        }
+
+        let mut ancestor = NodeId::ROOT;
+        for (end, _) in path.match_indices('/').skip(1) {
+            ancestor = self.child_or_placeholder(ancestor, &path[..end]);
+        }
+        self.child_or_placeholder(ancestor, path)
     }
 
     /// Overwrites the node with `image`. It keeps its place and its children.
     pub(super) fn overwrite(&mut self, id: NodeId, path: &str, image: &NodeImage<'_>) {
         self.disown(id);
-        self.placeholders -= usize::from(self.nodes.rare(id).placeholder);
+        if self.nodes.rare(id).placeholder {
+            self.placeholders -= 1;
+        }
+
         let acl = self.acls.intern(image.acl);
         let old = self.nodes.overwrite(id, path, image, acl);
         self.acls.release(old);
@@ -157,14 +180,18 @@ impl Tree {
     }
 
     pub(super) fn remove_children(&mut self, id: NodeId) {
-        let mut doomed = vec![id];
+        let mut subtree = vec![id];
         let mut next = 0;
-        while next < doomed.len() {
-            doomed.extend(self.nodes.children(doomed[next]));
+        while next < subtree.len() {
+            subtree.extend(self.nodes.children(subtree[next]));
             next += 1;
         }
+
         // Remove children before their parents.
-        doomed[1..].iter().rev().for_each(|id| self.remove(*id, &self.path(*id)));
+        for &descendant in subtree[1..].iter().rev() {
+            let path = self.path(descendant);
+            self.remove(descendant, &path);
+        }
     }
 }
 
@@ -199,6 +226,7 @@ impl SiblingWalk {
         let mut work_left = limit.saturating_mul(SLOTS_PER_NODE);
         while work_left > 0 {
             work_left -= 1;
+
             let mut id = std::mem::replace(&mut self.sibling, NodeId::NONE);
             if self.mark(id) != Some(true) {
                 if self.next_slot as usize >= self.end_slot {
@@ -210,6 +238,7 @@ impl SiblingWalk {
                     continue;
                 }
             }
+
             let Some(node) = tree.nodes.find(id) else { continue };
             self.sibling = node.prev_sibling;
             tree.nodes.copy_path(id, &mut self.path);
@@ -223,8 +252,11 @@ impl SiblingWalk {
 
     /// Marks a slot, and returns true if it was not marked before. `None` for a slot that is newer than the walk.
     fn mark(&mut self, NodeId(slot): NodeId) -> Option<bool> {
-        let (word, bit) = (self.passed.get_mut(slot as usize / 64)?, 1 << (slot % 64));
-        Some(std::mem::replace(word, *word | bit) & bit == 0)
+        let word = self.passed.get_mut(slot as usize / 64)?;
+        let bit = 1 << (slot % 64);
+        let was_clear = *word & bit == 0;
+        *word |= bit;
+        Some(was_clear)
     }
 }
 
@@ -234,13 +266,14 @@ pub struct Builder {
     tree: Tree,
     /// The parent of the previous node: the next node usually has the same one. It stays valid, because the
     /// builder removes nothing.
-    last_parent: (String, NodeId),
+    last_parent: NodeId,
+    last_parent_path: String,
 }
 
 impl Builder {
     /// Starts with the built-in nodes. For the seed see [`Tree::new`].
     pub fn new(seed: u64) -> Builder {
-        Builder { tree: Tree::new(seed), last_parent: ("/".to_owned(), NodeId::ROOT) }
+        Builder { tree: Tree::new(seed), last_parent: NodeId::ROOT, last_parent_path: "/".to_owned() }
     }
 
     /// Reserves memory for `nodes` nodes. Growing step by step would move the index again and again.
@@ -256,23 +289,22 @@ impl Builder {
         if !path::is_valid(path) {
             return Err("a node has an invalid path");
         }
+
         let (parent, name) = path::split(path).expect("a valid path begins with a slash");
         if name.is_empty() {
             self.tree.overwrite(NodeId::ROOT, path, image);
             return Ok(());
         }
-        if self.last_parent.0 != parent {
-            let ends = parent.bytes().enumerate().skip(1).filter(|(_, byte)| *byte == b'/').map(|(at, _)| at);
-            let ends = ends.chain((parent != "/").then_some(parent.len()));
-            let id = self.tree.find(parent).unwrap_or_else(|| {
-                ends.fold(NodeId::ROOT, |at, end| self.tree.child_or_placeholder(at, &parent[..end]))
-            });
-            parent.clone_into(&mut self.last_parent.0);
-            self.last_parent.1 = id;
+
+        if self.last_parent_path != parent {
+            self.last_parent = self.tree.node_or_placeholder(parent);
+            parent.clone_into(&mut self.last_parent_path);
         }
-        match self.tree.find(path) {
-            Some(id) => self.tree.overwrite(id, path, image),
-            None => _ = self.tree.insert(self.last_parent.1, path, image),
+
+        if let Some(id) = self.tree.find(path) {
+            self.tree.overwrite(id, path, image);
+        } else {
+            self.tree.insert(self.last_parent, path, image);
         }
         Ok(())
     }
@@ -296,6 +328,7 @@ impl Builder {
         self.tree.fuzzy_until = end;
         self.tree.at_fuzzy_end = super::digest::of_image(digest);
         self.tree.digests.is_unconfirmed = start == end;
+
         self.tree.find_quotas();
         self.tree.compare(None);
         self.tree

@@ -79,7 +79,11 @@ impl Part {
 
     fn resize(&mut self, slots: usize) {
         let old = std::mem::replace(&mut self.slots, vec![EMPTY; slots].into());
-        old.iter().filter(|entry| entry.id != NodeId::NONE).for_each(|entry| self.place(*entry));
+        for entry in &old {
+            if entry.id != NodeId::NONE {
+                self.place(*entry);
+            }
+        }
     }
 
     fn place(&mut self, entry: Entry) {
@@ -90,6 +94,7 @@ impl Part {
     fn remove(&mut self, hash: PathHash, id: NodeId) {
         let mut gap = self.probe(hash, |entry| entry.id == id);
         assert!(self.slots[gap].id == id, "every node is indexed");
+
         let mut slot = self.next(gap);
         while self.slots[slot].id != NodeId::NONE {
             // Both distances wrap around in the same way, which preserves their order.
@@ -101,6 +106,7 @@ impl Part {
         }
         self.slots[gap] = EMPTY;
         self.len -= 1;
+
         if self.slots.len() > KEPT_SLOTS.max(8 * self.len) {
             self.resize(KEPT_SLOTS.max(2 * self.len));
         }
@@ -120,13 +126,16 @@ impl Index {
     /// Prefetches the home slot of a hash.
     pub(super) fn prefetch(&self, hash: PathHash, lines: &mut CacheLines) {
         let part = &self.parts[hash.part()];
-        part.slots.get(part.home(hash)).into_iter().for_each(|slot| lines.add(slot));
+        if let Some(slot) = part.slots.get(part.home(hash)) {
+            lines.add(slot);
+        }
     }
 
-    /// Finds the node with this hash for which `is_it` returns true.
-    pub(super) fn find(&self, hash: PathHash, is_it: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    /// Finds the node with this hash for which `is_match` returns true.
+    pub(super) fn find(&self, hash: PathHash, is_match: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let part = &self.parts[hash.part()];
-        let entry = part.slots.get(part.probe(hash, |entry| entry.hash == hash && is_it(entry.id)))?;
+        let slot = part.probe(hash, |entry| entry.hash == hash && is_match(entry.id));
+        let entry = part.slots.get(slot)?;
         (entry.id != NodeId::NONE).then_some(entry.id)
     }
 
@@ -144,7 +153,9 @@ impl Index {
     /// Reserves memory for `nodes` nodes in all.
     pub(super) fn reserve(&mut self, nodes: usize) {
         // All parts get nearly the same size.
-        self.parts.iter_mut().for_each(|part| part.reserve(nodes / PARTS + nodes / PARTS / 8));
+        for part in &mut self.parts {
+            part.reserve(nodes / PARTS + nodes / PARTS / 8);
+        }
     }
 }
 

@@ -136,6 +136,7 @@ impl Tree {
             quotas: Quotas::new(),
             acl_changes: 0,
         };
+
         let data = Some(&b""[..]);
         for path in BUILT_IN {
             let acl = if path == CONFIG { AclList::READ_ONLY } else { AclList::OPEN };
@@ -151,6 +152,7 @@ impl Tree {
                 }
             }
         }
+
         let config = tree.find(CONFIG).expect("created in the loop above");
         tree.nodes.update(config, CONFIG, |config| config.aversion = -1);
         tree
@@ -176,13 +178,15 @@ impl Tree {
     /// Writes the members of the ensemble into `/zookeeper/config`. This is not a transaction: each member
     /// writes what it was started with (Apache's `initConfigInZKDatabase`).
     pub fn set_config(&mut self, members: &str) {
-        self.set_config_at(members, self.config().1);
+        let (_, version) = self.config();
+        self.set_config_at(members, version);
     }
 
     /// The same for a configuration with a version, which becomes the node's `mzxid`.
     pub fn set_config_at(&mut self, members: &str, version: Zxid) {
         let id = self.find(CONFIG).expect("a tree has its built-in nodes");
-        self.nodes.set(id, CONFIG, Some(members.as_bytes()), -1, (version, self.nodes.persisted(id).mtime));
+        let mtime = self.nodes.persisted(id).mtime;
+        self.nodes.set(id, CONFIG, Some(members.as_bytes()), -1, version, mtime);
     }
 
     /// The data of `/zookeeper/config`, and its `mzxid`.
@@ -235,8 +239,8 @@ impl Tree {
     /// Stops computing digests, because they cost time. From now on the digest is zero and is not compared. This
     /// also resets the flag of [`Tree::set_fuzzy`], so clear that first.
     pub fn stop_digests(&mut self) {
-        if self.nodes.is_counting() {
-            self.nodes.stop_counting();
+        if self.nodes.is_digest_enabled() {
+            self.nodes.disable_digest();
             self.digests = DigestHistory::default();
         }
     }
@@ -255,8 +259,13 @@ impl Tree {
     /// Sets whether the tree may hold parts of transactions that are yet to be applied. While it may, its
     /// digest is not compared. Clearing the flag recounts the quotas, and makes the count of differences final.
     pub fn set_fuzzy(&mut self, is_fuzzy: bool) {
-        self.digests.is_unconfirmed &= is_fuzzy;
-        if std::mem::replace(&mut self.digests.is_fuzzy, is_fuzzy) && !is_fuzzy {
+        let was_fuzzy = std::mem::replace(&mut self.digests.is_fuzzy, is_fuzzy);
+        if is_fuzzy {
+            return;
+        }
+
+        self.digests.is_unconfirmed = false;
+        if was_fuzzy {
             self.find_quotas();
         }
     }
@@ -401,8 +410,10 @@ impl Tree {
     pub fn ephemerals_after(&self, after: Option<(SessionId, NodeId)>) -> impl Iterator<Item = (SessionId, NodeId)> {
         let first = after.map_or(Bound::Unbounded, |(session, _)| Bound::Included(session));
         self.ephemerals.range((first, Bound::Unbounded)).flat_map(move |(session, ids)| {
-            let from =
-                after.filter(|(last, _)| last == session).map_or(Bound::Unbounded, |(_, id)| Bound::Excluded(id));
+            let from = match after {
+                Some((last_session, id)) if last_session == *session => Bound::Excluded(id),
+                _ => Bound::Unbounded,
+            };
             ids.range((from, Bound::Unbounded)).map(|id| (*session, *id))
         })
     }
@@ -418,6 +429,7 @@ impl Tree {
     pub fn apply(&mut self, entry: &TxnEntry<'_>, mut changes: Option<&mut Vec<Change>>) -> Applied {
         let header = &entry.header;
         assert!(header.zxid > self.last_applied, "{} is applied after {}", header.zxid, self.last_applied);
+
         let applied = match &entry.txn {
             Txn::Multi(parts) if parts.failed() => Applied::Nothing,
             Txn::Multi(parts) => {
@@ -425,9 +437,11 @@ impl Tree {
             }
             txn => self.apply_one(header, txn, &mut changes),
         };
+
         // Only now, so that the name of a snapshot never points into the middle of a multi (ZOOKEEPER-3127).
         let before = std::mem::replace(&mut self.last_applied, header.zxid);
         self.last_txn = header.zxid;
+
         if before < self.fuzzy_until && header.zxid >= self.fuzzy_until {
             self.find_quotas();
         }
@@ -440,21 +454,25 @@ impl Tree {
     /// write's cost. One write in `CHECKED` is counted again, as a check. Other members count every write.
     pub fn apply_own(&mut self, entry: &TxnEntry<'_>, changes: Option<&mut Vec<Change>>) -> Applied {
         let is_simple = matches!(entry.txn, Txn::SetData { .. }) && entry.header.zxid.0 % CHECKED != 0;
-        self.nodes.foretell(entry.digest.filter(|_| is_simple));
+        let known_digest = if is_simple { entry.digest } else { None };
+
+        self.nodes.set_next_digest(known_digest);
         let applied = self.apply(entry, changes);
-        self.nodes.foretell(None);
+        self.nodes.set_next_digest(None);
         applied
     }
 
     /// Compares the digest with that of the leader, or with that of the image that the tree was restored from.
     /// Does nothing while the tree may hold parts of transactions that are yet to be applied.
     fn compare(&mut self, leaders: Option<TreeDigest>) {
-        let is_known = self.placeholders == 0 && !self.digests.is_fuzzy && self.nodes.is_counting();
+        let is_known = self.placeholders == 0 && !self.digests.is_fuzzy && self.nodes.is_digest_enabled();
         if self.last_applied < self.fuzzy_until || !is_known {
             return;
         }
-        let images = self.at_fuzzy_end.take().filter(|_| self.last_applied == self.fuzzy_until);
-        self.digests.is(self.last_applied, self.digest(), leaders.or(images));
+
+        let image_digest = self.at_fuzzy_end.take();
+        let expected = if self.last_applied == self.fuzzy_until { leaders.or(image_digest) } else { leaders };
+        self.digests.record(self.last_applied, self.digest(), expected);
         if leaders == Some(self.digest()) {
             self.digests.confirm();
         }
@@ -495,16 +513,19 @@ impl Tree {
     ) -> Applied {
         let existing = self.find(txn.path);
         let Some((parent_path, parent)) = self.parent(txn.path, existing) else { return Applied::Nothing };
-        self.nodes.update(parent, parent_path, |above| {
-            let created = if txn.parent_cversion == -1 { above.created.wrapping_add(1) } else { txn.parent_cversion };
-            if created > above.created {
-                above.created = created;
-                above.pzxid = header.zxid;
+
+        self.nodes.update(parent, parent_path, |parent_fields| {
+            let created =
+                if txn.parent_cversion == -1 { parent_fields.created.wrapping_add(1) } else { txn.parent_cversion };
+            if created > parent_fields.created {
+                parent_fields.created = created;
+                parent_fields.pzxid = header.zxid;
             } else if created == i32::MAX {
                 // The counter stays at its maximum, but the creation must still be visible.
-                above.pzxid = header.zxid.max(above.pzxid);
+                parent_fields.pzxid = header.zxid.max(parent_fields.pzxid);
             }
         });
+
         let mut stat = StatPersisted::new(header.zxid, header.time_ms, owner);
         if let Some(existing) = existing {
             if self.nodes.rare(existing).placeholder {
@@ -515,6 +536,7 @@ impl Tree {
             }
             return Applied::Nothing;
         }
+
         let id = self.insert(parent, txn.path, &NodeImage { data: txn.data, acl: txn.acl, stat });
         self.quota_created(txn.path, txn.data);
         self.report(changes, header.zxid, EventType::NodeCreated, txn.path, id);
@@ -527,10 +549,13 @@ impl Tree {
         if existing.is_none() {
             self.last_repeated = header.zxid;
         }
+
         let Some((parent_path, parent)) = self.parent(path, existing) else { return Applied::Nothing };
         // Do this even if the node is gone already: otherwise the parent would keep an older pzxid
         // (ZOOKEEPER-3125).
-        self.nodes.update(parent, parent_path, |above| above.pzxid = header.zxid.max(above.pzxid));
+        self.nodes
+            .update(parent, parent_path, |parent_fields| parent_fields.pzxid = header.zxid.max(parent_fields.pzxid));
+
         let Some(id) = existing else { return Applied::Nothing };
         self.report(changes, header.zxid, EventType::NodeDeleted, path, id);
         if header.zxid <= self.fuzzy_until {
@@ -538,6 +563,7 @@ impl Tree {
             // The replay creates that node and its children again.
             self.remove_children(id);
         }
+
         let bytes = self.data(id).map_or(0, <[u8]>::len);
         self.remove(id, path);
         self.quota_deleted(path, bytes);
@@ -555,9 +581,10 @@ impl Tree {
     ) -> Applied {
         let Some(id) = self.find(path) else { return Applied::Nothing };
         let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len) as i64;
-        let more = len(data) - len(self.data(id));
-        self.nodes.set(id, path, data, version, (header.zxid, header.time_ms));
-        self.quota_changed(path, 0, more);
+        let growth = len(data) - len(self.data(id));
+
+        self.nodes.set(id, path, data, version, header.zxid, header.time_ms);
+        self.quota_changed(path, 0, growth);
         self.report(changes, header.zxid, EventType::NodeDataChanged, path, id);
         Applied::Stat(self.stat(id))
     }
@@ -567,6 +594,7 @@ impl Tree {
         if self.nodes.persisted(id).aversion >= version {
             self.last_repeated = header.zxid;
         }
+
         self.change_acl(id, acl);
         self.acl_changes += 1;
         self.nodes.update(id, path, |node| node.aversion = version);
@@ -608,8 +636,16 @@ impl Tree {
     /// The path and the node of the parent of `path`, at which there is the node `existing`. `None` if the parent does not exist,
     /// and for a path with an empty name, whose node could not be found again.
     fn parent<'a>(&self, path: &'a str, existing: Option<NodeId>) -> Option<(&'a str, NodeId)> {
-        let (parent, _) = path::split(path).filter(|(_, name)| !name.is_empty() && !path.starts_with("//"))?;
-        Some((parent, existing.map(|id| self.nodes.parent(self.nodes.get(id))).or_else(|| self.find(parent))?))
+        let (parent_path, name) = path::split(path)?;
+        if name.is_empty() || path.starts_with("//") {
+            return None;
+        }
+
+        let parent = match existing {
+            Some(id) => self.nodes.parent(self.nodes.get(id)),
+            None => self.find(parent_path)?,
+        };
+        Some((parent_path, parent))
     }
 
     fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>) -> NodeId {
@@ -647,7 +683,10 @@ impl Tree {
 
     fn remove(&mut self, id: NodeId, path: &str) {
         self.disown(id);
-        self.placeholders -= usize::from(self.nodes.rare(id).placeholder);
+        if self.nodes.rare(id).placeholder {
+            self.placeholders -= 1;
+        }
+
         self.index.remove(self.index.hash(path.as_bytes()), id);
         let acl = self.nodes.remove(id);
         self.acls.release(acl);

@@ -58,9 +58,11 @@ impl Names {
     fn insert(&mut self, name: &[u8]) {
         let len = buffer_len(Some(name));
         if (self.start as usize) < len {
-            Names { buffer: self.buffer, start: self.start, .. } =
-                Names::new(len + self.buffer.len() / 8, self.encoded());
+            let grown = Names::new(len + self.buffer.len() / 8, self.encoded());
+            self.buffer = grown.buffer;
+            self.start = grown.start;
         }
+
         self.start -= len as u32;
         put_buffer(&mut &mut self.buffer[self.start as usize..], Some(name));
     }
@@ -68,9 +70,11 @@ impl Names {
     fn remove(&mut self, name: &[u8]) {
         let mut older = Decoder::new(self.encoded());
         // Siblings usually differ near their ends, and comparing a word there saves most calls of memcmp.
-        let is_it = |other: &[u8]| other.last_chunk::<8>() == name.last_chunk() && other == name;
-        while !older.buffer().expect("the buffer has every child").is_some_and(is_it) {}
-        let (start, len) = (self.start as usize, buffer_len(Some(name)));
+        let is_match = |other: &[u8]| other.last_chunk::<8>() == name.last_chunk() && other == name;
+        while !older.buffer().expect("the buffer has every child").is_some_and(is_match) {}
+
+        let start = self.start as usize;
+        let len = buffer_len(Some(name));
         let found = self.buffer.len() - older.rest().len() - len;
         self.buffer.copy_within(start..found, start + len);
         self.start += len as u32;
@@ -96,11 +100,15 @@ impl NameCache {
 
     /// Makes it possible to fill the entry of a new parent.
     pub(super) fn reserve(&mut self, RareId(parent): RareId) {
-        self.pages.resize_with(self.pages.len().max(parent as usize / PAGE + 1), OnceLock::new);
+        let needed = parent as usize / PAGE + 1;
+        if self.pages.len() < needed {
+            self.pages.resize_with(needed, OnceLock::new);
+        }
     }
 
     fn entry(&self, RareId(parent): RareId) -> Option<&OnceLock<Names>> {
-        Some(&self.pages.get(parent as usize / PAGE)?.get()?[parent as usize % PAGE])
+        let page = self.pages.get(parent as usize / PAGE)?.get()?;
+        Some(&page[parent as usize % PAGE])
     }
 
     /// The encoded names of the children, if they are cached. This counts as a read.
@@ -186,9 +194,11 @@ impl NameCache {
         let page = &mut self.pages[parent as usize / PAGE];
         let Some(entries) = page.get_mut() else { return };
         let Some(names) = entries[parent as usize % PAGE].get_mut() else { return };
+
         *self.bytes.get_mut() -= names.buffer.len();
         update(names);
         *names.unread_updates.get_mut() += 1;
+
         let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
         let fits = *self.bytes.get_mut() + names.buffer.len() <= TOTAL_BYTES_MAX;
         if !has_good_size || !fits || *names.unread_updates.get_mut() >= UNREAD_UPDATES_MAX {

@@ -40,6 +40,13 @@ pub(super) enum Access {
     Children,
 }
 
+/// A list of children that is being prefetched from both ends.
+struct ListCursor {
+    newer: NodeId,
+    older: NodeId,
+    remaining: i32,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Nodes {
     slots: Slots<Node>,
@@ -54,9 +61,9 @@ pub(super) struct Nodes {
     prefix_bytes: u64,
     digest: TreeDigest,
     /// The digest is switched off.
-    is_uncounted: bool,
-    /// The digest after the next change, if the caller knows it ([`Nodes::foretell`]).
-    foretold: Option<TreeDigest>,
+    is_digest_disabled: bool,
+    /// The digest after the next change, if the caller knows it ([`Nodes::set_next_digest`]).
+    next_digest: Option<TreeDigest>,
 }
 
 impl Nodes {
@@ -75,20 +82,24 @@ impl Nodes {
     }
 
     /// Switches the digest off and sets it to zero.
-    pub(super) fn stop_counting(&mut self) {
-        self.is_uncounted = true;
-        (0..self.slots() as u32).for_each(|id| self.slots.get_mut(id).into_iter().for_each(|node| node.number = 0));
+    pub(super) fn disable_digest(&mut self) {
+        self.is_digest_disabled = true;
+        for id in 0..self.slots() as u32 {
+            if let Some(node) = self.slots.get_mut(id) {
+                node.number = 0;
+            }
+        }
         self.digest = TreeDigest::default();
     }
 
     /// Gives the digest that the tree will have after the next change of a node's data. The node's number then follows
     /// from it and needs no checksum. `None` takes it back.
-    pub(super) fn foretell(&mut self, digest: Option<TreeDigest>) {
-        self.foretold = digest;
+    pub(super) fn set_next_digest(&mut self, digest: Option<TreeDigest>) {
+        self.next_digest = digest;
     }
 
-    pub(super) fn is_counting(&self) -> bool {
-        !self.is_uncounted
+    pub(super) fn is_digest_enabled(&self) -> bool {
+        !self.is_digest_disabled
     }
 
     /// The longest data ever stored, in bytes.
@@ -96,7 +107,7 @@ impl Nodes {
         self.longest_data
     }
 
-    fn has_had(&mut self, data: Option<&[u8]>) {
+    fn track_longest_data(&mut self, data: Option<&[u8]>) {
         self.longest_data = self.longest_data.max(data.map_or(0, <[u8]>::len));
     }
 
@@ -133,81 +144,130 @@ impl Nodes {
     /// take more than `bytes_max`.
     pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         if let Some(names) = self.cached_names(id) {
-            return (names.len() <= bytes_max).then(|| {
-                raw.extend_from_slice(names);
-                self.rare(id).num_children as u32
-            });
+            if names.len() > bytes_max {
+                return None;
+            }
+            raw.extend_from_slice(names);
+            return Some(self.rare(id).num_children as u32);
         }
-        // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
-        // overlap two of them.
+
         let RareFields { first_child: mut newer, last_child: mut older, num_children, .. } = self.rare(id);
-        let (count, start) = (num_children as usize, raw.len());
+        let count = num_children as usize;
         if count > bytes_max / size_of::<i32>() {
             return None;
         }
+
+        // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
+        // overlap two of them.
         let mut names: Vec<Option<StringRef>> = vec![None; count];
         for at in 0..count.div_ceil(2) {
-            let (front, back) = (self.get(newer), self.get(older));
-            (names[at], names[count - 1 - at]) = (Some(front.stored), Some(back.stored));
-            (newer, older) = (front.next_sibling, back.prev_sibling);
+            let front = self.get(newer);
+            let back = self.get(older);
+            names[at] = Some(front.stored);
+            names[count - 1 - at] = Some(back.stored);
+            newer = front.next_sibling;
+            older = back.prev_sibling;
         }
-        CacheLines::prefetch(|lines| names.iter().flatten().for_each(|stored| self.heap.prefetch(*stored, 0, lines)));
-        let fits = names.into_iter().flatten().all(|stored| {
-            put_buffer(raw, Some(self.heap.get(stored).0));
-            raw.len() - start <= bytes_max
+
+        CacheLines::prefetch(|lines| {
+            for stored in names.iter().flatten() {
+                self.heap.prefetch(*stored, 0, lines);
+            }
         });
-        if fits {
-            self.names.fill(self.get(id).extra.rare(), count, &raw[start..]);
+
+        let start = raw.len();
+        for stored in names.into_iter().flatten() {
+            let (name, _) = self.heap.get(stored);
+            put_buffer(raw, Some(name));
+            if raw.len() - start > bytes_max {
+                return None;
+            }
         }
-        fits.then_some(count as u32)
+
+        self.names.fill(self.get(id).extra.rare(), count, &raw[start..]);
+        Some(count as u32)
     }
 
     /// Loads what these operations access into the cache, in one loop for each dependent step.
     pub(super) fn prefetch(&self, operations: &[(NodeId, Access)]) {
-        CacheLines::prefetch(|lines| operations.iter().for_each(|(id, _)| self.slots.prefetch(id.0, lines)));
-        let nodes = || operations.iter().map(|(id, access)| (self.get(*id), *access));
         CacheLines::prefetch(|lines| {
-            for (node, access) in nodes() {
-                self.heap.prefetch(node.stored, if access == Access::Data { DATA_PREFETCHED } else { 0 }, lines);
-                [node.parent, node.extra.rare()].iter().for_each(|rare| self.rare.prefetch(rare.0, lines));
-                if access == Access::Siblings {
-                    [node.next_sibling, node.prev_sibling].iter().for_each(|id| self.slots.prefetch(id.0, lines));
-                }
+            for (id, _) in operations {
+                self.slots.prefetch(id.0, lines);
             }
         });
-        let mut walks = Vec::new();
-        CacheLines::prefetch(|lines| {
-            for (node, access) in nodes() {
-                let parent = self.rare.get(node.parent.0);
-                parent
-                    .and_then(|parent| parent.prefix)
-                    .into_iter()
-                    .for_each(|prefix| self.prefixes.prefetch(prefix, 0, lines));
-                if let (Access::Parent | Access::Children, Some(own)) = (access, self.rare.get(node.extra.rare().0)) {
-                    let is_cached = self.names.prefetch(node.extra.rare(), lines);
-                    if access == Access::Parent {
-                        self.slots.prefetch(own.first_child.0, lines);
-                        parent.into_iter().for_each(|parent| self.rare.prefetch(parent.parent.0, lines));
-                    } else if !is_cached && (1..=CHILDREN_PREFETCHED).contains(&own.num_children) {
-                        walks.push((own.first_child, own.last_child, own.num_children));
-                    }
-                }
-            }
-        });
+        CacheLines::prefetch(|lines| self.prefetch_from_nodes(operations, lines));
+
+        let mut lists = Vec::new();
+        CacheLines::prefetch(|lines| self.prefetch_from_rare_fields(operations, &mut lists, lines));
+
         // The lists of children are walked side by side, each from both ends.
-        while !walks.is_empty() {
-            CacheLines::prefetch(|lines| {
-                walks.retain_mut(|(newer, older, left)| {
-                    let (front, back) = (self.get(*newer), self.get(*older));
-                    (*newer, *older, *left) = (front.next_sibling, back.prev_sibling, *left - 2);
-                    for (passed, next) in [(front, *newer), (back, *older)] {
-                        self.heap.prefetch(passed.stored, 0, lines);
-                        self.slots.prefetch(next.0, lines);
-                    }
-                    *left > 0
-                })
-            });
+        while !lists.is_empty() {
+            CacheLines::prefetch(|lines| self.prefetch_next_children(&mut lists, lines));
         }
+    }
+
+    /// Prefetches what the nodes point to: names, data, rare fields and siblings.
+    fn prefetch_from_nodes(&self, operations: &[(NodeId, Access)], lines: &mut CacheLines) {
+        for &(id, access) in operations {
+            let node = self.get(id);
+            let data_bytes = if access == Access::Data { DATA_PREFETCHED } else { 0 };
+            self.heap.prefetch(node.stored, data_bytes, lines);
+            self.rare.prefetch(node.parent.0, lines);
+            self.rare.prefetch(node.extra.rare().0, lines);
+
+            if access == Access::Siblings {
+                self.slots.prefetch(node.next_sibling.0, lines);
+                self.slots.prefetch(node.prev_sibling.0, lines);
+            }
+        }
+    }
+
+    /// Prefetches what the rare fields point to. Collects the `lists` of children whose names are not cached.
+    fn prefetch_from_rare_fields(
+        &self,
+        operations: &[(NodeId, Access)],
+        lists: &mut Vec<ListCursor>,
+        lines: &mut CacheLines,
+    ) {
+        for &(id, access) in operations {
+            let node = self.get(id);
+            let parent = self.rare.get(node.parent.0);
+            if let Some(prefix) = parent.and_then(|parent| parent.prefix) {
+                self.prefixes.prefetch(prefix, 0, lines);
+            }
+
+            if !matches!(access, Access::Parent | Access::Children) {
+                continue;
+            }
+            let Some(own) = self.rare.get(node.extra.rare().0) else { continue };
+
+            let is_cached = self.names.prefetch(node.extra.rare(), lines);
+            if access == Access::Parent {
+                self.slots.prefetch(own.first_child.0, lines);
+                if let Some(parent) = parent {
+                    self.rare.prefetch(parent.parent.0, lines);
+                }
+            } else if !is_cached && (1..=CHILDREN_PREFETCHED).contains(&own.num_children) {
+                lists.push(ListCursor { newer: own.first_child, older: own.last_child, remaining: own.num_children });
+            }
+        }
+    }
+
+    /// Advances each list by one child at both ends, and removes the lists that are finished.
+    fn prefetch_next_children(&self, lists: &mut Vec<ListCursor>, lines: &mut CacheLines) {
+        lists.retain_mut(|list| {
+            let front = self.get(list.newer);
+            let back = self.get(list.older);
+            list.newer = front.next_sibling;
+            list.older = back.prev_sibling;
+            list.remaining -= 2;
+
+            self.heap.prefetch(front.stored, 0, lines);
+            self.slots.prefetch(list.newer.0, lines);
+            self.heap.prefetch(back.stored, 0, lines);
+            self.slots.prefetch(list.older.0, lines);
+            list.remaining > 0
+        });
     }
 
     /// The node with this number; `None` if it was deleted.
@@ -262,8 +322,12 @@ impl Nodes {
     #[inline]
     fn path_parts(&self, id: NodeId) -> [&[u8]; 2] {
         let node = self.get(id);
-        let prefix = self.rare.get(node.parent.0).and_then(|parent| parent.prefix);
-        [prefix.map_or(&b"/"[..], |prefix| self.prefixes.get(prefix).0), self.heap.get(node.stored).0]
+        let prefix = match self.rare.get(node.parent.0).and_then(|parent| parent.prefix) {
+            Some(prefix) => self.prefixes.get(prefix).0,
+            None => b"/",
+        };
+        let (name, _) = self.heap.get(node.stored);
+        [prefix, name]
     }
 
     /// Returns true if this is the node at `path`.
@@ -275,11 +339,14 @@ impl Nodes {
 
     /// Replaces the contents of `path` with the node's path.
     pub(super) fn copy_path(&self, id: NodeId, path: &mut String) {
-        let [prefix, name] =
-            self.path_parts(id).map(|part| simdutf8::basic::from_utf8(part).expect("paths are stored as UTF-8"));
+        let [prefix, name] = self.path_parts(id);
+        let prefix = simdutf8::basic::from_utf8(prefix).expect("paths are stored as UTF-8");
+        let name = simdutf8::basic::from_utf8(name).expect("paths are stored as UTF-8");
+
         path.clear();
         path.reserve(prefix.len() + name.len());
-        path.extend([prefix, name]);
+        path.push_str(prefix);
+        path.push_str(name);
     }
 
     pub(super) fn name(&self, id: NodeId) -> &str {
@@ -294,7 +361,8 @@ impl Nodes {
     /// The stored part of a node's stat.
     #[inline]
     pub(super) fn persisted(&self, id: NodeId) -> StatPersisted {
-        let (node, rare) = (self.get(id), self.rare(id));
+        let node = self.get(id);
+        let rare = self.rare(id);
         StatPersisted {
             czxid: node.czxid,
             mzxid: node.mzxid,
@@ -309,11 +377,12 @@ impl Nodes {
     }
 
     /// Updates the digest after a change of the node at `path`.
-    fn count_anew(&mut self, id: NodeId, path: &str) {
-        if self.is_uncounted {
+    fn update_digest(&mut self, id: NodeId, path: &str) {
+        if self.is_digest_disabled {
             return;
         }
-        let number = match self.foretold.take() {
+
+        let number = match self.next_digest.take() {
             Some(after) => {
                 let others = self.digest.exchange(self.get(id).number, 0);
                 u32::try_from(after.0.wrapping_sub(others.0)).expect("a digest number has 32 bits")
@@ -334,7 +403,8 @@ impl Nodes {
         let before = self.persisted(id);
         let rare = self.rare_id(id);
         update(self.rare_mut(rare));
-        if !self.is_uncounted {
+
+        if !self.is_digest_disabled {
             let number = digest::number_after(path, self.get(id).number, &before, &self.persisted(id));
             self.set_number(id, number);
         }
@@ -351,12 +421,16 @@ impl Nodes {
         }
     }
 
-    /// Sets the data of the node at `path`. `by` is the transaction and its time.
-    pub(super) fn set(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, version: i32, by: (Zxid, i64)) {
+    /// Sets the data of the node at `path`. `mzxid` and `mtime` are the transaction and its time.
+    pub(super) fn set(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, version: i32, mzxid: Zxid, mtime: i64) {
         self.set_data(id, data);
+
         let node = self.get_mut(id);
-        (node.version, (node.mzxid, node.mtime)) = (version, by);
-        self.count_anew(id, path);
+        node.version = version;
+        node.mzxid = mzxid;
+        node.mtime = mtime;
+
+        self.update_digest(id, path);
     }
 
     /// Sets data of a node that is not part of the digest, without a new version or time.
@@ -366,10 +440,10 @@ impl Nodes {
     }
 
     fn set_data(&mut self, id: NodeId, data: Option<&[u8]>) {
-        self.has_had(data);
+        self.track_longest_data(data);
         let node = self.slots.get_mut(id.0).expect(EXISTS);
-        let moved;
-        (node.stored, moved) = self.heap.replace(id.0, node.stored, data);
+        let (stored, moved) = self.heap.replace(id.0, node.stored, data);
+        node.stored = stored;
         self.follow(moved);
     }
 
@@ -409,12 +483,17 @@ impl Nodes {
     pub(super) fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
         let parent = self.rare_id(parent);
         let id = self.put(parent, path, image, acl);
-        let above = self.rare_mut(parent);
-        above.num_children += 1;
-        match std::mem::replace(&mut above.first_child, id) {
-            NodeId::NONE => above.last_child = id,
-            older => (self.get_mut(older).prev_sibling, self.get_mut(id).next_sibling) = (id, older),
+
+        let parent_fields = self.rare_mut(parent);
+        parent_fields.num_children += 1;
+        match std::mem::replace(&mut parent_fields.first_child, id) {
+            NodeId::NONE => parent_fields.last_child = id,
+            older => {
+                self.get_mut(older).prev_sibling = id;
+                self.get_mut(id).next_sibling = older;
+            }
         }
+
         self.count_below(parent, 1);
         id
     }
@@ -430,12 +509,13 @@ impl Nodes {
     fn put(&mut self, parent: RareId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
         let (_, name) = path::split(path).expect("a path begins with a slash");
         let prefix = &path.as_bytes()[..path.len() - name.len()];
-        if let Some(above) = self.rare.get_mut(parent.0) {
-            above.prefix.get_or_insert_with(|| self.prefixes.put(parent.0, prefix, None));
+        if let Some(parent_fields) = self.rare.get_mut(parent.0) {
+            parent_fields.prefix.get_or_insert_with(|| self.prefixes.put(parent.0, prefix, None));
             self.names.insert(parent, name.as_bytes());
         }
         self.prefix_bytes += prefix.len() as u64;
-        self.has_had(image.data);
+        self.track_longest_data(image.data);
+
         let stat = &image.stat;
         let id = NodeId(self.slots.insert(|id| Node {
             parent,
@@ -450,8 +530,9 @@ impl Nodes {
             number: 0,
             stored: self.heap.put(id, name.as_bytes(), image.data),
         }));
+
         self.set_rare(id, stat);
-        self.count_anew(id, path);
+        self.update_digest(id, path);
         id
     }
 
@@ -459,11 +540,17 @@ impl Nodes {
     /// access control list.
     pub(super) fn overwrite(&mut self, id: NodeId, path: &str, image: &NodeImage<'_>, acl: AclId) -> AclId {
         self.set_data(id, image.data);
-        let (node, stat) = (self.get_mut(id), &image.stat);
-        (node.czxid, node.mzxid) = (stat.czxid, stat.mzxid);
-        (node.ctime, node.mtime, node.version) = (stat.ctime, stat.mtime, stat.version);
+
+        let stat = &image.stat;
+        let node = self.get_mut(id);
+        node.czxid = stat.czxid;
+        node.mzxid = stat.mzxid;
+        node.ctime = stat.ctime;
+        node.mtime = stat.mtime;
+        node.version = stat.version;
         self.set_rare(id, stat);
-        self.count_anew(id, path);
+
+        self.update_digest(id, path);
         self.exchange_acl(id, acl)
     }
 
@@ -481,18 +568,23 @@ impl Nodes {
     pub(super) fn remove(&mut self, id: NodeId) -> AclId {
         let RareFields { num_children, prefix, acl, .. } = self.rare(id);
         assert!(num_children == 0, "only a node without children is deleted");
+
         self.prefix_bytes -= self.path_parts(id)[0].len() as u64;
         let node = self.slots.remove(id.0);
         self.names.remove(node.parent, self.heap.get(node.stored).0);
         self.digest = self.digest.exchange(node.number, 0);
+
         let moved = self.heap.remove(node.stored);
         self.follow(moved);
-        if let Some(moved) = prefix.and_then(|prefix| self.prefixes.remove(prefix)) {
+        if let Some(prefix) = prefix
+            && let Some(moved) = self.prefixes.remove(prefix)
+        {
             moved.update_ref(self.rare_mut(RareId(moved.owner)).prefix.as_mut().expect("it owns the prefix"));
         }
         if let Extra::Rare(rare) = node.extra.unpack() {
             self.rare.remove(rare.0);
         }
+
         match node.next_sibling {
             NodeId::NONE => self.rare_mut(node.parent).last_child = node.prev_sibling,
             older => self.get_mut(older).prev_sibling = node.prev_sibling,
@@ -501,6 +593,7 @@ impl Nodes {
             NodeId::NONE => self.rare_mut(node.parent).first_child = node.next_sibling,
             newer => self.get_mut(newer).next_sibling = node.next_sibling,
         }
+
         self.rare_mut(node.parent).num_children -= 1;
         self.count_below(node.parent, -1);
         acl

@@ -9,8 +9,11 @@ pub fn is_valid(path: &str) -> bool {
         return true;
     }
     let Some(rest) = path.strip_prefix('/') else { return false };
-    is_plain(path.as_bytes())
-        || names(rest).all(|name| !matches!(name, b"" | b"." | b"..")) && rest.chars().all(is_allowed)
+    if is_plain(path.as_bytes()) {
+        return true;
+    }
+
+    names(rest).all(|name| !matches!(name, b"" | b"." | b"..")) && rest.chars().all(is_allowed)
 }
 
 /// Returns true if all names are printable ASCII, and none is empty or begins with a dot. Every write is checked here. Without
@@ -35,8 +38,9 @@ fn is_allowed(c: char) -> bool {
 #[inline]
 pub fn split(path: &str) -> Option<(&str, &str)> {
     let slash = memchr::memrchr(b'/', path.as_bytes())?;
-    let (parent, name) = (&path[..slash], &path[slash + 1..]);
-    Some((if parent.is_empty() { "/" } else { parent }, name))
+    let parent = if slash == 0 { "/" } else { &path[..slash] };
+    let name = &path[slash + 1..];
+    Some((parent, name))
 }
 
 #[cfg(test)]

@@ -73,7 +73,12 @@ impl Prefetch<'_> {
 
     fn run(self) {
         let Tree { index, nodes, .. } = self.tree;
-        CacheLines::prefetch(|lines| self.lookups.iter().for_each(|(hash, _)| index.prefetch(*hash, lines)));
+        CacheLines::prefetch(|lines| {
+            for (hash, _) in &self.lookups {
+                index.prefetch(*hash, lines);
+            }
+        });
+
         // A node with the same hash is almost always the right one.
         let find = |(hash, access): (PathHash, Access)| Some((index.find(hash, |_| true)?, access));
         let found: Vec<(NodeId, Access)> = self.lookups.into_iter().filter_map(find).collect();

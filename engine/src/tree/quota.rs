@@ -40,20 +40,22 @@ impl QuotaNumbers {
     /// Parses `count=3,bytes=10=;byteHardLimit=20;countHardLimit=5` or a part of it, like Apache's
     /// `StatsTrack`. `None` if the text is invalid.
     pub fn parse(data: &[u8]) -> Option<QuotaNumbers> {
-        let mut track = QuotaNumbers::ANY;
+        let mut numbers = QuotaNumbers::ANY;
         for pair in str::from_utf8(data).ok()?.split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
-            let (key, value) = (parts.next()?, parts.next()?);
+            let key = parts.next()?;
+            let value = parts.next()?;
             let value = if value.is_empty() { -1 } else { value.parse().ok()? };
+
             match key {
-                "count" => track.count = value,
-                "bytes" => track.bytes = value,
-                "countHardLimit" => track.count_hard = value,
-                "byteHardLimit" => track.bytes_hard = value,
+                "count" => numbers.count = value,
+                "bytes" => numbers.bytes = value,
+                "countHardLimit" => numbers.count_hard = value,
+                "byteHardLimit" => numbers.bytes_hard = value,
                 _ => {}
             }
         }
-        Some(track)
+        Some(numbers)
     }
 
     fn stats(count: i64, bytes: i64) -> String {
@@ -84,18 +86,21 @@ pub struct Quota<'a> {
 pub(super) type Quotas = BTreeSet<Box<str>>;
 
 /// Splits the path of a quota node into the path that has the quota and the name of the quota node.
-fn part(path: &str) -> Option<(&str, &str)> {
+fn split_quota_node(path: &str) -> Option<(&str, &str)> {
     // A quota of the root has no effect.
-    path.strip_prefix(ROOT)?.rsplit_once('/').filter(|(of, _)| !of.is_empty())
+    path.strip_prefix(ROOT)?.rsplit_once('/').filter(|(subtree, _)| !subtree.is_empty())
 }
 
 impl Tree {
     /// The quota that a node at `path` counts for. `None` if there is none, or if one of its two nodes is
     /// missing or invalid.
     pub fn quota<'a>(&self, path: &'a str) -> Option<Quota<'a>> {
-        let of = self.quota_path(path)?;
-        let read = |part| QuotaNumbers::parse(self.data(self.find(&format!("{ROOT}{of}/{part}"))?)?);
-        Some(Quota { path: of, limits: read(LIMITS)?, stats: read(STATS)? })
+        let subtree = self.quota_path(path)?;
+        let read = |name| {
+            let id = self.find(&format!("{ROOT}{subtree}/{name}"))?;
+            QuotaNumbers::parse(self.data(id)?)
+        };
+        Some(Quota { path: subtree, limits: read(LIMITS)?, stats: read(STATS)? })
     }
 
     /// The deepest path with a quota: `path` itself or an ancestor.
@@ -103,18 +108,19 @@ impl Tree {
         if self.quotas.is_empty() {
             return None;
         }
-        let above = std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(above, _)| above));
-        above
-            .take_while(|path| !path.is_empty())
-            .find(|path| self.quotas.contains(*path))
-            .filter(|of| *of != "/zookeeper")
+
+        let ancestors = std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(parent, _)| parent));
+        let deepest = ancestors.take_while(|path| !path.is_empty()).find(|path| self.quotas.contains(*path))?;
+        (deepest != "/zookeeper").then_some(deepest)
     }
 
     /// Updates the quotas after a node was created.
     pub(super) fn quota_created(&mut self, path: &str, data: Option<&[u8]>) {
-        match part(path) {
-            Some((of, LIMITS)) => _ = self.quotas.insert(of.into()),
-            Some((of, STATS)) => self.count_for_quota(of),
+        match split_quota_node(path) {
+            Some((subtree, LIMITS)) => {
+                self.quotas.insert(subtree.into());
+            }
+            Some((subtree, STATS)) => self.count_for_quota(subtree),
             _ => {}
         }
         self.quota_changed(path, 1, data.map_or(0, <[u8]>::len) as i64);
@@ -122,48 +128,54 @@ impl Tree {
 
     /// Updates the quotas after a node with `bytes` bytes of data was deleted.
     pub(super) fn quota_deleted(&mut self, path: &str, bytes: usize) {
-        if let Some((of, LIMITS)) = part(path) {
-            self.quotas.remove(of);
+        if let Some((subtree, LIMITS)) = split_quota_node(path) {
+            self.quotas.remove(subtree);
         }
         self.quota_changed(path, -1, -(bytes as i64));
     }
 
     /// Adds `count` nodes and `bytes` bytes to the quota that `path` counts for.
     pub(super) fn quota_changed(&mut self, path: &str, count: i64, bytes: i64) {
-        let Some(of) = self.quota_path(path) else { return };
-        let Some(id) = self.find(&format!("{ROOT}{of}/{STATS}")) else { return };
+        let Some(subtree) = self.quota_path(path) else { return };
+        let Some(id) = self.find(&format!("{ROOT}{subtree}/{STATS}")) else { return };
         let Some(stats) = self.data(id).and_then(QuotaNumbers::parse) else { return };
+
         let text = QuotaNumbers::stats(stats.count.wrapping_add(count), stats.bytes.wrapping_add(bytes));
         self.nodes.replace_data(id, text.as_bytes());
     }
 
-    /// Counts the nodes and bytes of the quota of `of` and stores the result.
-    fn count_for_quota(&mut self, of: &str) {
-        let Some(id) = self.find(&format!("{ROOT}{of}/{STATS}")) else { return };
-        let (mut count, mut bytes) = (0, 0);
-        let mut ahead: Vec<NodeId> = self.find(of).into_iter().collect();
-        while let Some(at) = ahead.pop() {
+    /// Counts the nodes and bytes of the quota of `subtree` and stores the result.
+    fn count_for_quota(&mut self, subtree: &str) {
+        let Some(id) = self.find(&format!("{ROOT}{subtree}/{STATS}")) else { return };
+
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut stack: Vec<NodeId> = self.find(subtree).into_iter().collect();
+        while let Some(at) = stack.pop() {
             count += 1;
             bytes += self.data(at).map_or(0, <[u8]>::len) as i64;
-            ahead.extend(self.nodes.children(at));
+            stack.extend(self.nodes.children(at));
         }
+
         self.nodes.replace_data(id, QuotaNumbers::stats(count, bytes).as_bytes());
     }
 
     /// Finds all quotas and recounts each. Used after a restore, when the tree is complete.
     pub(super) fn find_quotas(&mut self) {
         self.quotas.clear();
-        let mut ahead: Vec<NodeId> = self.find(ROOT).into_iter().collect();
-        while let Some(at) = ahead.pop() {
+
+        let mut stack: Vec<NodeId> = self.find(ROOT).into_iter().collect();
+        while let Some(at) = stack.pop() {
             if self.nodes.name(at) == LIMITS
-                && let Some((of, LIMITS)) = part(&self.path(at))
+                && let Some((subtree, LIMITS)) = split_quota_node(&self.path(at))
             {
-                self.quotas.insert(of.into());
+                self.quotas.insert(subtree.into());
             }
-            ahead.extend(self.nodes.children(at));
+            stack.extend(self.nodes.children(at));
         }
-        for of in self.quotas.clone() {
-            self.count_for_quota(&of);
+
+        for subtree in self.quotas.clone() {
+            self.count_for_quota(&subtree);
         }
     }
 }
@@ -291,7 +303,7 @@ mod tests {
 
     #[test]
     fn limits_are_parsed_as_in_apache() {
-        for (text, track) in [
+        for (text, numbers) in [
             ("", Some(QuotaNumbers::ANY)),
             ("count=3,bytes=4", Some(QuotaNumbers { count: 3, bytes: 4, ..QuotaNumbers::ANY })),
             (
@@ -303,7 +315,7 @@ mod tests {
             ("count=x", None),
             ("count=9223372036854775808", None),
         ] {
-            assert_eq!(QuotaNumbers::parse(text.as_bytes()), track, "{text}");
+            assert_eq!(QuotaNumbers::parse(text.as_bytes()), numbers, "{text}");
         }
     }
 }
