@@ -9,6 +9,54 @@
 //! write or sync is final; unsafe code lives in [`disk`] and `chunk` only.
 //!
 //! **Not here**: sockets, client connections, peers, and permission checks.
+//!
+//! # Example
+//!
+//! This logs a transaction, waits until it is durable, and then recovers the tree as a restart does.
+//!
+//! ```
+//! use corral_engine::Tree;
+//! use corral_engine::disk::{LogIo, WriteMode, device::Device, files};
+//! use corral_engine::txnlog::{self, Log, LogOptions, Recovered};
+//! use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+//! use std::sync::{Arc, mpsc};
+//! use std::time::Duration;
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let dir = tempfile::tempdir()?;
+//! let options = LogOptions {
+//!     files: files::real(),
+//!     dir: dir.path().to_owned(),
+//!     mode: WriteMode::choose(dir.path(), Some(LogIo::Pwrite), None, None)?,
+//!     segment_bytes: 1 << 20,
+//!     pipeline_depth: 1,
+//!     group_commit_delay: Duration::ZERO,
+//! };
+//!
+//! // A background thread preallocates segments, and calls `wake` when one is ready.
+//! let (sender, segment_ready) = mpsc::channel();
+//! let wake = Arc::new(move || {
+//!     let _ = sender.send(());
+//! });
+//! let device = Device::open(&options.mode)?;
+//! let mut log = Log::open(&options, device, &Recovered::empty(Zxid::ZERO), wake)?;
+//!
+//! let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(1), time_ms: 0 };
+//! let txn = Txn::SetData { path: "/", data: Some(b"hello"), version: 1 };
+//! log.group.append(&TxnEntry { header, txn, digest: None }, Duration::ZERO);
+//! log.flush_blocking(&segment_ready)?;
+//! drop(log);
+//!
+//! let mut tree = Tree::new(0);
+//! txnlog::recover(dir.path(), |record| {
+//!     tree.apply(&record.entry, None);
+//! })?;
+//!
+//! let root = tree.find("/").expect("every tree has a root");
+//! assert_eq!(tree.data(root), Some(b"hello".as_slice()));
+//! # Ok(())
+//! # }
+//! ```
 
 pub mod coverage;
 pub mod error;
