@@ -86,14 +86,16 @@ pub enum Item {
     Features(Features),
 }
 
-/// Upper bounds for the room that a delivery gets in advance: items, and bytes.
-const CAPACITY_MAX: (usize, usize) = (1024, 128 << 10);
+/// Upper bound for the items that a delivery preallocates.
+const PREALLOCATED_ITEMS_MAX: usize = 1024;
+/// The same for the bytes of its replies.
+const PREALLOCATED_BYTES_MAX: usize = 128 << 10;
 
 impl Delivery {
     /// Takes everything out, and leaves room for as much. The next step is probably like this one, and growing means copying.
     pub(crate) fn take(&mut self) -> Delivery {
-        let items = Vec::with_capacity(self.items.len().next_power_of_two().min(CAPACITY_MAX.0));
-        let bytes = Vec::with_capacity(self.bytes.len().next_power_of_two().min(CAPACITY_MAX.1));
+        let items = Vec::with_capacity(self.items.len().next_power_of_two().min(PREALLOCATED_ITEMS_MAX));
+        let bytes = Vec::with_capacity(self.bytes.len().next_power_of_two().min(PREALLOCATED_BYTES_MAX));
         std::mem::replace(self, Delivery { items, bytes, ..Delivery::default() })
     }
 

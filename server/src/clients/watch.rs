@@ -171,45 +171,52 @@ impl Watches {
     }
 
     fn put(&mut self, kind: WatchKind, mode: WatchMode, path: &str, slot: u32) {
-        let watched = self.find(path).unwrap_or_else(|| self.make(path));
-        let mode = mode as u8;
-        let before = match self.own(watched, kind, slot) {
-            Some(number) => {
-                let modes = &mut self.watchers[number].modes;
-                std::mem::replace(modes, *modes | mode)
-            }
-            None => {
-                let older_here = self.watched[watched].first[kind as usize];
-                let older = self.by_conn.get(&slot).copied().unwrap_or(NONE);
-                let (newer_here, newer) = (NONE, NONE);
-                let watcher = Watcher { slot, watched, newer_here, older_here, newer, older, kind, modes: mode };
-                let number = self.watchers.insert(|_| watcher);
-                self.watched[watched].first[kind as usize] = number;
-                if let Some(beside) = self.watchers.get_mut(older_here) {
-                    beside.newer_here = number;
-                    if beside.older_here == NONE {
-                        self.enter(older_here);
-                    }
-                    self.enter(number);
-                } else if let Some(filter) = &mut self.filter {
-                    filter.insert(kind.scope(), path);
-                }
-                if older != NONE {
-                    self.watchers[older].newer = number;
-                }
-                self.by_conn.insert(slot, number);
-                0
-            }
+        let watched = match self.find(path) {
+            Some(watched) => watched,
+            None => self.insert_path(path),
         };
-        self.count_change(watched, before, before | mode);
+        let number = match self.find_watcher(watched, kind, slot) {
+            Some(number) => number,
+            None => self.link(watched, kind, path, slot),
+        };
+
+        let before = self.watchers[number].modes;
+        let after = before | mode as u8;
+        self.watchers[number].modes = after;
+        self.count_change(watched, before, after);
+    }
+
+    /// Inserts a watcher without modes at the head of the lists of its path and of its connection.
+    fn link(&mut self, watched: Number, kind: WatchKind, path: &str, slot: u32) -> Number {
+        let older_here = self.watched[watched].first[kind as usize];
+        let older = self.by_conn.get(&slot).copied().unwrap_or(NONE);
+        let watcher = Watcher { slot, watched, newer_here: NONE, older_here, newer: NONE, older, kind, modes: 0 };
+        let number = self.watchers.insert(|_| watcher);
+
+        self.watched[watched].first[kind as usize] = number;
+        if let Some(neighbour) = self.watchers.get_mut(older_here) {
+            neighbour.newer_here = number;
+            if neighbour.older_here == NONE {
+                self.index_watcher(older_here);
+            }
+            self.index_watcher(number);
+        } else if let Some(filter) = &mut self.filter {
+            filter.insert(kind.scope(), path);
+        }
+
+        if older != NONE {
+            self.watchers[older].newer = number;
+        }
+        self.by_conn.insert(slot, number);
+        number
     }
 
     fn find(&self, path: &str) -> Option<Number> {
-        let is_it = |number: &Number| *self.watched[*number].path == *path;
-        self.index.find(self.hasher.hash_one(path), is_it)
+        let is_match = |number: &Number| *self.watched[*number].path == *path;
+        self.index.find(self.hasher.hash_one(path), is_match)
     }
 
-    fn make(&mut self, path: &str) -> Number {
+    fn insert_path(&mut self, path: &str) -> Number {
         let number = self.watched.insert(|_| Watched { path: path.into(), first: [NONE; 2] });
         let Watches { watched, index, hasher, .. } = self;
         index.insert(number, |other| hasher.hash_one(&*watched[*other].path));
@@ -217,25 +224,26 @@ impl Watches {
     }
 
     /// The watcher of a connection on a path.
-    fn own(&self, watched: Number, kind: WatchKind, slot: u32) -> Option<Number> {
+    fn find_watcher(&self, watched: Number, kind: WatchKind, slot: u32) -> Option<Number> {
         let newest = self.watched[watched].first[kind as usize];
         let watcher = self.watchers.get(newest)?;
         if watcher.older_here == NONE {
             return (watcher.slot == slot).then_some(newest);
         }
+
         let key = (watched, kind as u8, slot);
-        let is_it = |number: &Number| self.watchers[*number].key() == key;
-        self.by_key.find(self.hasher.hash_one(key), is_it)
+        let is_match = |number: &Number| self.watchers[*number].key() == key;
+        self.by_key.find(self.hasher.hash_one(key), is_match)
     }
 
     /// Enters a watcher into the index.
-    fn enter(&mut self, number: Number) {
+    fn index_watcher(&mut self, number: Number) {
         let Watches { watchers, by_key, hasher, .. } = self;
         by_key.insert(number, |other| hasher.hash_one(watchers[*other].key()));
     }
 
     /// Removes a watcher with this key from the index.
-    fn strike(&mut self, number: Number, key: (Number, u8, u32)) {
+    fn unindex_watcher(&mut self, number: Number, key: (Number, u8, u32)) {
         self.by_key.remove(number, self.hasher.hash_one(key));
     }
 
@@ -251,6 +259,7 @@ impl Watches {
         let recursive = |modes: u8| usize::from(modes & WatchMode::Recursive as u8 != 0);
         self.count = self.count + after.count_ones() as usize - before.count_ones() as usize;
         self.recursive = self.recursive + recursive(after) - recursive(before);
+
         if let Some(filter) = &mut self.filter {
             match (recursive(before), recursive(after)) {
                 (0, 1) => filter.insert(Scope::Subtree, &self.watched[watched].path),
@@ -282,37 +291,46 @@ impl Watches {
             EventType::NodeChildrenChanged => &[WatchKind::Child],
             EventType::NodeDeleted => &[WatchKind::Data, WatchKind::Child],
         };
+
         for (nth, kind) in kinds.iter().enumerate() {
-            let watchers = self.use_up(*kind, &change.path);
+            let watchers = self.trigger(*kind, &change.path);
             // One kind names each connection only once, so only the second kind needs this check.
-            match nth {
-                0 => notified = watchers,
-                _ => add_new(&mut notified, &watchers),
+            if nth == 0 {
+                notified = watchers;
+            } else {
+                add_new(&mut notified, &watchers);
             }
-            let stays = mutation::is_on(Mutation::RecursiveWatchesStayAtTheTop);
-            if *kind == WatchKind::Data && self.recursive > 0 && !stays {
-                self.above(&change.path, &mut notified);
+
+            let skips_ancestors = mutation::is_on(Mutation::RecursiveWatchesStayAtTheTop);
+            if *kind == WatchKind::Data && self.recursive > 0 && !skips_ancestors {
+                self.add_recursive_watchers(&change.path, &mut notified);
             }
         }
         notified
     }
 
     /// Adds the connections with a recursive watch on an ancestor of `path`.
-    fn above(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
-        let mut at = path;
-        while let Some((parent, _)) = path::split(at).filter(|(_, name)| !name.is_empty()) {
-            let found = if parent.len() > self.longest_recursive { None } else { self.find(parent) };
-            let all = found.into_iter().flat_map(|watched| self.of_path(watched, WatchKind::Data));
-            let recursive = all.filter(|(_, watcher)| watcher.modes & WatchMode::Recursive as u8 != 0);
+    fn add_recursive_watchers(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
+        let mut current = path;
+        while let Some((parent, name)) = path::split(current)
+            && !name.is_empty()
+        {
+            current = parent;
+            if parent.len() > self.longest_recursive {
+                continue;
+            }
+            let Some(watched) = self.find(parent) else { continue };
+
+            let watchers = self.of_path(watched, WatchKind::Data);
+            let recursive = watchers.filter(|(_, watcher)| watcher.modes & WatchMode::Recursive as u8 != 0);
             let mut slots: SmallVec<[u32; 2]> = recursive.map(|(_, watcher)| watcher.slot).collect();
             slots.reverse();
             add_new(notified, &slots);
-            at = parent;
         }
     }
 
     /// Returns the watchers of a path in the order of registration, and removes the watches that fire once.
-    fn use_up(&mut self, kind: WatchKind, path: &str) -> SmallVec<[u32; 2]> {
+    fn trigger(&mut self, kind: WatchKind, path: &str) -> SmallVec<[u32; 2]> {
         let mut slots = SmallVec::new();
         let mut at = self.find(path).map_or(NONE, |watched| self.watched[watched].first[kind as usize]);
         while at != NONE {
@@ -327,12 +345,12 @@ impl Watches {
 
     /// Takes `modes` from a watcher, and removes it if none is left.
     fn clear(&mut self, number: Number, modes: u8) {
-        let watcher = &mut self.watchers[number];
-        let had = watcher.modes;
-        watcher.modes &= !modes;
-        let (watched, has) = (watcher.watched, watcher.modes);
-        self.count_change(watched, had, has);
-        if has == 0 {
+        let Watcher { watched, modes: before, .. } = self.watchers[number];
+        let after = before & !modes;
+        self.watchers[number].modes = after;
+
+        self.count_change(watched, before, after);
+        if after == 0 {
             self.unlink(number);
         }
     }
@@ -341,6 +359,7 @@ impl Watches {
     fn unlink(&mut self, number: Number) {
         let watcher = self.watchers.remove(number);
         let Watcher { slot, watched, newer_here, older_here, newer, older, kind, .. } = watcher;
+
         match newer_here {
             NONE => self.watched[watched].first[kind as usize] = older_here,
             newer_here => self.watchers[newer_here].older_here = older_here,
@@ -348,24 +367,29 @@ impl Watches {
         if older_here != NONE {
             self.watchers[older_here].newer_here = newer_here;
         }
-        if (newer_here, older_here) != (NONE, NONE) {
-            self.strike(number, watcher.key());
+
+        if newer_here != NONE || older_here != NONE {
+            self.unindex_watcher(number, watcher.key());
             let newest = self.watched[watched].first[kind as usize];
             let left = self.watchers[newest];
             if left.older_here == NONE {
-                self.strike(newest, left.key());
+                self.unindex_watcher(newest, left.key());
             }
         } else if let Some(filter) = &mut self.filter {
             filter.remove(kind.scope(), &self.watched[watched].path);
         }
+
         if older != NONE {
             self.watchers[older].newer = newer;
         }
-        match (newer, older) {
-            (NONE, NONE) => drop(self.by_conn.remove(&slot)),
-            (NONE, older) => drop(self.by_conn.insert(slot, older)),
-            (newer, older) => self.watchers[newer].older = older,
+        if newer != NONE {
+            self.watchers[newer].older = older;
+        } else if older != NONE {
+            self.by_conn.insert(slot, older);
+        } else {
+            self.by_conn.remove(&slot);
         }
+
         if self.watched[watched].first == [NONE; 2] {
             let path = self.watched.remove(watched).path;
             self.index.remove(watched, self.hasher.hash_one(&*path));
@@ -377,9 +401,10 @@ impl Watches {
     pub fn has(&self, slot: u32, path: &str, what: WatcherType) -> bool {
         let watched = self.find(path);
         let has = |kind: WatchKind, modes: u8| {
-            let own = watched.and_then(|watched| self.own(watched, kind, slot));
+            let own = watched.and_then(|watched| self.find_watcher(watched, kind, slot));
             own.is_some_and(|number| self.watchers[number].modes & modes != 0)
         };
+
         match what {
             WatcherType::Children => has(WatchKind::Child, WatchMode::Once as u8),
             WatcherType::Data => has(WatchKind::Data, WatchMode::Once as u8),
@@ -392,21 +417,28 @@ impl Watches {
     /// Removes the watches of `slot` on `path` of this type. False if there were none.
     pub fn remove(&mut self, slot: u32, path: &str, what: WatcherType) -> bool {
         let before = self.count;
-        let mut take = |kind, modes| {
-            let own = self.find(path).and_then(|watched| self.own(watched, kind, slot));
-            own.into_iter().for_each(|number| self.clear(number, modes));
-        };
         match what {
-            WatcherType::Children => take(WatchKind::Child, WatchMode::Once as u8),
-            WatcherType::Data => take(WatchKind::Data, WatchMode::Once as u8),
-            WatcherType::Any => [WatchKind::Data, WatchKind::Child].into_iter().for_each(|kind| take(kind, EVERY)),
-            WatcherType::Persistent => {
-                let both = [WatchKind::Data, WatchKind::Child].into_iter();
-                both.for_each(|kind| take(kind, WatchMode::Persistent as u8));
+            WatcherType::Children => self.remove_modes(slot, path, WatchKind::Child, WatchMode::Once as u8),
+            WatcherType::Data => self.remove_modes(slot, path, WatchKind::Data, WatchMode::Once as u8),
+            WatcherType::Any => {
+                self.remove_modes(slot, path, WatchKind::Data, EVERY);
+                self.remove_modes(slot, path, WatchKind::Child, EVERY);
             }
-            WatcherType::Recursive => take(WatchKind::Data, WatchMode::Recursive as u8),
+            WatcherType::Persistent => {
+                self.remove_modes(slot, path, WatchKind::Data, WatchMode::Persistent as u8);
+                self.remove_modes(slot, path, WatchKind::Child, WatchMode::Persistent as u8);
+            }
+            WatcherType::Recursive => self.remove_modes(slot, path, WatchKind::Data, WatchMode::Recursive as u8),
         }
         self.count < before
+    }
+
+    fn remove_modes(&mut self, slot: u32, path: &str, kind: WatchKind, modes: u8) {
+        if let Some(watched) = self.find(path)
+            && let Some(number) = self.find_watcher(watched, kind, slot)
+        {
+            self.clear(number, modes);
+        }
     }
 
     /// Removes watches of a closed connection, at most `count`. Returns true if it has none left.
@@ -433,15 +465,20 @@ impl Watches {
 fn add_new<Slot: Copy + Ord>(notified: &mut SmallVec<[Slot; 2]>, slots: &[Slot]) {
     // A search in a short list is faster than a set. The list grows while it is searched.
     if (notified.len() + slots.len()).saturating_mul(slots.len()) < 1000 {
-        slots.iter().for_each(|slot| {
+        for slot in slots {
             if !notified.contains(slot) {
-                notified.push(*slot)
+                notified.push(*slot);
             }
-        });
+        }
         return;
     }
+
     let mut known: BTreeSet<Slot> = notified.iter().copied().collect();
-    notified.extend(slots.iter().copied().filter(|slot| known.insert(*slot)));
+    for slot in slots {
+        if known.insert(*slot) {
+            notified.push(*slot);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ impl WatchFilter {
     pub fn matching_cores(&self, changes: &[Change]) -> CoreSet {
         let mut cores = CoreSet(smallvec![0; self.stride.div_ceil(64)]);
         let has_subtrees = self.subtrees.load(Relaxed) > 0 && !mutation::is_on(Mutation::FiltersIgnoreRecursiveWatches);
+
         for change in changes {
             let path = change.path.as_bytes();
             if matches!(change.kind, EventType::NodeChildrenChanged | EventType::NodeDeleted) {
@@ -80,7 +81,9 @@ impl WatchFilter {
             if change.kind != EventType::NodeChildrenChanged {
                 self.look_up(Scope::Data, path, &mut cores);
                 if has_subtrees {
-                    short_ancestors(path).for_each(|ancestor| self.look_up(Scope::Subtree, ancestor, &mut cores));
+                    for ancestor in short_ancestors(path) {
+                        self.look_up(Scope::Subtree, ancestor, &mut cores);
+                    }
                 }
             }
         }
@@ -135,9 +138,11 @@ impl FilterEntries {
     }
 
     fn buckets_of(&self, scope: Scope, path: &str) -> [usize; PROBES] {
-        let path = path.as_bytes();
-        let is_cut = scope == Scope::Subtree && path.len() > SUBTREE_PATH_MAX;
-        self.filter.buckets_of(scope, if is_cut { short_ancestors(path).last().unwrap_or(path) } else { path })
+        let mut path = path.as_bytes();
+        if scope == Scope::Subtree && path.len() > SUBTREE_PATH_MAX {
+            path = short_ancestors(path).last().unwrap_or(path);
+        }
+        self.filter.buckets_of(scope, path)
     }
 
     /// Adds an entry. The caller holds the tree's lock.
@@ -148,6 +153,7 @@ impl FilterEntries {
         if scope == Scope::Subtree {
             self.filter.subtrees.fetch_add(1, Relaxed);
         }
+
         for bucket in self.buckets_of(scope, path) {
             match self.counters[bucket].checked_add(1) {
                 Some(count) => self.counters[bucket] = count,
@@ -165,9 +171,12 @@ impl FilterEntries {
         if scope == Scope::Subtree {
             self.filter.subtrees.fetch_sub(1, Relaxed);
         }
+
         for bucket in self.buckets_of(scope, path) {
             match self.overflow.get_mut(&bucket) {
-                Some(1) => _ = self.overflow.remove(&bucket),
+                Some(1) => {
+                    self.overflow.remove(&bucket);
+                }
                 Some(excess) => *excess -= 1,
                 None => self.counters[bucket] -= 1,
             }

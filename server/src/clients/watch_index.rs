@@ -24,9 +24,9 @@ impl WatchIndex {
         WatchIndex { parts: vec![HashTable::new(); PARTS] }
     }
 
-    /// The number with this hash for which `is_it` returns true.
-    pub(super) fn find(&self, hash: u64, is_it: impl Fn(&u32) -> bool) -> Option<u32> {
-        self.parts[part(hash)].find(hash, is_it).copied()
+    /// The number with this hash for which `is_match` returns true.
+    pub(super) fn find(&self, hash: u64, is_match: impl Fn(&u32) -> bool) -> Option<u32> {
+        self.parts[part(hash)].find(hash, is_match).copied()
     }
 
     /// Adds a number that the index does not have.

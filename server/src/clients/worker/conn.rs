@@ -35,7 +35,7 @@ pub(super) enum Login {
 pub(super) enum Phase {
     /// No handshake yet.
     New,
-    /// The handshake is held, because the replica had no room for it. Nothing is read until that is done.
+    /// The handshake is held, because the replica had no capacity for it. Nothing is read until that is done.
     Queued,
     /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.
@@ -60,7 +60,7 @@ pub(super) enum PendingRequest {
         /// An extended write has an entry in [`Conn::extended_writes`].
         kind: RequestKind,
     },
-    /// The request waits for earlier requests or for room in the replica's queue. Its frame is in
+    /// The request waits for earlier requests or for capacity in the replica's queue. Its frame is in
     /// [`Conn::frames`].
     Held {
         /// The client's number for the request.
@@ -134,7 +134,9 @@ impl Unanswered {
     /// The connection is gone, and with it all its requests.
     pub(super) fn remove_all(&mut self, conn: &Conn) {
         self.large.release(conn.receiving);
-        conn.waiting.iter().for_each(|request| self.remove(request.bytes()));
+        for request in &conn.waiting {
+            self.remove(request.bytes());
+        }
     }
 }
 
@@ -314,64 +316,83 @@ pub(super) struct Conn {
 impl Conn {
     /// The index and kind of the first held request for the replica. `None` if too many reads are before it.
     fn next_for_replica(&self) -> Option<(usize, RequestKind)> {
-        let held = self.waiting.iter().enumerate().skip(self.sent).take(READS_MAX + 1);
-        let mut kinds = held.filter_map(|(at, slot)| match slot {
-            PendingRequest::Held { kind, .. } => Some((at, *kind)),
-            PendingRequest::Sent { .. } | PendingRequest::Deferred { .. } => None,
-        });
-        kinds.find(|(_, kind)| kind.is_for_replica())
+        let mut held = self.waiting.iter().enumerate().skip(self.sent).take(READS_MAX + 1);
+        held.find_map(|(index, request)| match request {
+            PendingRequest::Held { kind, .. } if kind.is_for_replica() => Some((index, *kind)),
+            _ => None,
+        })
     }
 
     /// The index of the held request that can be handled next. If the replica has no request of this
     /// connection, that is the first one. Otherwise it is the next request for the replica, if the reads
     /// before it can go along.
-    pub(super) fn next_to_go(&self, tree: &Tree) -> Option<usize> {
+    pub(super) fn next_runnable(&self, tree: &Tree) -> Option<usize> {
         if self.has_unread_replies() || !matches!(self.phase, Phase::Open(_)) || self.sent == self.waiting.len() {
             return None;
         }
         if self.sent == 0 {
             return matches!(self.waiting[0], PendingRequest::Held { .. }).then_some(0);
         }
-        self.next_for_replica().filter(|(at, kind)| self.may_pass(tree, *at, *kind)).map(|(at, _)| at)
+
+        let (index, kind) = self.next_for_replica()?;
+        self.may_pass(tree, index, kind).then_some(index)
     }
 
-    /// Returns true if a request at index `at` may be sent while earlier ones have no reply. The held
-    /// requests before it must be able to go along.
-    pub(super) fn may_pass(&self, tree: &Tree, at: usize, kind: RequestKind) -> bool {
-        let reads = at - self.sent;
-        let goes_along = |(slot, frame): (&PendingRequest, &[u8])| match *slot {
-            PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } => {
-                !self.writes_in_flight.may_enlarge_reply(op)
-                    && has_small_reply(tree, op, Incoming { xid, op: Some(op), frame }.body())
-            }
-            _ => false,
+    /// Returns true if the request at `index` may be sent while earlier ones have no reply. That requires that the held
+    /// requests before it can be piggybacked on it.
+    pub(super) fn may_pass(&self, tree: &Tree, index: usize, kind: RequestKind) -> bool {
+        let read_count = index - self.sent;
+        if read_count == 0 {
+            return kind.is_for_replica();
+        }
+
+        let is_write = matches!(kind, RequestKind::Write | RequestKind::ExtendedWrite);
+        if !is_write || self.reads_sent + read_count > READS_MAX || self.has_unread_replies() {
+            return false;
+        }
+
+        let mut held = self.waiting.range(self.sent..index).zip(split_frames(self.frames.rest()));
+        held.all(|(request, frame)| self.can_piggyback(tree, request, frame))
+    }
+
+    /// Returns true if a held request is a read whose reply is small, even after the writes in flight.
+    fn can_piggyback(&self, tree: &Tree, request: &PendingRequest, frame: &[u8]) -> bool {
+        let PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } = *request else {
+            return false;
         };
-        kind.is_for_replica() && reads == 0
-            || matches!(kind, RequestKind::Write | RequestKind::ExtendedWrite)
-                && self.reads_sent + reads <= READS_MAX
-                && !self.has_unread_replies()
-                && self.waiting.range(self.sent..at).zip(split_frames(self.frames.rest())).all(goes_along)
+        let read = Incoming { xid, op: Some(op), frame };
+        !self.writes_in_flight.may_enlarge_reply(op) && has_small_reply(tree, op, read.body())
     }
 
-    /// Marks the held reads before index `at` as sent. Returns their bytes in `frames`, first with and then
-    /// without the length fields.
-    pub(super) fn take_along(&mut self, at: usize) -> (usize, usize) {
-        let (mut framed, mut own) = (0, 0);
-        for slot in self.waiting.range_mut(self.sent..at) {
-            let PendingRequest::Held { xid, since, bytes, kind, .. } = *slot else {
+    /// Marks the held reads before `index` as sent. Returns their bytes, without the length fields.
+    pub(super) fn piggyback_reads(&mut self, index: usize) -> usize {
+        let mut total_bytes = 0;
+        for request in self.waiting.range_mut(self.sent..index) {
+            let PendingRequest::Held { xid, since, bytes, kind, .. } = *request else {
                 unreachable!("sent requests are in front")
             };
-            *slot = PendingRequest::Sent { xid, since, bytes, kind };
-            (framed, own) = (framed + 4 + bytes, own + bytes);
+            *request = PendingRequest::Sent { xid, since, bytes, kind };
+            total_bytes += bytes;
         }
-        self.reads_sent += at - self.sent;
-        (framed, own)
+
+        self.reads_sent += index - self.sent;
+        total_bytes
+    }
+
+    /// Accounts for the reply to a sent request, which the caller has removed from `waiting`.
+    pub(super) fn on_reply(&mut self, kind: RequestKind, bytes: usize) {
+        self.sent -= 1;
+        if matches!(kind, RequestKind::Read { .. }) {
+            self.reads_sent -= 1;
+        } else {
+            self.writes_in_flight.remove(bytes);
+        }
     }
 
     /// How many of the requests at these indexes are piggybacked reads that set a watch.
     pub(super) fn watching_reads(&self, indexes: Range<usize>) -> usize {
-        let sets_watch = |it: &&PendingRequest| {
-            matches!(it, PendingRequest::Sent { kind: RequestKind::Read { sets_watch: true }, .. })
+        let sets_watch = |request: &&PendingRequest| {
+            matches!(request, PendingRequest::Sent { kind: RequestKind::Read { sets_watch: true }, .. })
         };
         self.waiting.range(indexes).filter(sets_watch).count()
     }
@@ -384,8 +405,11 @@ impl Conn {
     /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a silence of
     /// more than half of the session's timeout.
     pub(super) fn record_activity(&mut self, now: Duration) -> bool {
-        let silence = now.saturating_sub(std::mem::replace(&mut self.counters.active_at, now));
-        let was_active = std::mem::replace(&mut self.is_active, true);
+        let silence = now.saturating_sub(self.counters.active_at);
+        let was_active = self.is_active;
+        self.counters.active_at = now;
+        self.is_active = true;
+
         !was_active && self.session.is_some_and(|(_, timeout_ms)| silence.as_millis() * 2 > timeout_ms.max(0) as u128)
     }
 
@@ -394,9 +418,13 @@ impl Conn {
         fn bytes<T>(queue: &VecDeque<T>) -> usize {
             queue.capacity() * size_of::<T>()
         }
+
+        if !self.waiting.is_empty() || !self.out.rest().is_empty() {
+            return None;
+        }
+
         let requests = bytes(&self.waiting) + bytes(&self.audited) + bytes(&self.extended_writes);
-        (self.waiting.is_empty() && self.out.rest().is_empty())
-            .then(|| requests + self.out.capacity() + self.frames.capacity())
+        Some(requests + self.out.capacity() + self.frames.capacity())
     }
 
     /// Frees the unused capacity of its queues.

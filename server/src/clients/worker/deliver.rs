@@ -15,8 +15,25 @@ use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{goes_to_replica, is_write};
 use corral_engine::tree::Change;
 use corral_proto::acl::perms;
-use corral_proto::{AclList, Jute, ReplyHeader, WatcherEvent, Xid, Zxid};
+use corral_proto::{AclList, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
+
+/// An [`Item::Reply`] with its bytes.
+struct Reply<'a> {
+    xid: Xid,
+    op: OpCode,
+    zxid: Zxid,
+    /// The frame, including its length field.
+    frame: &'a [u8],
+    is_last: bool,
+}
+
+impl Reply<'_> {
+    /// The header and the body.
+    fn payload(&self) -> &[u8] {
+        &self.frame[4..]
+    }
+}
 
 impl Worker {
     /// Sends the events and replies of one delivery, in zxid order. Requests that waited for these replies
@@ -36,146 +53,155 @@ impl Worker {
                     self.notify(change);
                 }
             }
-            match item {
-                Item::Reply { conn, xid, op, zxid, frame, last } => {
-                    if let Some(slot) = self.slot(*conn) {
-                        let conn = &mut self.conns[slot as usize];
-                        let Some(PendingRequest::Sent { xid: asked, since, bytes, kind }) = conn.waiting.pop_front()
-                        else {
-                            panic!("a reply without a request");
-                        };
-                        conn.sent -= 1;
-                        if let RequestKind::Read { sets_watch } = kind {
-                            conn.reads_sent -= 1;
-                            self.watching_reads -= usize::from(sets_watch);
-                        } else {
-                            conn.writes_in_flight.remove(bytes);
-                        }
-                        self.unanswered.remove(bytes);
-                        self.sent -= 1;
-                        self.sent_bytes.release(bytes);
-                        let extended = conn.extended_writes.pop_front_if(|_| kind == RequestKind::ExtendedWrite);
-                        if is_audited(*op)
-                            && let Some((who, body)) = conn.audited.pop_front()
-                            && let Some((session, _)) = conn.session
-                        {
-                            let request = AuditedRequest { session, who: &who, op: *op, body: &body };
-                            request.log(&self.options.access, Some(&delivery.bytes[frame.start + 4..frame.end]));
-                        }
-                        // A closing connection has already got its last message.
-                        if !matches!(conn.phase, Phase::Open(_)) {
-                            continue;
-                        }
-                        // On a follower, the order of replies is up to the leader, which is another process.
-                        let translated =
-                            extended.map(|write| write.translate(&delivery.bytes[frame.start + 4..frame.end]));
-                        if asked != *xid || translated == Some(None) {
-                            tracing::error!(
-                                "closing a client connection: its request {} was matched with the reply to request {}",
-                                asked.0,
-                                xid.0
-                            );
-                            self.counters.misplaced_replies += 1;
-                            conn.out = ByteQueue::default();
-                            self.hang_up(slot);
-                            continue;
-                        }
-                        self.spare_buffers.lend(&mut conn.out, frame.len());
-                        match translated.flatten() {
-                            Some(reply) => conn.out.put_frame(|out| out.extend_from_slice(&reply)),
-                            None => conn.out.extend(&delivery.bytes[frame.clone()]),
-                        }
-                        if goes_to_replica(*op) {
-                            let applied = delivery.applied;
-                            let unsent = conn.unsent.get_or_insert(UnsentReplies { applied, count: 0, slowest: None });
-                            unsent.count += 1;
-                            // The first one has waited longest. A `sync` has the zxid of the write before it.
-                            if unsent.slowest.is_none() && is_write(*op) {
-                                unsent.slowest = delivery.slowest.as_ref().filter(|write| write.zxid == *zxid).cloned();
-                            }
-                        }
-                        if *last {
-                            conn.phase = Phase::Closing;
-                        }
-                        // Replies to one connection come in runs, and one look is enough for them.
-                        if conn.sent < conn.waiting.len() && self.ready.last() != Some(&slot) {
-                            self.ready.push(slot);
-                        }
-                        self.count_answer(now, since, slot, *op, *xid, *zxid);
-                    } else {
-                        self.stats.late_replies += 1;
-                    }
-                }
-                Item::Watch { conn, kind, path } => {
-                    if let Some(slot) = self.slot(*conn) {
-                        let path = str::from_utf8(&delivery.bytes[path.clone()]).expect("the replica has decoded it");
-                        self.watches.add(*kind, path, slot);
-                    }
-                }
-                Item::CaughtUp { conn } => {
-                    if let Some(slot) = self.slot(*conn) {
-                        self.caught_up(slot);
-                    }
-                }
-                Item::Session { conn, opened } => {
-                    if let Some(slot) = self.slot(*conn) {
-                        self.session(now, slot, *opened);
-                    }
-                }
-                Item::Close { conn } => {
-                    if let Some(slot) = self.slot(*conn) {
-                        // A connection that has lost its session gets nothing more, not even queued output.
-                        // But a client that closed its own session gets that reply, whatever it sent after
-                        // the request.
-                        if !matches!(self.conns[slot as usize].phase, Phase::Closing) {
-                            self.conns[slot as usize].out = ByteQueue::default();
-                        }
-                        self.hang_up(slot);
-                    }
-                }
-                Item::CloseAll { read_only } => {
-                    self.read_only = *read_only;
-                    self.hang_up_all();
-                }
-                Item::Features(features) => self.features = *features,
-            }
+            self.deliver_item(now, delivery, item);
         }
-        changes.for_each(|change| self.notify(change));
+
+        for change in changes {
+            self.notify(change);
+        }
     }
 
-    /// Closes all connections that have or request a session.
-    pub fn hang_up_all(&mut self) {
-        let served = |(slot, conn): (usize, &Conn)| match conn.phase {
-            Phase::Open(_) | Phase::Opening { .. } => Some(slot as u32),
-            Phase::New | Phase::Queued | Phase::Closing => None,
+    fn deliver_item(&mut self, now: Duration, delivery: &Delivery, item: &Item) {
+        match item {
+            Item::Reply { conn, xid, op, zxid, frame, last } => {
+                let Some(slot) = self.slot(*conn) else {
+                    self.stats.late_replies += 1;
+                    return;
+                };
+                let frame = &delivery.bytes[frame.clone()];
+                let reply = Reply { xid: *xid, op: *op, zxid: *zxid, frame, is_last: *last };
+                self.deliver_reply(now, delivery, slot, &reply);
+            }
+            Item::Watch { conn, kind, path } => {
+                if let Some(slot) = self.slot(*conn) {
+                    let path = str::from_utf8(&delivery.bytes[path.clone()]).expect("the replica has decoded it");
+                    self.watches.add(*kind, path, slot);
+                }
+            }
+            Item::CaughtUp { conn } => {
+                if let Some(slot) = self.slot(*conn) {
+                    self.caught_up(slot);
+                }
+            }
+            Item::Session { conn, opened } => {
+                if let Some(slot) = self.slot(*conn) {
+                    self.finish_handshake(now, slot, *opened);
+                }
+            }
+            Item::Close { conn } => {
+                if let Some(slot) = self.slot(*conn) {
+                    // A connection that has lost its session gets nothing more, not even queued output.
+                    // But a client that closed its own session gets that reply, whatever it sent after
+                    // the request.
+                    if !matches!(self.conns[slot as usize].phase, Phase::Closing) {
+                        self.conns[slot as usize].out = ByteQueue::default();
+                    }
+                    self.hang_up(slot);
+                }
+            }
+            Item::CloseAll { read_only } => {
+                self.read_only = *read_only;
+                self.hang_up_all();
+            }
+            Item::Features(features) => self.features = *features,
+        }
+    }
+
+    /// Completes the oldest request of a connection, and queues its reply for the client.
+    fn deliver_reply(&mut self, now: Duration, delivery: &Delivery, slot: u32, reply: &Reply<'_>) {
+        let conn = &mut self.conns[slot as usize];
+        let Some(PendingRequest::Sent { xid, since, bytes, kind }) = conn.waiting.pop_front() else {
+            panic!("a reply without a request");
         };
-        let served: Vec<u32> = self.conns.iter().filter_map(served).collect();
-        served.into_iter().for_each(|slot| self.hang_up(slot));
+        conn.on_reply(kind, bytes);
+        self.unanswered.remove(bytes);
+        self.in_flight.on_reply(kind, bytes);
+        let extended = if kind == RequestKind::ExtendedWrite { conn.extended_writes.pop_front() } else { None };
+
+        if is_audited(reply.op)
+            && let Some((identities, body)) = conn.audited.pop_front()
+            && let Some((session, _)) = conn.session
+        {
+            let request = AuditedRequest { session, who: &identities, op: reply.op, body: &body };
+            request.log(&self.options.access, Some(reply.payload()));
+        }
+
+        // A closing connection has already got its last message.
+        if !matches!(conn.phase, Phase::Open(_)) {
+            return;
+        }
+
+        // On a follower, the order of replies is up to the leader, which is another process.
+        if xid != reply.xid {
+            return self.on_misplaced_reply(slot, xid, reply.xid);
+        }
+
+        if let Some(write) = extended {
+            let Some(translated) = write.translate(reply.payload()) else {
+                return self.on_misplaced_reply(slot, xid, reply.xid);
+            };
+            self.spare_buffers.lend(&mut conn.out, reply.frame.len());
+            conn.out.put_frame(|out| out.extend_from_slice(&translated));
+        } else {
+            self.spare_buffers.lend(&mut conn.out, reply.frame.len());
+            conn.out.extend(reply.frame);
+        }
+
+        if goes_to_replica(reply.op) {
+            record_unsent(conn, delivery, reply);
+        }
+        if reply.is_last {
+            conn.phase = Phase::Closing;
+        }
+
+        // Replies to one connection come in runs, and one retry is enough for them.
+        if conn.sent < conn.waiting.len() {
+            self.retries.push_ready_coalesced(slot);
+        }
+        self.count_answer(now, since, slot, reply.op, xid, reply.zxid);
     }
 
+    /// Closes a connection whose oldest request does not match the reply, and discards its output.
+    fn on_misplaced_reply(&mut self, slot: u32, request_xid: Xid, reply_xid: Xid) {
+        tracing::error!(
+            "closing a client connection: its request {} was matched with the reply to request {}",
+            request_xid.0,
+            reply_xid.0
+        );
+        self.counters.misplaced_replies += 1;
+        self.conns[slot as usize].out = ByteQueue::default();
+        self.hang_up(slot);
+    }
+
+    /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
     fn notify(&mut self, change: &Change) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
+
         let notified = self.watches.fire(change);
         self.stats.record_notified(change.kind, notified.len());
+
         for slot in notified {
             let acl = AclList::from_encoded(&change.acl).expect("the tree has valid lists");
             let conn = &mut self.conns[slot as usize];
             // The watch is used up even if the client may not read the node (CVE-2024-23944).
-            if !self.options.access.allows(&conn.identities, acl, perms::READ) || !matches!(conn.phase, Phase::Open(_))
-            {
+            let may_read = self.options.access.allows(&conn.identities, acl, perms::READ);
+            if !may_read || !matches!(conn.phase, Phase::Open(_)) {
                 continue;
             }
+
             let out = self.long_lists.events_of(slot).unwrap_or(&mut conn.out);
             let before = out.rest().len();
             out.put_frame(|out| {
                 ReplyHeader { xid: Xid::NOTIFICATION, zxid: change.zxid, error: 0 }.encode(out);
                 WatcherEvent { kind: change.kind, path: &change.path }.encode(out);
             });
+
             conn.counters.sent += 1;
             self.counters.sent += 1;
             let bytes = out.rest().len() - before;
             self.counters.event_bytes += bytes as u64;
+
             conn.events.hold(bytes);
             if conn.events.is_exceeded() {
                 Probe::SlowWatcherClosed.hit();
@@ -185,5 +211,16 @@ impl Worker {
             }
             self.dirty.push(slot);
         }
+    }
+}
+
+/// Records a reply for the latency of the `reply` stage, which ends when the socket has taken it.
+fn record_unsent(conn: &mut Conn, delivery: &Delivery, reply: &Reply<'_>) {
+    let unsent = conn.unsent.get_or_insert(UnsentReplies { applied: delivery.applied, count: 0, slowest: None });
+    unsent.count += 1;
+
+    // The first one has waited longest. A `sync` has the zxid of the write before it.
+    if unsent.slowest.is_none() && is_write(reply.op) {
+        unsent.slowest = delivery.slowest.as_ref().filter(|write| write.zxid == reply.zxid).cloned();
     }
 }

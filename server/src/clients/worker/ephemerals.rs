@@ -56,12 +56,15 @@ impl EphemeralScan {
                 self.add(path);
             }
         }
-        let (mut work, mut progress) = (0, Progress::Complete);
+
+        let mut work = 0;
+        let mut progress = Progress::Complete;
         for id in view.ephemerals_after(self.cursor) {
             if work >= limits.bytes {
                 progress = Progress::Partial;
                 break;
             }
+
             let path = tree.path(id);
             work += LOOKUP_COST + path.len();
             self.cursor = id;
@@ -69,6 +72,7 @@ impl EphemeralScan {
                 self.add(path.into());
             }
         }
+
         if self.bytes > BYTES_MAX { Err(ErrorCode::MarshallingError) } else { Ok(progress) }
     }
 
@@ -87,6 +91,8 @@ impl EphemeralScan {
     /// Appends the body of the reply to a complete request.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend((self.paths.len() as i32).to_be_bytes());
-        self.paths.iter().for_each(|path| put_string(out, path));
+        for path in &self.paths {
+            put_string(out, path);
+        }
     }
 }

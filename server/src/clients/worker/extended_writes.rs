@@ -29,12 +29,13 @@ impl ExtendedWrite {
 
     /// Translates the replica's reply to the multi into the reply to the client. `None` if it does not match the request.
     pub(super) fn translate(&self, reply: &[u8]) -> Option<Vec<u8>> {
-        let d = &mut Decoder::new(reply);
-        let header = ReplyHeader::decode(d).ok()?;
+        let mut decoder = Decoder::new(reply);
+        let header = ReplyHeader::decode(&mut decoder).ok()?;
         if header.error != 0 {
             return Some(reply.to_vec());
         }
-        let results = MultiResult::decode_all(d).ok()?;
+
+        let results = MultiResult::decode_all(&mut decoder).ok()?;
         match results.first() {
             Some(MultiResult::Error(error)) if self.is_single => {
                 return Some(ReplyHeader { error: (*error)?.code(), ..header }.to_vec());
@@ -42,11 +43,16 @@ impl ExtendedWrite {
             Some(MultiResult::Error(_)) => return Some(reply.to_vec()),
             _ => {}
         }
-        let (outcomes, mut out) = (outcomes(&Batch::decode(&self.multi).ok()?, &results)?, header.to_vec());
+
+        let writes = Batch::decode(&self.multi).ok()?;
+        let outcomes = outcomes(&writes, &results)?;
+        let mut out = header.to_vec();
         if self.is_single {
             outcomes.first()?.result.body.encode(&mut out);
         } else {
-            outcomes.iter().for_each(|outcome| outcome.result.encode(&mut out));
+            for outcome in &outcomes {
+                outcome.result.encode(&mut out);
+            }
             OpResult::encode_end(&mut out);
         }
         Some(out)

@@ -12,7 +12,7 @@ use super::{Port, Worker};
 use crate::mutation::{self, Mutation};
 use crate::requests::session::{self, ConnId};
 use corral_engine::Tree;
-use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId, Xid};
+use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
 
 impl Worker {
@@ -20,41 +20,44 @@ impl Worker {
     pub(super) fn handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
         let conn = &mut self.conns[slot as usize];
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
+        let Ok(request) = ConnectRequest::decode(frame) else { return self.hang_up(slot) };
+
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries another server.
-        let serves_all = mutation::is_on(Mutation::ClientsFromTheFutureAreServed);
-        let request = match ConnectRequest::decode(frame) {
-            Ok(request) if request.last_zxid_seen <= tree.last_applied() || serves_all => request,
-            Ok(request) if port.await_txn(tree, id, request.last_zxid_seen) => {
+        if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
+            if port.await_txn(tree, id, request.last_zxid_seen) {
                 conn.phase = Phase::Opening { read_only: request.read_only };
-                return self.hold(slot, RequestKind::Handshake, Incoming { xid: Xid(0), op: None, frame }, now);
+                return self.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
             }
-            Ok(request) => {
-                // If no server has that state, the client tries them all without end, and does not know why.
-                tracing::info!(
-                    "a client has seen {}, but this server has only {}, so the client must try another one. If all \
-                     servers were restored to an older state, restart the client",
-                    request.last_zxid_seen,
-                    tree.last_applied()
-                );
-                return self.hang_up(slot);
-            }
-            Err(_) => return self.hang_up(slot),
-        };
+
+            // If no server has that state, the client tries them all without end, and does not know why.
+            tracing::info!(
+                "a client has seen {}, but this server has only {}, so the client must try another one. If all \
+                 servers were restored to an older state, restart the client",
+                request.last_zxid_seen,
+                tree.last_applied()
+            );
+            return self.hang_up(slot);
+        }
+
         // A client that wants to write must try another server. So must one whose session belongs to the ensemble,
         // because it may go on there.
         let needs_quorum = || request.read_only != Some(true) || tree.sessions().contains_key(&request.session_id);
         if self.read_only && needs_quorum() {
             return self.hang_up(slot);
         }
-        let (has_capacity, stalled) = match request.session_id {
-            SessionId::NONE => (port.has_capacity(), &mut self.stalled),
-            _ => (port.has_capacity_to_renew(), &mut self.stalled_renewals),
-        };
+
+        let is_renewal = request.session_id != SessionId::NONE;
+        let has_capacity = if is_renewal { port.has_capacity_to_renew() } else { port.has_capacity() };
         if !has_capacity {
             conn.phase = Phase::Queued;
-            stalled.push(slot);
-            return self.hold(slot, RequestKind::Handshake, Incoming { xid: Xid(0), op: None, frame }, now);
+            if is_renewal {
+                self.retries.push_stalled_renewal(slot);
+            } else {
+                self.retries.push_stalled_write(slot);
+            }
+            return self.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
+
         let (shortest, longest) = self.options.timeouts_ms;
         let timeout_ms = request.timeout_ms.clamp(shortest, longest);
         conn.phase = Phase::Opening { read_only: request.read_only };
@@ -64,12 +67,13 @@ impl Worker {
         }
     }
 
-    /// Offers the replica a handshake that was held. It is held again if there is still no room.
-    pub(super) fn shake_hands_again(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
+    /// Offers the replica a handshake that was held. It is held again if there is still no capacity.
+    pub(super) fn retry_handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
         let conn = &mut self.conns[slot as usize];
         let frames = std::mem::take(&mut conn.frames);
         let held = conn.waiting.pop_front().expect("the handshake is held");
         let Incoming { frame, .. } = held.incoming(frames.rest());
+
         conn.held.release(frame.len());
         self.unanswered.remove(frame.len());
         self.handshake(tree, port, now, slot, frame);
@@ -77,16 +81,18 @@ impl Worker {
 
     /// Lets a handshake continue that has waited for a transaction.
     pub(super) fn caught_up(&mut self, slot: u32) {
-        if let phase @ Phase::Opening { .. } = &mut self.conns[slot as usize].phase {
-            *phase = Phase::Queued;
-            self.ready.push(slot);
+        let conn = &mut self.conns[slot as usize];
+        if matches!(conn.phase, Phase::Opening { .. }) {
+            conn.phase = Phase::Queued;
+            self.retries.push_ready(slot);
         }
     }
 
     /// The replica has opened or resumed the session, or there is none (`None`).
-    pub(super) fn session(&mut self, now: Duration, slot: u32, opened: Option<(SessionId, i32)>) {
+    pub(super) fn finish_handshake(&mut self, now: Duration, slot: u32, opened: Option<(SessionId, i32)>) {
         let conn = &mut self.conns[slot as usize];
         let Phase::Opening { read_only } = conn.phase else { return };
+
         let read_only = read_only.map(|_| self.read_only);
         let response = match opened {
             Some((session_id, timeout_ms)) => {
@@ -100,6 +106,7 @@ impl Worker {
                 ConnectResponse { read_only, ..ConnectResponse::REFUSED }
             }
         };
+
         conn.out.put_frame(|out| response.encode(out));
         self.dirty.push(slot);
     }

@@ -32,6 +32,11 @@ impl<'a> Incoming<'a> {
         Some(Incoming { xid, op, frame })
     }
 
+    /// Wraps a frame that has no request header, such as a handshake, so that it can be held.
+    pub(super) fn without_header(frame: &'a [u8]) -> Incoming<'a> {
+        Incoming { xid: Xid(0), op: None, frame }
+    }
+
     /// The operation number in the header, if it is one of ClickHouse Keeper.
     pub(super) fn keeper_op(&self) -> Option<i32> {
         let header = RequestHeader::decode(&mut Decoder::new(self.frame)).ok()?;

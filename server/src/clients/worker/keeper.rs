@@ -50,9 +50,10 @@ pub fn is_multi_read(frame: &[u8]) -> bool {
 
 /// Returns true if a request with one of Keeper's operation numbers is valid, and among the `offered` flags.
 pub(super) fn is_offered(offered: Features, request: Incoming<'_>) -> bool {
-    let write = request.decode_keeper_op::<Write<'_>>().map(|write| write.feature());
-    let feature = write.or_else(|| request.decode_keeper_op::<Read<'_>>().map(|_| Features::FILTERED_LIST));
-    feature.is_some_and(|feature| offered.contains(feature))
+    if let Some(write) = request.decode_keeper_op::<Write<'_>>() {
+        return offered.contains(write.feature());
+    }
+    request.decode_keeper_op::<Read<'_>>().is_some() && offered.contains(Features::FILTERED_LIST)
 }
 
 /// Returns true if the reply to a read of one node may depend on an extension, so that only the worker can answer it.
@@ -84,6 +85,7 @@ impl Worker {
         if self.features == Features::NONE {
             return None;
         }
+
         match (request.op?, standard) {
             (op, Ok(Request::GetData(read) | Request::Exists(read)))
                 if [FEATURE_FLAGS_PATH, API_VERSION_PATH].contains(&read.path) && tree.find(ROOT).is_none() =>
@@ -103,39 +105,42 @@ impl Worker {
     pub(super) fn answer_extended_read(
         &mut self,
         tree: &Tree,
-        (now, since): (Duration, Duration),
+        now: Duration,
+        since: Duration,
         slot: u32,
         request: Incoming<'_>,
         read: ExtendedRead<'_>,
     ) {
         let header = ReplyHeader { xid: request.xid, zxid: tree.last_applied(), error: 0 };
         let mut multi = match read {
-            ExtendedRead::Computed(read) => return self.answer_computed((now, since), slot, header, read),
+            ExtendedRead::Computed(read) => return self.answer_computed(now, since, slot, header, read),
             ExtendedRead::FilteredList(read) => MultiRead::new(ReplyForm::Single, std::iter::once(read)),
             ExtendedRead::Multi(reads) if reads.iter().len() > READS_MAX => {
-                self.read_work += request.frame.len();
+                self.slice.charge(request.frame.len());
                 let header = ReplyHeader { error: ErrorCode::MarshallingError.code(), ..header };
                 return self.answer(now, since, slot, OpCode::MultiRead, header, &Response::Empty);
             }
             ExtendedRead::Multi(reads) => MultiRead::new(ReplyForm::Keeper, reads.iter()),
         };
+
         let conn = &self.conns[slot as usize];
         let Phase::Open(session) = conn.phase else { return };
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
-        if multi.step(&view, self.slice) == Ok(Progress::Complete) {
-            self.read_work += LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len();
+
+        if multi.step(&view, self.slice.limits()) == Ok(Progress::Complete) {
+            self.slice.charge(LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len());
             multi.set_watches(&mut self.watches, slot);
-            self.answer_query((now, since), slot, header, &Query::Multi(Box::new(multi)));
+            self.answer_query(now, since, slot, header, &Query::Multi(Box::new(multi)));
         } else {
             // It gets no changes until it is the first in the queue, so its results so far cannot be kept.
             multi.restart();
-            self.read_work += self.slice.bytes;
+            self.slice.exhaust();
             self.long_reads.push(slot, Query::Multi(Box::new(multi)));
             self.defer(slot, request, since);
         }
     }
 
-    fn answer_computed(&mut self, (now, since): (Duration, Duration), slot: u32, header: ReplyHeader, read: Read<'_>) {
+    fn answer_computed(&mut self, now: Duration, since: Duration, slot: u32, header: ReplyHeader, read: Read<'_>) {
         let flags = self.features.0.to_be_bytes();
         let data = if read.path == FEATURE_FLAGS_PATH { &flags } else { API_VERSION };
         let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
@@ -146,10 +151,11 @@ impl Worker {
             }
             _ => Response::Stat(stat),
         };
+
         if read.watch {
             self.watches.add(WatchKind::Data, read.path, slot);
         }
-        self.read_work += LOOKUP_COST;
+        self.slice.charge(LOOKUP_COST);
         self.answer(now, since, slot, read.kind.result_op(), header, &body);
     }
 }

@@ -10,7 +10,7 @@
 //! **Not here**: executing the reads ([`super::long_reads`]).
 
 use super::Worker;
-use super::conn::PendingRequest;
+use super::conn::{Conn, PendingRequest};
 use crate::budget::BudgetState;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -87,6 +87,46 @@ struct Holder {
     progress: Option<(usize, Duration)>,
 }
 
+impl Holder {
+    fn new(slot: u32, share: Share, usage: Use) -> Holder {
+        Holder { slot, share, usage, since: None, progress: None }
+    }
+
+    /// Returns true if the connection keeps its share.
+    fn review(&mut self, conn: &mut Conn, now: Duration) -> bool {
+        let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Deferred { .. }));
+        match self.usage {
+            Use::Executing if conn.waiting.is_empty() => false,
+            Use::Sending | Use::SendingOversized if !conn.has_unread_replies() => {
+                conn.out.shrink();
+                false
+            }
+            Use::Waiting | Use::SendingOversized => true,
+            Use::Receiving | Use::Executing if is_queued => {
+                self.since = None;
+                self.progress = None;
+                true
+            }
+            _ => self.check_progress(conn.out.rest().len(), now),
+        }
+    }
+
+    /// Records the client's progress. Returns false if it has exceeded [`STALL`] or [`GRACE`].
+    fn check_progress(&mut self, unsent: usize, now: Duration) -> bool {
+        let progress_at = match self.progress {
+            Some((unsent_before, at)) if unsent_before == unsent => at,
+            _ => now,
+        };
+        self.progress = Some((unsent, progress_at));
+        if now >= progress_at + STALL {
+            return false;
+        }
+
+        let since = *self.since.get_or_insert(now);
+        now < since + GRACE
+    }
+}
+
 /// The shares of one worker's connections.
 #[derive(Default)]
 pub(super) struct LargeReads {
@@ -110,30 +150,37 @@ impl LargeReads {
     pub(super) fn sends(&mut self, slot: u32, mut share: Share, bytes: usize) {
         share.bytes = bytes;
         share.queue.lock().insert(share.place, bytes);
+
         let usage =
             if Arc::ptr_eq(&share.queue, &self.budgets.oversized) { Use::SendingOversized } else { Use::Sending };
-        self.holders.push(Holder { slot, share, usage, since: None, progress: None });
+        self.holders.push(Holder::new(slot, share, usage));
     }
 
     /// A request of this connection has been answered, so its oldest share for one is free.
     pub(super) fn answered(&mut self, slot: u32) {
-        let oldest = self.holders.iter().position(|it| it.slot == slot && it.usage == Use::Executing);
-        oldest.into_iter().for_each(|at| _ = self.holders.remove(at));
+        let oldest = self.holders.iter().position(|holder| holder.slot == slot && holder.usage == Use::Executing);
+        if let Some(index) = oldest {
+            self.holders.remove(index);
+        }
     }
 
     /// The frame that a connection was receiving is complete.
     pub(super) fn received(&mut self, slot: u32) {
-        let own = self.holders.iter_mut().filter(|it| it.slot == slot && it.usage == Use::Receiving);
-        own.for_each(|it| it.usage = Use::Executing);
+        for holder in &mut self.holders {
+            if holder.slot == slot && holder.usage == Use::Receiving {
+                holder.usage = Use::Executing;
+            }
+        }
     }
 
     pub(super) fn close(&mut self, slot: u32) {
-        self.holders.retain(|it| it.slot != slot);
+        self.holders.retain(|holder| holder.slot != slot);
     }
 
     pub(super) fn held(&self) -> BudgetState {
-        let granted = self.holders.iter().filter(|it| it.usage != Use::Waiting);
-        BudgetState { what: "large_reads", bytes: granted.map(|it| it.share.bytes).sum(), max: 2 * BYTES_MAX }
+        let granted = self.holders.iter().filter(|holder| holder.usage != Use::Waiting);
+        let bytes = granted.map(|holder| holder.share.bytes).sum();
+        BudgetState { what: "large_reads", bytes, max: 2 * BYTES_MAX }
     }
 }
 
@@ -149,9 +196,14 @@ impl Worker {
         if conn.receiving == 0 {
             conn.waits_for_share = true;
             let share = Share::request(&self.large_reads.budgets.requests, len);
-            self.large_reads.holders.push(Holder { slot, share, usage: Use::Waiting, since: None, progress: None });
+            self.large_reads.holders.push(Holder::new(slot, share, Use::Waiting));
         }
-        self.large_reads.holders.iter_mut().filter(|it| it.slot == slot).for_each(|it| it.progress = None);
+
+        for holder in &mut self.large_reads.holders {
+            if holder.slot == slot {
+                holder.progress = None;
+            }
+        }
         self.receives(slot, len);
     }
 
@@ -160,36 +212,22 @@ impl Worker {
         self.large_reads.holders.retain_mut(|holder| {
             let conn = &mut self.conns[holder.slot as usize];
             if holder.usage == Use::Waiting && holder.share.is_granted() {
-                (holder.usage, conn.waits_for_share) = (Use::Receiving, false);
+                holder.usage = Use::Receiving;
+                conn.waits_for_share = false;
                 self.dirty.push(holder.slot);
                 // Its pings could not be read meanwhile.
                 conn.counters.active_at = now;
             }
-            let is_queued = matches!(conn.waiting.front(), Some(PendingRequest::Deferred { .. }));
-            match holder.usage {
-                Use::Executing if conn.waiting.is_empty() => false,
-                Use::Sending | Use::SendingOversized if !conn.has_unread_replies() => {
-                    conn.out.shrink();
-                    false
-                }
-                Use::Waiting | Use::SendingOversized => true,
-                Use::Receiving | Use::Executing if is_queued => {
-                    (holder.since, holder.progress) = (None, None);
-                    true
-                }
-                _ => {
-                    let unsent = conn.out.rest().len();
-                    holder.progress.take_if(|(before, _)| *before != unsent);
-                    now < holder.progress.get_or_insert((unsent, now)).1 + STALL
-                        && now < *holder.since.get_or_insert(now) + GRACE
-                }
-            }
+            holder.review(conn, now)
         });
         self.large_reads.next_check = Some(now + POLL);
     }
 
     /// When [`Worker::review_large_reads`] must be called, even without an event.
     pub fn deadline(&self) -> Option<Duration> {
-        self.large_reads.next_check.filter(|_| !self.large_reads.holders.is_empty() || self.long_reads.has_share())
+        if self.large_reads.holders.is_empty() && !self.long_reads.has_share() {
+            return None;
+        }
+        self.large_reads.next_check
     }
 }

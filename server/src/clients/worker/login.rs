@@ -1,4 +1,4 @@
-//! SASL authentication of clients, and the handling of clients that do not authenticate.
+//! Authentication of clients with SASL and `auth`, and the handling of clients that do not authenticate.
 //!
 //! A login takes several requests. DIGEST-MD5 steps run inline. Kerberos steps read and write files, so they run on another
 //! thread ([`LoginStep`]).
@@ -6,7 +6,7 @@
 //! **Invariants**: each connection has its own login state; requests that follow a step wait for it to finish, so replies stay in
 //! order; a connection has at most one step in progress.
 //!
-//! **Not here**: tokens ([`corral_net::sasl`]), `auth` and what an identity may do ([`crate::requests::acl`]).
+//! **Not here**: tokens ([`corral_net::sasl`]), credentials and what an identity may do ([`crate::requests::acl`]).
 
 use super::Worker;
 use super::conn::{Login, Phase};
@@ -47,6 +47,24 @@ impl LoginOptions {
     }
 }
 
+/// The logins of one worker. No two of them have the same nonce.
+#[derive(Default)]
+pub(super) struct Logins {
+    /// How many logins have begun.
+    count: u64,
+    /// The steps that another thread has to do.
+    steps: Vec<LoginStep>,
+}
+
+impl Logins {
+    /// Begins a login with a new nonce.
+    fn begin(&mut self, options: &LoginOptions, core: u16) -> Box<Acceptor> {
+        self.count += 1;
+        let nonce = options.nonce(core, self.count);
+        Box::new(options.acceptors.begin(nonce))
+    }
+}
+
 /// A step of a login that reads files.
 #[derive(Debug)]
 pub struct LoginStep {
@@ -81,10 +99,32 @@ impl LoginStep {
 pub(super) fn describe(who: &Identities) -> String {
     let id = |scheme: Scheme| who.list().iter().find(|(name, _)| *name == scheme.name()).map(|(_, id)| id);
     let address = id(Scheme::Ip).unwrap_or_default();
-    id(Scheme::X509).map_or_else(|| address.to_owned(), |subject| format!("{address} ({subject:.200})"))
+    match id(Scheme::X509) {
+        Some(subject) => format!("{address} ({subject:.200})"),
+        None => address.to_owned(),
+    }
 }
 
 impl Worker {
+    /// Handles an `auth` request.
+    pub(super) fn authenticate(&mut self, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
+        let Ok(Request::Auth { scheme, auth }) = Request::decode(OpCode::Auth, request.body()) else {
+            return self.hang_up(slot);
+        };
+        let scheme = scheme.unwrap_or_default();
+
+        let conn = &mut self.conns[slot as usize];
+        let Some(identities) = self.options.access.authenticate(&conn.identities, scheme, auth) else {
+            let client = describe(&conn.identities);
+            tracing::warn!("a client at {client} is refused: it cannot authenticate with the scheme \"{scheme:.40}\"");
+            return self.reject_unauthenticated(now, since, slot, OpCode::Auth, request.xid, ErrorCode::AuthFailed);
+        };
+        conn.identities = identities;
+
+        let header = ReplyHeader { xid: request.xid, zxid: Zxid::ZERO, error: 0 };
+        self.answer(now, since, slot, OpCode::Auth, header, &Response::Empty);
+    }
+
     /// Handles a request with a token.
     pub(super) fn log_in(&mut self, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
         let Ok(Request::Sasl(token)) = Request::decode(OpCode::Sasl, request.body()) else { return self.hang_up(slot) };
@@ -95,36 +135,35 @@ impl Worker {
             return self.answer_login(now, since, slot, xid, None);
         };
         let Some(token) = token else { return self.hang_up(slot) };
+
         let conn = &mut self.conns[slot as usize];
-        let acceptor = match std::mem::take(&mut conn.login) {
-            Login::None => {
-                self.logins += 1;
-                Some(Box::new(options.acceptors.begin(options.nonce(self.options.core, self.logins))))
+        let mut acceptor = match std::mem::take(&mut conn.login) {
+            Login::None => self.logins.begin(options, self.options.core),
+            Login::Begun(Some(acceptor)) => acceptor,
+            Login::Begun(None) | Login::Over => {
+                return self.refuse_login(now, since, slot, xid, "it has already logged in");
             }
-            Login::Begun(acceptor) => acceptor,
-            Login::Over => None,
         };
-        let Some(mut acceptor) = acceptor else {
-            return self.refuse_login(now, since, slot, xid, "it has already logged in");
-        };
+
         if !options.may_block {
             let outcome = acceptor.step(token);
             return self.end_step(now, since, slot, xid, acceptor, outcome);
         }
+
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
-        self.login_steps.push(LoginStep { conn: id, acceptor, token: token.to_vec() });
+        self.logins.steps.push(LoginStep { conn: id, acceptor, token: token.to_vec() });
         conn.login = Login::Begun(None);
         self.defer(slot, request, since);
     }
 
     /// The steps that another thread has to do.
     pub fn take_login_steps(&mut self) -> Vec<LoginStep> {
-        std::mem::take(&mut self.login_steps)
+        std::mem::take(&mut self.logins.steps)
     }
 
     /// Returns true if there are such steps.
     pub fn has_login_steps(&self) -> bool {
-        !self.login_steps.is_empty()
+        !self.logins.steps.is_empty()
     }
 
     /// Another thread has done a step. Requests that waited for it continue with the next [`Worker::retry`].
@@ -156,7 +195,9 @@ impl Worker {
                 let Some(who) = self.options.access.log_in(&conn.identities, &user) else {
                     return self.refuse_login(now, since, slot, xid, "it has too many identities");
                 };
-                (conn.identities, conn.login) = (who, Login::Over);
+
+                conn.identities = who;
+                conn.login = Login::Over;
                 self.answer_login(now, since, slot, xid, reply.as_deref());
             }
             Err(why) => self.refuse_login(now, since, slot, xid, &why.to_string()),
@@ -172,11 +213,13 @@ impl Worker {
         let conn = &mut self.conns[slot as usize];
         tracing::warn!("a client at {} cannot log in: {why:.300}", describe(&conn.identities));
         conn.login = Login::None;
+
         let is_enforced = self.options.access.enforced.contains(&Scheme::Sasl);
         if self.options.login.as_ref().is_some_and(|options| options.tolerates_failures) && !is_enforced {
             self.counters.auth_failures += 1;
             return self.answer_login(now, since, slot, xid, None);
         }
+
         let error = if is_enforced { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
         self.reject_unauthenticated(now, since, slot, OpCode::Sasl, xid, error);
     }

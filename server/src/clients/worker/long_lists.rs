@@ -56,6 +56,19 @@ struct Listing {
     events: ByteQueue,
 }
 
+impl Listing {
+    /// The path of the watch that the request has set, unless the connection already had it.
+    fn new_watch(&self) -> Option<&str> {
+        self.has_new_watch.then_some(&self.request.path)
+    }
+}
+
+/// Limits for the size of a reply, in bytes.
+pub(super) struct SizeLimits {
+    pub(super) oversized: usize,
+    pub(super) frame_max: usize,
+}
+
 /// The long lists of one worker.
 pub(super) struct LongLists {
     waiting: BTreeMap<u32, ListRequest>,
@@ -67,7 +80,7 @@ pub(super) struct LongLists {
     /// The connection whose output holds an oversized reply.
     oversized: Option<u32>,
     /// [`OVERSIZED`] and [`FRAME_MAX`], which tests lower.
-    pub(super) size_limits: (usize, usize),
+    pub(super) size_limits: SizeLimits,
 }
 
 impl LongLists {
@@ -78,7 +91,7 @@ impl LongLists {
             next_slot: 0,
             listing: None,
             oversized: None,
-            size_limits: (OVERSIZED, FRAME_MAX),
+            size_limits: SizeLimits { oversized: OVERSIZED, frame_max: FRAME_MAX },
         }
     }
 
@@ -94,22 +107,25 @@ impl LongLists {
 
     /// The connection has read its replies, or is gone. Returns true if one of them was oversized.
     pub(super) fn release(&mut self, slot: u32) -> bool {
-        let is_holder = self.oversized.take_if(|holder| *holder == slot).is_some();
-        if is_holder {
-            self.waiting.append(&mut self.blocked);
-            self.next_slot = slot + 1;
+        if self.oversized != Some(slot) {
+            return false;
         }
-        is_holder
+
+        self.oversized = None;
+        self.waiting.append(&mut self.blocked);
+        self.next_slot = slot + 1;
+        true
     }
 
     /// Lets the request of a connection wait for its turn.
     pub(super) fn push(&mut self, slot: u32, xid: Xid, op: OpCode, read: PathWatch<'_>) {
         let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch, is_oversized: false };
-        assert!(self.waiting.insert(slot, request).is_none(), "nothing passes a long list");
+        let previous = self.waiting.insert(slot, request);
+        assert!(previous.is_none(), "nothing passes a long list");
     }
 
     fn pop(&mut self) -> Option<(u32, ListRequest)> {
-        let slot = *self.waiting.range(self.next_slot..).chain(&self.waiting).next()?.0;
+        let (&slot, _) = self.waiting.range(self.next_slot..).chain(&self.waiting).next()?;
         self.next_slot = slot + 1;
         self.waiting.remove_entry(&slot)
     }
@@ -141,37 +157,46 @@ impl Worker {
         let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
             return;
         };
-        let progress = listing.children.step(tree, self.slice.children, &mut listing.frame);
-        let ((oversized, frame_max), bytes) = (self.long_lists.size_limits, listing.frame.len() - listing.headroom);
-        let (is_oversized, is_too_long) = (bytes > oversized, bytes > frame_max);
+        let progress = listing.children.step(tree, self.slice.limits().children, &mut listing.frame);
+
+        let bytes = listing.frame.len() - listing.headroom;
+        let is_oversized = bytes > self.long_lists.size_limits.oversized;
+        let is_too_long = bytes > self.long_lists.size_limits.frame_max;
         let is_blocked = is_oversized && self.long_lists.oversized.is_some();
         if progress == Progress::Partial && !is_too_long && !is_blocked {
             self.long_lists.listing = Some(listing);
             return;
         }
-        let Listing { slot, request, zxid, stat, has_new_watch, mut frame, headroom, events, .. } = listing;
-        if has_new_watch && (is_too_long || is_blocked) {
-            self.watches.remove(slot, &request.path, WatcherType::Children);
+
+        let slot = listing.slot;
+        if (is_too_long || is_blocked)
+            && let Some(path) = listing.new_watch()
+        {
+            self.watches.remove(slot, path, WatcherType::Children);
         }
         if is_blocked {
             // The other lists of this worker must not wait for the slow reader.
-            self.release_events(slot, &events, has_new_watch.then_some(&request.path));
-            self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..request });
+            self.release_events(&listing);
+            self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..listing.request });
             return;
         }
+
         let Some((xid, since)) = self.end_deferral(slot) else { return };
         if progress == Progress::Lost {
             return self.hang_up(slot);
         }
         if is_too_long {
-            let header = ReplyHeader { xid, zxid, error: ErrorCode::MarshallingError.code() };
-            self.answer(now, since, slot, request.op, header, &Response::Empty);
-            return self.release_events(slot, &events, has_new_watch.then_some(&request.path));
+            let header = ReplyHeader { xid, zxid: listing.zxid, error: ErrorCode::MarshallingError.code() };
+            self.answer(now, since, slot, listing.request.op, header, &Response::Empty);
+            return self.release_events(&listing);
         }
+
+        let Listing { request, zxid, stat, mut frame, headroom, events, .. } = listing;
         if request.op == OpCode::GetChildren2 {
             stat.encode(&mut frame);
         }
         end_frame(&mut frame[headroom..]);
+
         if is_oversized {
             self.long_lists.oversized = Some(slot);
         }
@@ -180,18 +205,22 @@ impl Worker {
         self.conns[slot as usize].out.extend(events.rest());
     }
 
-    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had set on `watched`.
-    fn release_events(&mut self, slot: u32, events: &ByteQueue, watched: Option<&str>) {
-        let watched = watched.filter(|path| !self.watches.has(slot, path, WatcherType::Persistent));
-        let own = watched.map(|path| WatcherEvent { kind: EventType::NodeChildrenChanged, path }.to_vec());
+    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had set.
+    fn release_events(&mut self, listing: &Listing) {
+        let slot = listing.slot;
         let conn = &mut self.conns[slot as usize];
-        if matches!(conn.phase, Phase::Open(_)) {
-            for event in split_frames(events.rest()).filter(|event| own.as_deref() != Some(&event[ReplyHeader::LEN..]))
-            {
+        if !matches!(conn.phase, Phase::Open(_)) {
+            return;
+        }
+
+        let watched = listing.new_watch().filter(|path| !self.watches.has(slot, path, WatcherType::Persistent));
+        let suppressed = watched.map(|path| WatcherEvent { kind: EventType::NodeChildrenChanged, path }.to_vec());
+        for event in split_frames(listing.events.rest()) {
+            if suppressed.as_deref() != Some(&event[ReplyHeader::LEN..]) {
                 conn.out.put_frame(|out| out.extend_from_slice(event));
             }
-            self.dirty.push(slot);
         }
+        self.dirty.push(slot);
     }
 
     /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any more.
@@ -201,12 +230,15 @@ impl Worker {
             self.long_lists.blocked.insert(slot, request);
             return None;
         }
+
         let ListRequest { xid, op, ref path, watch, .. } = request;
-        let (conn, zxid) = (&self.conns[slot as usize], tree.last_applied());
+        let zxid = tree.last_applied();
+        let conn = &self.conns[slot as usize];
         let Phase::Open(session) = conn.phase else {
             self.end_deferral(slot);
             return None;
         };
+
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
         let id = match view.readable(path, perms::READ) {
             Ok(id) => id,
@@ -216,17 +248,22 @@ impl Worker {
                 return None;
             }
         };
+
         let has_new_watch = watch && !self.watches.has(slot, path, WatcherType::Children);
         if has_new_watch {
             self.watches.add(WatchKind::Child, path, slot);
         }
-        let (stat, headroom) = (tree.stat(id), conn.out.rest().len());
+
+        let stat = tree.stat(id);
+        let headroom = conn.out.rest().len();
         let mut frame = vec![0; headroom];
         put_frame(&mut frame, |frame| {
             ReplyHeader { xid, zxid, error: 0 }.encode(frame);
             frame.extend(stat.num_children.to_be_bytes());
         });
-        let (children, events) = (ChildList::new(tree, id), ByteQueue::default());
+
+        let children = ChildList::new(tree, id);
+        let events = ByteQueue::default();
         Some(Listing { slot, request, zxid, stat, children, has_new_watch, frame, headroom, events })
     }
 }

@@ -13,6 +13,7 @@ use super::ephemerals::EphemeralScan;
 use super::large_reads::{LARGE, Share};
 use super::multi_read::MultiRead;
 use super::reads::View;
+use super::slices::SliceLimits;
 use corral_engine::Tree;
 use corral_engine::tree::Change;
 use corral_engine::tree::child_list::Progress;
@@ -28,6 +29,14 @@ pub(super) enum Query {
 }
 
 impl Query {
+    /// Executes one slice.
+    fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
+        match self {
+            Query::Multi(multi) => multi.step(view, limits),
+            Query::Ephemerals(scan) => scan.step(view, limits),
+        }
+    }
+
     /// About the size of its result so far.
     fn bytes(&self) -> usize {
         match self {
@@ -99,6 +108,14 @@ impl LongReads {
         });
     }
 
+    /// Moves the first read that can continue to the front, and returns it.
+    fn schedule_next(&mut self) -> Option<&mut LongRead> {
+        let index = self.queue.iter().position(LongRead::can_continue)?;
+        let read = self.queue.remove(index)?;
+        self.queue.push_front(read);
+        self.queue.front_mut()
+    }
+
     /// Drops the request of a connection that is gone.
     pub(super) fn close(&mut self, slot: u32) {
         self.queue.retain(|read| read.slot != slot);
@@ -106,7 +123,12 @@ impl LongReads {
 
     /// Accounts for a change of the tree.
     pub(super) fn on_change(&mut self, change: &Change) {
-        for (_, read) in self.queue.iter_mut().enumerate().take_while(|(at, read)| *at == 0 || read.has_share()) {
+        for (index, read) in self.queue.iter_mut().enumerate() {
+            let has_begun = index == 0 || read.has_share();
+            if !has_begun {
+                break;
+            }
+
             match &mut read.query {
                 Query::Multi(multi) => multi.on_change(change),
                 Query::Ephemerals(scan) => scan.on_change(change),
@@ -118,41 +140,42 @@ impl LongReads {
 impl Worker {
     /// Executes one slice of the first long read, if there is one.
     pub(super) fn continue_long_read(&mut self, tree: &Tree) {
-        let queue = &mut self.long_reads.queue;
-        let Some(next) = queue.iter().position(LongRead::can_continue).and_then(|at| queue.remove(at)) else { return };
-        queue.push_front(next);
-        let read = &mut queue[0];
+        let Some(read) = self.long_reads.schedule_next() else { return };
         let conn = &self.conns[read.slot as usize];
         let progress = match conn.phase {
             Phase::Open(session) => {
                 let view = View { tree, access: &self.options.access, who: &conn.identities, session };
-                match &mut read.query {
-                    Query::Multi(multi) => multi.step(&view, self.slice).inspect(|progress| {
-                        if *progress == Progress::Complete {
-                            multi.set_watches(&mut self.watches, read.slot);
-                        }
-                    }),
-                    Query::Ephemerals(scan) => scan.step(&view, self.slice),
-                }
+                read.query.step(&view, self.slice.limits())
             }
             _ => Ok(Progress::Lost),
         };
+
+        if progress == Ok(Progress::Complete)
+            && let Query::Multi(multi) = &read.query
+        {
+            multi.set_watches(&mut self.watches, read.slot);
+        }
+
         if progress.is_err()
             && let Query::Multi(multi) = &mut read.query
             && read.oversized.is_none()
             && multi.allow_oversized(tree.bytes())
         {
-            if !read.oversized.insert(self.large_reads.request_oversized()).is_granted() {
+            let share = read.oversized.insert(self.large_reads.request_oversized());
+            if !share.is_granted() {
                 // It may wait for a slow client, so it keeps no memory from the others.
                 multi.restart();
-                (read.share, read.has_released_request) = (None, true);
+                read.share = None;
+                read.has_released_request = true;
                 self.large_reads.answered(read.slot);
             }
             return;
         }
-        read.outcome = (progress != Ok(Progress::Partial)).then(|| (progress, tree.last_applied()));
-        if read.outcome.is_none() && read.query.bytes() > LARGE {
-            read.share.get_or_insert_with(|| self.large_reads.request_reply());
+
+        let is_finished = progress != Ok(Progress::Partial);
+        read.outcome = is_finished.then(|| (progress, tree.last_applied()));
+        if !is_finished && read.query.bytes() > LARGE && read.share.is_none() {
+            read.share = Some(self.large_reads.request_reply());
         }
     }
 
@@ -165,24 +188,22 @@ impl Worker {
         else {
             return;
         };
+
         if !has_released_request {
             self.large_reads.answered(slot);
         }
-        oversized.or(share).into_iter().for_each(|share| self.large_reads.sends(slot, share, query.bytes()));
+        if let Some(share) = oversized.or(share) {
+            self.large_reads.sends(slot, share, query.bytes());
+        }
+
         let Some((xid, since)) = self.end_deferral(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {
-            Ok(Progress::Complete) => self.answer_query((now, since), slot, header, &query),
+            Ok(Progress::Complete) => self.answer_query(now, since, slot, header, &query),
             Ok(_) => self.hang_up(slot),
             Err(error) => {
-                self.answer(
-                    now,
-                    since,
-                    slot,
-                    query.op(),
-                    ReplyHeader { error: error.code(), ..header },
-                    &Response::Empty,
-                );
+                let header = ReplyHeader { error: error.code(), ..header };
+                self.answer(now, since, slot, query.op(), header, &Response::Empty);
             }
         }
     }
@@ -190,7 +211,8 @@ impl Worker {
     /// Encodes the reply to a complete query.
     pub(super) fn answer_query(
         &mut self,
-        (now, since): (Duration, Duration),
+        now: Duration,
+        since: Duration,
         slot: u32,
         header: ReplyHeader,
         query: &Query,
@@ -199,6 +221,7 @@ impl Worker {
             Query::Multi(multi) => (multi.encoded_len(), multi.error()),
             Query::Ephemerals(scan) => (scan.encoded_len(), None),
         };
+
         let out = &mut self.conns[slot as usize].out;
         self.spare_buffers.lend(out, bytes);
         out.put_frame(|out| {

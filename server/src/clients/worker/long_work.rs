@@ -58,9 +58,11 @@ impl Worker {
             unreachable!("nothing passes a request that is set aside");
         };
         self.unanswered.remove(bytes);
-        matches!(conn.phase, Phase::Open(_)).then(|| {
-            self.ready.push(slot);
-            (xid, since)
-        })
+
+        if !matches!(conn.phase, Phase::Open(_)) {
+            return None;
+        }
+        self.retries.push_ready(slot);
+        Some((xid, since))
     }
 }

@@ -144,14 +144,15 @@ impl MultiRead {
         MultiRead::new(ReplyForm::Standard, request.iter().map(read))
     }
 
-    pub(super) fn new<'a>(form: ReplyForm, reads: impl Iterator<Item = keeper::Read<'a>>) -> MultiRead {
+    pub(super) fn new<'a>(form: ReplyForm, ops: impl Iterator<Item = keeper::Read<'a>>) -> MultiRead {
         let mut paths = String::new();
-        let read = |keeper::Read { kind, path, watch }| {
+        let mut reads = Vec::with_capacity(ops.size_hint().0);
+        for keeper::Read { kind, path, watch } in ops {
             let start = paths.len();
             paths.push_str(path);
-            Read { path: start..paths.len(), kind, watch, error: None, result: Vec::new(), payload: 0 }
-        };
-        let reads: Vec<Read> = reads.map(read).collect();
+            reads.push(Read { path: start..paths.len(), kind, watch, error: None, result: Vec::new(), payload: 0 });
+        }
+
         MultiRead {
             form,
             paths,
@@ -172,10 +173,11 @@ impl MultiRead {
     /// Lets the reply have all `tree_bytes`, because ClickHouse batches by rows what it would otherwise read one by one. Returns false for
     /// ZooKeeper's multiRead.
     pub(super) fn allow_oversized(&mut self, tree_bytes: u64) -> bool {
-        if self.form != ReplyForm::Standard {
-            self.payload_max = OVERSIZED_BYTES_MAX.min(KEEPER_BYTES_MAX + tree_bytes as usize);
+        if self.form == ReplyForm::Standard {
+            return false;
         }
-        self.form != ReplyForm::Standard
+        self.payload_max = OVERSIZED_BYTES_MAX.min(KEEPER_BYTES_MAX + tree_bytes as usize);
+        true
     }
 
     /// Discards all results.
@@ -189,6 +191,7 @@ impl MultiRead {
         if mutation::is_on(Mutation::SlicedReadsIgnoreChanges) {
             return;
         }
+
         // Every kind of change modifies the stat.
         let data = key(&change.path, false);
         self.invalidate(data..=data);
@@ -199,7 +202,8 @@ impl MultiRead {
     }
 
     fn invalidate(&mut self, keys: RangeInclusive<u64>) {
-        for (_, index) in self.valid.extract_if((*keys.start(), 0)..=(*keys.end(), usize::MAX), |_| true) {
+        let entries = (*keys.start(), 0)..=(*keys.end(), usize::MAX);
+        for (_, index) in self.valid.extract_if(entries, |_| true) {
             Probe::MultiReadInvalidated.hit();
             let read = &mut self.reads[index];
             read.result = Vec::new();
@@ -214,13 +218,18 @@ impl MultiRead {
     /// # Errors
     /// The reply would exceed its limit.
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
-        let (zxid, acl_changes) = (view.tree.last_applied(), view.tree.acl_changes());
-        if std::mem::replace(&mut self.acl_changes, acl_changes) != acl_changes {
+        let acl_changes = view.tree.acl_changes();
+        if self.acl_changes != acl_changes {
+            self.acl_changes = acl_changes;
             self.invalidate(0..=u64::MAX);
         }
-        if std::mem::replace(&mut self.zxid, zxid) != zxid {
+
+        let zxid = view.tree.last_applied();
+        if self.zxid != zxid {
+            self.zxid = zxid;
             self.invalidate(QUOTA_KEY..=QUOTA_KEY);
         }
+
         let mut work = 0;
         while work < limits.bytes.saturating_mul(self.scale) {
             let before = self.payload;
@@ -233,12 +242,15 @@ impl MultiRead {
             } else {
                 break;
             }
+
             if self.payload > self.payload_max {
                 return Err(ErrorCode::MarshallingError);
             }
             work += LOOKUP_COST + self.payload.saturating_sub(before);
         }
-        Ok(if self.pending.is_empty() && self.listing.is_none() { Progress::Complete } else { Progress::Partial })
+
+        let is_complete = self.pending.is_empty() && self.listing.is_none();
+        Ok(if is_complete { Progress::Complete } else { Progress::Partial })
     }
 
     fn next_pending(&mut self) -> Option<usize> {
@@ -246,16 +258,22 @@ impl MultiRead {
             if 2 * self.pending.len() > self.round {
                 self.scale = self.scale.saturating_mul(2);
             }
-            (self.round, self.left_in_round) = (self.pending.len(), self.pending.len());
+            self.round = self.pending.len();
+            self.left_in_round = self.round;
         }
-        self.pending.pop_front().inspect(|_| self.left_in_round -= 1)
+
+        let index = self.pending.pop_front()?;
+        self.left_in_round -= 1;
+        Some(index)
     }
 
     /// Executes a read, or begins its listing if it has a filter or the node has many children.
     fn read(&mut self, view: &View<'_>, limits: SliceLimits, index: usize) {
-        let (tree, read) = (view.tree, &mut self.reads[index]);
+        let tree = view.tree;
+        let read = &mut self.reads[index];
         let path = &self.paths[read.path.clone()];
         self.valid.insert((key(path, read.kind == ReadKind::GetChildren), index));
+
         let mut names = Vec::new();
         let node = view.readable(path, perms::READ);
         read.error = node.err();
@@ -271,18 +289,20 @@ impl MultiRead {
                 self.listing = Some(Listing { index, stat: tree.stat(id), count: 0, cursor });
                 return;
             }
-            (Ok(id), _) => match short_list(tree, id, limits, &mut names) {
-                Some(count) => {
-                    (Ok(read.list_response(StrList::from_encoded(count, &names), tree.stat(id))), names.len())
-                }
-                None => {
-                    let (count, cursor) = (tree.num_children(id) as u32, Cursor::All(ChildList::new(tree, id)));
+            (Ok(id), _) => {
+                let Some(count) = short_list(tree, id, limits, &mut names) else {
+                    let count = tree.num_children(id) as u32;
+                    let cursor = Cursor::All(ChildList::new(tree, id));
                     self.listing = Some(Listing { index, stat: tree.stat(id), count, cursor });
                     return;
-                }
-            },
+                };
+                let response = read.list_response(StrList::from_encoded(count, &names), tree.stat(id));
+                (Ok(response), names.len())
+            }
         };
-        (read.result, read.payload) = (read.encode(self.form, result), payload);
+
+        read.result = read.encode(self.form, result);
+        read.payload = payload;
         self.payload += payload;
     }
 
@@ -290,12 +310,16 @@ impl MultiRead {
     /// discards it.
     fn list(&mut self, view: &View<'_>, limits: SliceLimits, work: &mut usize) -> Progress {
         let Some(Listing { index, stat, count, cursor }) = &mut self.listing else { return Progress::Complete };
-        let (read, step) = (&mut self.reads[*index], limits.children.min(CHILDREN_STEP));
+        let read = &mut self.reads[*index];
+
+        let step = limits.children.min(CHILDREN_STEP);
         let progress = match cursor {
             Cursor::All(children) => children.step(view.tree, step, &mut read.result),
-            Cursor::Filtered(walk, filter) => filter_step(view, (walk, *filter), step, (count, &mut read.result), work),
+            Cursor::Filtered(walk, filter) => filter_step(view, walk, *filter, step, count, &mut read.result, work),
         };
-        self.payload += read.result.len() - std::mem::replace(&mut read.payload, read.result.len());
+        self.payload += read.result.len() - read.payload;
+        read.payload = read.result.len();
+
         if progress == Progress::Complete {
             let names = std::mem::take(&mut read.result);
             let response = read.list_response(StrList::from_encoded(*count, &names), *stat);
@@ -344,7 +368,9 @@ impl MultiRead {
 
     /// Appends the body of the reply to a complete request.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        self.reads.iter().for_each(|read| out.extend_from_slice(&read.result));
+        for read in &self.reads {
+            out.extend_from_slice(&read.result);
+        }
         if self.form != ReplyForm::Single {
             OpResult::encode_end(out);
         }
@@ -356,9 +382,11 @@ impl MultiRead {
 /// A child that the client may not read passes every filter, as it would with ZooKeeper. That reveals nothing about it.
 fn filter_step(
     view: &View<'_>,
-    (walk, filter): (&mut ChildWalk, ListFilter),
+    walk: &mut ChildWalk,
+    filter: ListFilter,
     step: u32,
-    (count, names): (&mut u32, &mut Vec<u8>),
+    count: &mut u32,
+    names: &mut Vec<u8>,
     work: &mut usize,
 ) -> Progress {
     let enough = names.len() + *work + STEP_BYTES;
@@ -366,12 +394,14 @@ fn filter_step(
         let Some((id, name)) = walk.next(view.tree) else { return Progress::Complete };
         let acl = view.tree.acl(id);
         *work += FILTER_COST.max(acl.encoded().len());
-        if view.access.check(view.who, acl, perms::READ).is_err()
-            || view.tree.persisted(id).owner.is_session() == (filter == ListFilter::Ephemeral)
-        {
+
+        let is_unreadable = view.access.check(view.who, acl, perms::READ).is_err();
+        let wants_ephemeral = filter == ListFilter::Ephemeral;
+        if is_unreadable || view.tree.persisted(id).owner.is_session() == wants_ephemeral {
             put_string(names, name);
             *count += 1;
         }
+
         if names.len() + *work >= enough {
             break;
         }

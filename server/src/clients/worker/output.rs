@@ -33,6 +33,7 @@ impl Worker {
     pub(super) fn count_answer(&mut self, now: Duration, since: Duration, slot: u32, op: OpCode, xid: Xid, zxid: Zxid) {
         let conn = &mut self.conns[slot as usize];
         assert!(zxid.0 <= 0 || zxid >= conn.counters.last_zxid, "the zxids that a client sees never go back");
+
         let us = now.saturating_sub(since).as_micros() as u64;
         conn.counters.answered(now, us, op, xid, zxid);
         self.counters.sent += 1;
@@ -40,13 +41,7 @@ impl Worker {
             conn.dirty = true;
             self.dirty.push(slot);
         }
-        self.record_latency(is_write(op), us);
-    }
-
-    /// Sends no more on this connection and closes it when all output is sent.
-    pub fn hang_up(&mut self, slot: u32) {
-        self.conns[slot as usize].phase = Phase::Closing;
-        self.dirty.push(slot);
+        self.stats.record_latency(is_write(op), us);
     }
 
     /// Upper bound for the number of connections that [`Worker::take_dirty`] returns.
@@ -77,15 +72,21 @@ impl Worker {
         if !conn.has_unread_replies() && self.long_lists.release(slot) {
             conn.out.shrink();
         }
-        if conn.idle_bytes().is_some_and(|bytes| !self.spare_buffers.may_keep(&mut conn.kept, bytes)) {
+        if let Some(bytes) = conn.idle_bytes()
+            && !self.spare_buffers.may_keep(&mut conn.kept, bytes)
+        {
             conn.shrink();
         }
+
         // No more bytes of events can be unread than bytes in all.
-        let unread = conn.out.rest().len() + self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
+        let deferred_events = self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
+        let unread = conn.out.rest().len() + deferred_events;
         let read = conn.events.held().saturating_sub(unread);
         conn.events.release(read);
-        if !conn.has_unread_replies() && std::mem::take(&mut conn.waits_to_be_read) {
-            self.ready.push(slot);
+
+        if conn.waits_to_be_read && !conn.has_unread_replies() {
+            conn.waits_to_be_read = false;
+            self.retries.push_ready(slot);
         }
     }
 
@@ -98,7 +99,8 @@ impl Worker {
     pub fn free_spare_buffers(&mut self) {
         self.spare_buffers.free();
         for (_, conn) in &mut self.conns {
-            if std::mem::take(&mut conn.kept) > 0 && conn.idle_bytes().is_some() {
+            let kept = std::mem::take(&mut conn.kept);
+            if kept > 0 && conn.idle_bytes().is_some() {
                 conn.shrink();
             }
         }

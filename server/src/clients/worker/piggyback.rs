@@ -18,6 +18,7 @@ use crate::clients::delivery::{Delivery, Item};
 use crate::requests::READS_WITH_WRITE_BYTES_MAX;
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
+use corral_engine::tree::NodeId;
 use corral_net::{put_frame, split_frames};
 use corral_proto::{Decoder, ErrorCode, Jute, OpCode, Request};
 
@@ -56,49 +57,69 @@ impl WritesInFlight {
 
 /// For a request that reads a single node, whether it asks for a watch. `None` for all other requests.
 pub(super) fn watch_flag(op: OpCode, body: &[u8]) -> Option<bool> {
+    if !matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2) {
+        return None;
+    }
+
     // Each of them is a path and the flag. The path is decoded once, for the reply.
     let mut body = Decoder::new(body);
-    let is_read = matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2);
-    if is_read && matches!(body.buffer(), Ok(Some(_))) { body.bool().ok() } else { None }
+    let Ok(Some(_path)) = body.buffer() else { return None };
+    body.bool().ok()
 }
 
 /// Returns true if the reply to the read of a single node is small enough for the replica to make it.
 pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
-    if op == OpCode::Exists || op == OpCode::GetData && tree.longest_data() <= BYTES_MAX {
+    if op == OpCode::Exists || (op == OpCode::GetData && tree.longest_data() <= BYTES_MAX) {
         return true;
     }
-    let has_short_names = |id| match tree.cached_children(id) {
-        _ if tree.num_children(id) > CHILDREN_MAX => false,
-        Some(names) => names.encoded_len() <= BYTES_MAX,
-        None => tree.children_within(id, BYTES_MAX, &mut Vec::new()).is_some(),
-    };
+
     match Request::decode(op, body) {
         Ok(Request::GetData(read)) => {
             tree.find(read.path).is_none_or(|id| tree.stat(id).data_length as usize <= BYTES_MAX)
         }
         Ok(Request::GetChildren(read) | Request::GetChildren2(read)) => {
-            tree.find(read.path).is_none_or(has_short_names)
+            tree.find(read.path).is_none_or(|id| has_short_list(tree, id))
         }
         _ => false,
     }
 }
 
+fn has_short_list(tree: &Tree, id: NodeId) -> bool {
+    let cached = tree.cached_children(id);
+    if tree.num_children(id) > CHILDREN_MAX {
+        return false;
+    }
+
+    match cached {
+        Some(names) => names.encoded_len() <= BYTES_MAX,
+        None => tree.children_within(id, BYTES_MAX, &mut Vec::new()).is_some(),
+    }
+}
+
 /// Answers the reads in `frames` from the current tree. Closes the connection if the replies have become too large.
 pub fn answer_piggybacked(view: &View<'_>, conn: ConnId, frames: &[u8], out: &mut Delivery) {
-    let (zxid, begin) = (view.tree.last_applied(), out.bytes.len());
+    let zxid = view.tree.last_applied();
+    let begin = out.bytes.len();
     for frame in split_frames(frames) {
         let start = out.bytes.len();
         if start - begin > READS_WITH_WRITE_BYTES_MAX {
             return out.items.push(Item::Close { conn });
         }
+
         let incoming = Incoming::read(frame).expect("the worker has read the header before");
-        let (xid, op, mut made) = (incoming.xid, incoming.op.expect("it is one of the reads"), Vec::new());
+        let xid = incoming.xid;
+        let op = incoming.op.expect("it is one of the reads");
         let request = Request::decode(op, incoming.body()).map_err(|_| ErrorCode::MarshallingError);
-        let response = request.and_then(|request| execute_read(view, None, request, &mut made));
+
+        let mut scratch = Vec::new();
+        let response = request.and_then(|request| execute_read(view, None, request, &mut scratch));
         put_frame(&mut out.bytes, |out| encode(&response, xid, zxid, out));
         let end = out.bytes.len();
         out.items.push(Item::Reply { conn, xid, op, zxid, frame: start..end, last: false });
-        if let Some((kind, path)) = request.ok().and_then(|request| watch_of(request, &response)) {
+
+        if let Ok(request) = request
+            && let Some((kind, path)) = watch_of(request, &response)
+        {
             out.bytes.extend_from_slice(path.as_bytes());
             out.items.push(Item::Watch { conn, kind, path: end..out.bytes.len() });
         }

@@ -12,7 +12,7 @@ use corral_net::put_frame;
 #[derive(Debug, Default)]
 pub struct ByteQueue {
     bytes: Vec<u8>,
-    gone: usize,
+    consumed: usize,
 }
 
 /// Every idle connection may keep this many bytes, so that a ping allocates nothing.
@@ -28,35 +28,35 @@ const MOVED_MAX: usize = 8 << 20;
 impl ByteQueue {
     /// Appends a frame with this body.
     pub fn put_frame(&mut self, body: impl FnOnce(&mut Vec<u8>)) {
-        self.make_room();
+        self.compact();
         put_frame(&mut self.bytes, body);
     }
 
     /// Appends bytes that already are frames.
     pub fn extend(&mut self, bytes: &[u8]) {
-        self.make_room();
+        self.compact();
         self.bytes.extend_from_slice(bytes);
     }
 
     /// Appends `bytes` except for the first `headroom`, without copying them: the bytes in the queue are moved into the headroom
     /// instead, if they fit.
     pub(super) fn append(&mut self, mut bytes: Vec<u8>, headroom: usize) {
-        let Some(gone) = headroom.checked_sub(self.rest().len()) else { return self.extend(&bytes[headroom..]) };
-        bytes[gone..headroom].copy_from_slice(self.rest());
-        *self = ByteQueue { bytes, gone };
+        let Some(consumed) = headroom.checked_sub(self.rest().len()) else { return self.extend(&bytes[headroom..]) };
+        bytes[consumed..headroom].copy_from_slice(self.rest());
+        *self = ByteQueue { bytes, consumed };
     }
 
     /// A queue may never become empty, so the place of its removed bytes is used again.
-    fn make_room(&mut self) {
-        if self.gone >= KEEP && self.rest().len() <= self.gone.min(MOVED_MAX) {
-            self.bytes.drain(..self.gone);
-            self.gone = 0;
+    fn compact(&mut self) {
+        if self.consumed >= KEEP && self.rest().len() <= self.consumed.min(MOVED_MAX) {
+            self.bytes.drain(..self.consumed);
+            self.consumed = 0;
         }
     }
 
     /// The bytes in the queue.
     pub fn rest(&self) -> &[u8] {
-        &self.bytes[self.gone..]
+        &self.bytes[self.consumed..]
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -65,9 +65,9 @@ impl ByteQueue {
 
     /// Removes the first `n` bytes.
     pub fn advance(&mut self, n: usize) {
-        self.gone += n;
-        if self.gone == self.bytes.len() {
-            self.gone = 0;
+        self.consumed += n;
+        if self.consumed == self.bytes.len() {
+            self.consumed = 0;
             self.bytes.clear();
         }
     }
@@ -80,11 +80,14 @@ impl ByteQueue {
 
     /// Frees the memory of the bytes that were removed.
     pub(super) fn shrink(&mut self) {
-        *self = ByteQueue { bytes: self.rest().to_vec(), gone: 0 };
+        *self = ByteQueue { bytes: self.rest().to_vec(), consumed: 0 };
     }
 
     fn take_large_buffer(&mut self) -> Option<Vec<u8>> {
-        (self.bytes.is_empty() && self.bytes.capacity() > KEEP).then(|| std::mem::take(&mut self.bytes))
+        if !self.bytes.is_empty() || self.bytes.capacity() <= KEEP {
+            return None;
+        }
+        Some(std::mem::take(&mut self.bytes))
     }
 }
 
@@ -112,14 +115,16 @@ impl SpareBuffers {
         {
             self.held.release(bytes.capacity());
             bytes.extend_from_slice(queue.rest());
-            *queue = ByteQueue { bytes, gone: 0 };
+            *queue = ByteQueue { bytes, consumed: 0 };
         }
     }
 
     /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if there is no room.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
-        let room = SHARED_MAX.min(self.held.max() - self.held.held() - self.kept);
-        if let Some(bytes) = queue.take_large_buffer().filter(|bytes| bytes.capacity() <= room) {
+        let free_space = SHARED_MAX.min(self.held.max() - self.held.held() - self.kept);
+        if let Some(bytes) = queue.take_large_buffer()
+            && bytes.capacity() <= free_space
+        {
             self.held.hold(bytes.capacity());
             self.buffers.push(bytes);
         }
@@ -128,10 +133,18 @@ impl SpareBuffers {
     /// An idle connection that had `kept` bytes of buffers has `bytes` now. Returns false if it must free them.
     pub(super) fn may_keep(&mut self, kept: &mut usize, bytes: usize) -> bool {
         self.kept -= std::mem::take(kept);
-        if bytes > SMALL && self.kept + bytes <= (self.held.max() / 4).min(self.held.max() - self.held.held()) {
-            (*kept, self.kept) = (bytes, self.kept + bytes);
+        if bytes <= SMALL {
+            return true;
         }
-        bytes <= SMALL.max(*kept)
+
+        let kept_max = (self.held.max() / 4).min(self.held.max() - self.held.held());
+        if self.kept + bytes > kept_max {
+            return false;
+        }
+
+        *kept = bytes;
+        self.kept += bytes;
+        true
     }
 
     /// Frees the large buffers, and forgets those of the connections.

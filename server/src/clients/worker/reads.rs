@@ -54,30 +54,40 @@ impl View<'_> {
 
     pub(super) fn readable(&self, path: &str, wanted: i32) -> Result<NodeId, ErrorCode> {
         let id = self.tree.find(path).ok_or(ErrorCode::NoNode)?;
-        self.access.check(self.who, self.tree.acl(id), wanted).map(|()| id)
+        self.access.check(self.who, self.tree.acl(id), wanted)?;
+        Ok(id)
     }
 }
 
-/// Answers one request into `out`. Returns false, and has no effect, if the request exceeds one slice.
+/// The header fields of a reply, and the output to which it is appended.
+pub(super) struct ReplyTarget<'a> {
+    pub(super) xid: Xid,
+    pub(super) zxid: Zxid,
+    pub(super) out: &'a mut ByteQueue,
+    pub(super) spare_buffers: &'a mut SpareBuffers,
+}
+
+/// Answers one request. Returns false, and has no effect, if the request exceeds one slice.
 pub(super) fn answer(
-    (view, limits): (&View<'_>, SliceLimits),
+    view: &View<'_>,
+    limits: SliceLimits,
     watches: &mut Watches,
     slot: u32,
     request: Result<Request<'_>, ErrorCode>,
-    xid: Xid,
-    zxid: Zxid,
-    (out, spare_buffers): (&mut ByteQueue, &mut SpareBuffers),
+    reply: ReplyTarget<'_>,
 ) -> bool {
-    let mut made = Vec::new();
+    let ReplyTarget { xid, zxid, out, spare_buffers } = reply;
+    let mut scratch = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
             set_watches(view, watches, slot, &request, out);
             Ok(Response::Empty)
         }
-        Ok(Request::MultiRead(request)) => read_all(view, limits, &request, &mut made).map(Response::Multi),
-        Ok(request) => read(view, limits, watches, slot, request, &mut made),
+        Ok(Request::MultiRead(request)) => read_all(view, limits, &request, &mut scratch).map(Response::Multi),
+        Ok(request) => read(view, limits, watches, slot, request, &mut scratch),
         Err(error) => Err(error),
     };
+
     let bytes = match &response {
         Err(TOO_LONG) if request.is_ok() => return false,
         Ok(Response::Data(Some(data), _)) => data.len(),
@@ -105,7 +115,7 @@ fn read<'a>(
     watches: &mut Watches,
     slot: u32,
     request: Request<'a>,
-    made: &'a mut Vec<u8>,
+    scratch: &'a mut Vec<u8>,
 ) -> Result<Response<'a>, ErrorCode> {
     match request {
         Request::AddWatch(path, mode) => {
@@ -119,7 +129,7 @@ fn read<'a>(
         Request::CheckWatches(path, what) if watches.has(slot, path, what) => Ok(Response::Empty),
         Request::RemoveWatches(..) | Request::CheckWatches(..) => Err(ErrorCode::NoWatcher),
         _ => {
-            let response = execute_read(view, Some(limits), request, made);
+            let response = execute_read(view, Some(limits), request, scratch);
             if let Some((kind, path)) = watch_of(request, &response) {
                 watches.add(kind, path, slot);
             }
@@ -143,13 +153,13 @@ pub(super) fn watch_of<'a>(
     read.watch.then_some((kind, read.path))
 }
 
-/// Answers a request without regard to watches. `made` holds the parts of the reply that the tree does not
+/// Answers a request without regard to watches. `scratch` holds the parts of the reply that the tree does not
 /// store in encoded form. `limits` is `None` for a piggybacked read, which cannot be executed in slices.
 pub(super) fn execute_read<'a>(
     view: &View<'a>,
     limits: Option<SliceLimits>,
     request: Request<'a>,
-    made: &'a mut Vec<u8>,
+    scratch: &'a mut Vec<u8>,
 ) -> Result<Response<'a>, ErrorCode> {
     let tree = view.tree;
     match request {
@@ -166,32 +176,21 @@ pub(super) fn execute_read<'a>(
         }
         Request::GetAcl(path) => {
             let id = view.readable(path, perms::READ | perms::ADMIN)?;
-            let acl = match view.allows(id, perms::ADMIN) {
-                true => tree.acl(id),
-                false => {
-                    *made = acl::mask_hashes(tree.acl(id));
-                    AclList::from_encoded(made).expect("encoded here")
-                }
+            let acl = if view.allows(id, perms::ADMIN) {
+                tree.acl(id)
+            } else {
+                *scratch = acl::mask_hashes(tree.acl(id));
+                AclList::from_encoded(scratch).expect("encoded here")
             };
             Ok(Response::Acl(acl, tree.stat(id)))
         }
         Request::WhoAmI => {
-            *made = view.access.client_infos(view.who);
-            Ok(Response::WhoAmI(IdList::from_encoded(made).expect("encoded here")))
+            *scratch = view.access.client_infos(view.who);
+            Ok(Response::WhoAmI(IdList::from_encoded(scratch).expect("encoded here")))
         }
         Request::GetChildren(read) | Request::GetChildren2(read) => {
             let id = view.readable(read.path, perms::READ)?;
-            let is_short = |names: &StrList<'_>| limits.is_none_or(|limits| names.len() <= limits.children as usize);
-            let children = match tree.cached_children(id).filter(is_short) {
-                Some(names) => names,
-                None => {
-                    let count = match limits {
-                        Some(limits) => short_list(tree, id, limits, made),
-                        None => tree.children_within(id, PIGGYBACKED_BYTES_MAX, made),
-                    };
-                    StrList::from_encoded(count.ok_or(TOO_LONG)?, made)
-                }
-            };
+            let children = list_children(tree, id, limits, scratch)?;
             Ok(match request {
                 Request::GetChildren(_) => Response::Children(children),
                 _ => Response::ChildrenStat(children, tree.stat(id)),
@@ -201,22 +200,54 @@ pub(super) fn execute_read<'a>(
             let id = view.readable(path, perms::READ)?;
             Ok(Response::Number(i32::try_from(tree.descendant_count(id)).unwrap_or(i32::MAX)))
         }
-        Request::GetEphemerals(prefix) => {
-            let (prefix, mut count, mut work) = (ephemerals_prefix(prefix), 0, 0);
-            for path in view.ephemerals_after(NodeId::ROOT).map(|id| tree.path(id)) {
-                work += LOOKUP_COST + path.len();
-                if limits.is_some_and(|limits| work > limits.bytes) {
-                    return Err(TOO_LONG);
-                }
-                if path.starts_with(prefix) {
-                    put_string(made, &path);
-                    count += 1;
-                }
-            }
-            Ok(Response::Children(StrList::from_encoded(count, made)))
-        }
+        Request::GetEphemerals(prefix) => list_ephemerals(view, prefix, limits, scratch).map(Response::Children),
         request => unreachable!("{:?} is not answered from the tree", request.op()),
     }
+}
+
+/// The names of a node's children, from the tree's cache if possible.
+fn list_children<'a>(
+    tree: &'a Tree,
+    id: NodeId,
+    limits: Option<SliceLimits>,
+    scratch: &'a mut Vec<u8>,
+) -> Result<StrList<'a>, ErrorCode> {
+    if let Some(names) = tree.cached_children(id)
+        && limits.is_none_or(|limits| names.len() <= limits.children as usize)
+    {
+        return Ok(names);
+    }
+
+    let count = match limits {
+        Some(limits) => short_list(tree, id, limits, scratch),
+        None => tree.children_within(id, PIGGYBACKED_BYTES_MAX, scratch),
+    };
+    Ok(StrList::from_encoded(count.ok_or(TOO_LONG)?, scratch))
+}
+
+/// The paths of the session's ephemeral nodes that begin with `prefix`.
+fn list_ephemerals<'a>(
+    view: &View<'_>,
+    prefix: Option<&str>,
+    limits: Option<SliceLimits>,
+    scratch: &'a mut Vec<u8>,
+) -> Result<StrList<'a>, ErrorCode> {
+    let prefix = ephemerals_prefix(prefix);
+    let mut count = 0;
+    let mut work = 0;
+    for id in view.ephemerals_after(NodeId::ROOT) {
+        let path = view.tree.path(id);
+        work += LOOKUP_COST + path.len();
+        if limits.is_some_and(|limits| work > limits.bytes) {
+            return Err(TOO_LONG);
+        }
+
+        if path.starts_with(prefix) {
+            put_string(scratch, &path);
+            count += 1;
+        }
+    }
+    Ok(StrList::from_encoded(count, scratch))
 }
 
 /// The prefix of the paths that a getEphemerals request asks for.
@@ -242,14 +273,17 @@ fn read_all<'a>(
     names: &'a mut Vec<u8>,
 ) -> Result<Vec<MultiResult<'a>>, ErrorCode> {
     let tree = view.tree;
-    let (mut results, mut lists) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut lists = Vec::new();
     let mut work = LOOKUP_COST * request.iter().take(limits.bytes / LOOKUP_COST + 1).count();
+
     for op in request.iter() {
         if work + names.len() > limits.bytes {
             return Err(TOO_LONG);
         }
+
         let (ReadOp::GetData(path) | ReadOp::GetChildren(path)) = op;
-        results.push(match (op, view.readable(path, perms::READ)) {
+        let result = match (op, view.readable(path, perms::READ)) {
             (_, Err(error)) => MultiResult::Error(Some(error)),
             (ReadOp::GetData(_), Ok(id)) => {
                 let data = tree.data(id);
@@ -262,8 +296,10 @@ fn read_all<'a>(
                 lists.push((results.len(), count, start..names.len()));
                 MultiResult::Children(StrList::EMPTY)
             }
-        });
+        };
+        results.push(result);
     }
+
     // The results can refer to the names only after the last one was appended.
     let names: &[u8] = names;
     for (index, count, range) in lists {
@@ -295,6 +331,7 @@ fn set_watches(
     };
     let tree = view.tree;
     let stat = |path: &str| tree.find(path).map(|id| tree.stat(id));
+
     for path in request.data.iter() {
         match stat(path) {
             None => notify(EventType::NodeDeleted, path),
@@ -302,12 +339,14 @@ fn set_watches(
             Some(_) => watches.add(WatchKind::Data, path, slot),
         }
     }
+
     for path in request.exist.iter() {
         match stat(path) {
             Some(_) => notify(EventType::NodeCreated, path),
             None => watches.add(WatchKind::Data, path, slot),
         }
     }
+
     for path in request.child.iter() {
         match stat(path) {
             None => notify(EventType::NodeDeleted, path),
@@ -315,7 +354,12 @@ fn set_watches(
             Some(_) => watches.add(WatchKind::Child, path, slot),
         }
     }
+
     // Persistent and recursive watches are not told what they missed, as their design says.
-    request.persistent.iter().for_each(|path| watches.add_persistent(path, slot));
-    request.recursive.iter().for_each(|path| watches.add_recursive(path, slot));
+    for path in request.persistent.iter() {
+        watches.add_persistent(path, slot);
+    }
+    for path in request.recursive.iter() {
+        watches.add_recursive(path, slot);
+    }
 }

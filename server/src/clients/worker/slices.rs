@@ -8,7 +8,7 @@
 //!
 //! **Not here**: how a waiting write is detected ([`crate::machine`]).
 
-use super::{Port, Worker};
+use super::Port;
 use crate::coverage::Probe;
 
 /// The work of looking up a node, in bytes of a reply that take about as long to produce.
@@ -32,18 +32,43 @@ impl SliceLimits {
     pub const MIN: SliceLimits = SliceLimits { children: 1, bytes: 1 };
 }
 
-impl Worker {
-    /// Replaces [`SliceLimits::PRODUCTION`].
-    pub fn set_slice_limits(&mut self, limits: SliceLimits) {
-        self.slice = limits;
+/// The limits of a worker's reads, and the work that counts against them.
+pub(super) struct ReadSlice {
+    limits: SliceLimits,
+    /// The work since the worker last asked whether it should yield.
+    work: usize,
+}
+
+impl ReadSlice {
+    pub(super) fn new(limits: SliceLimits) -> ReadSlice {
+        ReadSlice { limits, work: 0 }
+    }
+
+    pub(super) fn limits(&self) -> SliceLimits {
+        self.limits
+    }
+
+    pub(super) fn set_limits(&mut self, limits: SliceLimits) {
+        self.limits = limits;
+    }
+
+    /// Accounts for the work of a read that was answered.
+    pub(super) fn charge(&mut self, work: usize) {
+        self.work += work;
+    }
+
+    /// Accounts for a read that did not fit into a slice.
+    pub(super) fn exhaust(&mut self) {
+        self.work += self.limits.bytes;
     }
 
     /// Returns true if the caller must release the tree's lock before it answers another read.
     pub(super) fn should_yield(&mut self, port: &impl Port) -> bool {
-        if self.read_work <= self.slice.bytes / QUANTA {
+        if self.work <= self.limits.bytes / QUANTA {
             return false;
         }
-        self.read_work = 0;
+
+        self.work = 0;
         Probe::ReaderYields.hit_if(port.should_yield())
     }
 }

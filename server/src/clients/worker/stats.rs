@@ -28,7 +28,7 @@ pub struct WorkerCounters {
     pub throttled: u64,
     /// Connections closed because they had too many unread events.
     pub slow_watchers: u64,
-    /// Connections closed because there was no room for another large request.
+    /// Connections closed because there was no capacity for another large request.
     pub large_requests_rejected: u64,
     /// Failed `auth` requests, and requests refused because enforced authentication was missing.
     pub auth_failures: u64,
@@ -89,7 +89,9 @@ impl WorkerStats {
         self.abandoned += other.abandoned;
         self.dropped += other.dropped;
         self.late_replies += other.late_replies;
-        self.notified.iter_mut().zip(&other.notified).for_each(|(mine, theirs)| *mine = mine.plus(theirs));
+        for (tally, other_tally) in self.notified.iter_mut().zip(&other.notified) {
+            *tally = tally.plus(other_tally);
+        }
     }
 
     /// How many clients were told of a change of this kind.
@@ -100,6 +102,15 @@ impl WorkerStats {
     pub(super) fn record_notified(&mut self, kind: EventType, clients: usize) {
         if clients > 0 {
             self.notified[kind as usize - 1].add(clients as u64);
+        }
+    }
+
+    /// Records the latency of a request.
+    pub(super) fn record_latency(&mut self, is_write: bool, us: u64) {
+        if is_write {
+            self.writes.record(us);
+        } else {
+            self.reads.record(us);
         }
     }
 
@@ -119,19 +130,17 @@ impl Worker {
     /// The counters over all connections.
     pub fn counters(&self) -> WorkerCounters {
         let latencies = |all: Tally| Latencies { count: all.count, sum_us: all.sum, min_us: all.min, max_us: all.max };
-        let [reads, writes] = [&self.stats.reads, &self.stats.writes].map(|spread| latencies(spread.all()));
+        let reads = latencies(self.stats.reads.all());
+        let writes = latencies(self.stats.writes.all());
         WorkerCounters { reads, writes, ..self.counters }
     }
 
     /// Resets the counters of requests (`srst`).
     pub fn reset_counters(&mut self) {
-        (self.counters.received, self.counters.sent) = (0, 0);
-        (self.stats.reads, self.stats.writes) = Default::default();
-    }
-
-    /// Records the latency of a request.
-    pub(super) fn record_latency(&mut self, is_write: bool, us: u64) {
-        if is_write { &mut self.stats.writes } else { &mut self.stats.reads }.record(us);
+        self.counters.received = 0;
+        self.counters.sent = 0;
+        self.stats.reads = Distribution::default();
+        self.stats.writes = Distribution::default();
     }
 }
 

@@ -1,11 +1,12 @@
 //! Lists that are made in steps. Here a step has two children.
 
 use super::*;
+use crate::clients::worker::long_lists::SizeLimits;
 
 /// `/p` has the children `a` to `e`, and the last zxid is 6.
 fn five_children() -> Rig {
     let mut rig = Rig::new();
-    rig.worker.slice.children = 2;
+    rig.worker.set_slice_limits(SliceLimits { children: 2, ..SliceLimits::PRODUCTION });
     ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter().for_each(|path| rig.elsewhere(create(path)));
     rig
 }
@@ -34,7 +35,7 @@ fn a_long_list_has_the_same_bytes_as_a_short_one() {
     for request in [Request::GetChildren(read), Request::GetChildren2(read)] {
         let [in_steps, at_once] = [2, 5].map(|step| {
             let mut rig = five_children();
-            rig.worker.slice.children = step;
+            rig.worker.set_slice_limits(SliceLimits { children: step, ..SliceLimits::PRODUCTION });
             let a = rig.connect();
             rig.ask(a, 1, get("/p"));
             rig.ask(a, 2, request);
@@ -96,7 +97,7 @@ fn events_behind_a_list_count_as_unread() {
 #[test]
 fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits = (30, 40);
+    rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
     let (a, b) = (rig.connect(), rig.connect());
     rig.hand_over();
     rig.worker.watches.add(WatchKind::Child, "/p", b);
@@ -112,7 +113,7 @@ fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
 #[test]
 fn a_refused_list_sends_no_event() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits = (30, 40);
+    rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
     let a = rig.connect();
     rig.ask(a, 1, children("/p"));
     rig.worker.run_long_work_slice(&rig.tree, Duration::ZERO);
@@ -139,7 +140,7 @@ fn few_children_with_very_long_names_are_listed_in_steps() {
 #[test]
 fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits.0 = 30;
+    rig.worker.long_lists.size_limits.oversized = 30;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     [a, b, c].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
     rig.settle();
@@ -159,7 +160,7 @@ fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone(
 fn a_list_that_is_not_oversized_passes_one_that_waits() {
     let mut rig = five_children();
     ["/q", "/q/a", "/q/b", "/q/c"].into_iter().for_each(|path| rig.elsewhere(create(path)));
-    rig.worker.long_lists.size_limits.0 = 40;
+    rig.worker.long_lists.size_limits.oversized = 40;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     [(a, "/p"), (b, "/p"), (c, "/q")].into_iter().for_each(|(slot, path)| _ = rig.ask(slot, 1, children(path)));
     rig.settle();
@@ -190,7 +191,7 @@ fn a_list_follows_the_output_that_is_still_unsent() {
 #[test]
 fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits.0 = 40;
+    rig.worker.long_lists.size_limits.oversized = 40;
     let (a, b) = (rig.connect(), rig.connect());
     [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
     (0..4).for_each(|_| rig.list_some());
