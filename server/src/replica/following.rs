@@ -12,7 +12,7 @@
 //!
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
-use super::PendingClient;
+use super::{PendingClient, WaitingSync};
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::ConnId;
 use corral_proto::keeper::Features;
@@ -28,32 +28,43 @@ use std::time::Duration;
 pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
 /// Who waits for a reply of the leader.
-pub(super) enum Asker<T> {
+pub(super) enum Requester<T> {
     /// A client of this member.
     Client(T),
     /// The observer on this link, if this member is an observer master.
     Observer(LinkId),
 }
 
-/// A client's `sync`, with its path and its charge.
-type PendingSync = (PendingClient, Option<Box<str>>, usize);
+/// The connection of a session's client, and the timeout that it has negotiated.
+#[derive(Clone, Copy)]
+pub(super) struct SessionClient {
+    pub(super) conn: ConnId,
+    pub(super) timeout_ms: i32,
+}
+
+/// A client's `sync` that the leader has not answered yet.
+struct PendingSync {
+    client: PendingClient,
+    path: Option<Box<str>>,
+    charge: usize,
+}
 
 pub(super) struct FollowerState {
     pub(super) link: LinkId,
     /// The sessions of the clients connected here, with their timeouts in ms.
-    pub(super) clients: BTreeMap<SessionId, (ConnId, i32)>,
+    pub(super) clients: BTreeMap<SessionId, SessionClient>,
     /// Requests that were forwarded to the leader, by session and in order.
     forwarded: BTreeMap<SessionId, VecDeque<Forwarded>>,
     /// The sum of the charges for these and for `syncs`.
     pub(super) forwarded_charge: usize,
     /// Clients that want to resume a session, and that wait until the leader confirms it. With the timeout in
     /// ms.
-    pub(super) renewals: BTreeMap<SessionId, VecDeque<Asker<(ConnId, i32)>>>,
+    pub(super) renewals: BTreeMap<SessionId, VecDeque<Requester<SessionClient>>>,
     /// Clients that wait for the leader's reply to their `sync`.
-    syncs: VecDeque<Asker<PendingSync>>,
+    syncs: VecDeque<Requester<PendingSync>>,
     /// Clients whose `sync` the leader has answered. They wait until everything up to the zxid is applied
     /// here.
-    pub(super) synced: VecDeque<(Zxid, PendingClient, Option<Box<str>>)>,
+    pub(super) synced: VecDeque<WaitingSync>,
     /// Sessions that were active since the last report to the leader, with their timeouts in ms.
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
     /// On an observer master: the link behind which each resumed session is. That is `link` for its own clients.
@@ -67,7 +78,7 @@ pub(super) struct FollowerState {
 /// A request that was forwarded to the leader and has not come back.
 pub(super) struct Forwarded {
     pub(super) number: Xid,
-    pub(super) asker: PendingClient,
+    pub(super) client: PendingClient,
     /// The reads that are answered before it.
     pub(super) reads: Option<ReadsWithWrite>,
     /// The memory that it takes here, on the link and at the leader, in bytes.
@@ -92,22 +103,28 @@ impl FollowerState {
     }
 
     /// Copies of a `ping` to the leader that report the sessions which were active since the last report.
-    pub(super) fn with_active_sessions(&mut self, ping: &Message) -> impl Iterator<Item = Message> + use<> {
-        let touched = std::mem::take(&mut self.touched_sessions).into_iter();
-        let data: Vec<u8> =
-            touched.flat_map(|(session, timeout_ms)| ActiveSession { session, timeout_ms }.to_vec()).collect();
-        let parts = data.chunks(ACTIVE_SESSIONS_BYTES_MAX).chain(data.is_empty().then_some(&[][..]));
-        let pings: Vec<_> = parts
-            .map(|part| Message { auth: ping.auth.clone(), ..Message::with(ping.kind, ping.zxid, part.to_vec()) })
-            .collect();
-        pings.into_iter()
+    pub(super) fn with_active_sessions(&mut self, ping: &Message) -> Vec<Message> {
+        let mut data = Vec::new();
+        for (session, timeout_ms) in std::mem::take(&mut self.touched_sessions) {
+            ActiveSession { session, timeout_ms }.encode(&mut data);
+        }
+
+        let ping_with =
+            |part: &[u8]| Message { auth: ping.auth.clone(), ..Message::with(ping.kind, ping.zxid, part.to_vec()) };
+        if data.is_empty() {
+            return vec![ping_with(&[])];
+        }
+        data.chunks(ACTIVE_SESSIONS_BYTES_MAX).map(ping_with).collect()
     }
 
     /// Returns true if a request of this connection waits for the leader, or a `sync` for the tree.
     pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
         self.forwarded.contains_key(&session)
-            || self.syncs.iter().any(|sync| matches!(sync, Asker::Client((asker, ..)) if asker.conn == conn))
-            || self.synced.iter().any(|(_, asker, _)| asker.conn == conn)
+            || self
+                .syncs
+                .iter()
+                .any(|requester| matches!(requester, Requester::Client(sync) if sync.client.conn == conn))
+            || self.synced.iter().any(|sync| sync.client.conn == conn)
     }
 
     /// Records a request of `session` that is sent to the leader.
@@ -117,24 +134,24 @@ impl FollowerState {
     }
 
     /// Records a `sync` that is sent to the leader.
-    pub(super) fn forward_sync(&mut self, asker: PendingClient, path: Option<Box<str>>, charge: usize) {
+    pub(super) fn forward_sync(&mut self, client: PendingClient, path: Option<Box<str>>, charge: usize) {
         self.forwarded_charge += charge;
-        self.syncs.push_back(Asker::Client((asker, path, charge)));
+        self.syncs.push_back(Requester::Client(PendingSync { client, path, charge }));
     }
 
     /// Records the `sync` of an observer that is sent to the leader.
     pub(super) fn forward_observers_sync(&mut self, link: LinkId) {
-        self.syncs.push_back(Asker::Observer(link));
+        self.syncs.push_back(Requester::Observer(link));
     }
 
     /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link of the observer
     /// that has asked, if it was one.
     pub(super) fn sync_answered(&mut self, committed: Zxid) -> Option<LinkId> {
         match self.syncs.pop_front()? {
-            Asker::Observer(link) => Some(link),
-            Asker::Client((asker, path, charge)) => {
+            Requester::Observer(link) => Some(link),
+            Requester::Client(PendingSync { client, path, charge }) => {
                 self.forwarded_charge -= charge;
-                self.synced.push_back((committed, asker, path));
+                self.synced.push_back(WaitingSync { zxid: committed, client, path });
                 None
             }
         }
@@ -154,13 +171,14 @@ impl FollowerState {
         header: &TxnHeader,
     ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
         let waiting = self.forwarded.get_mut(&header.session)?;
-        let asker = waiting.pop_front_if(|request| request.number == header.cxid);
+        let request = waiting.pop_front_if(|request| request.number == header.cxid);
         if waiting.is_empty() {
             self.forwarded.remove(&header.session);
         }
-        let Forwarded { asker, reads, charge, .. } = asker?;
+
+        let Forwarded { client, reads, charge, .. } = request?;
         self.forwarded_charge -= charge;
-        Some((asker, reads))
+        Some((client, reads))
     }
 }
 

@@ -9,7 +9,6 @@
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 
 use super::{Replica, Role};
-use crate::clients::delivery::Item;
 use crate::requests::keeper::{READ_FEATURES, WRITE_FEATURES};
 use corral_proto::keeper::Features;
 use corral_zab::message::{Extension, Message};
@@ -22,8 +21,11 @@ pub(super) fn leaders_features(new_leader: &Message) -> Features {
 impl Replica {
     /// The write extensions that work in the current role.
     fn write_features(&self) -> Features {
+        if self.is_read_only() {
+            return Features::NONE;
+        }
+
         match &self.role {
-            _ if self.is_read_only() => Features::NONE,
             Role::Leading(_) => WRITE_FEATURES,
             Role::Following(following) => following.leaders_features.intersection(WRITE_FEATURES),
             Role::Idle => Features::NONE,
@@ -32,17 +34,17 @@ impl Replica {
 
     /// Adds this member's write extensions to the `NEWLEADER` that it sends.
     pub(super) fn with_features(&self, new_leader: Message) -> Message {
-        match self.options.rules.keeper_extensions {
-            true => new_leader.with_extension(Extension::KeeperFeatures, self.write_features().0),
-            false => new_leader,
+        if !self.options.rules.keeper_extensions {
+            return new_leader;
         }
+        new_leader.with_extension(Extension::KeeperFeatures, self.write_features().0)
     }
 
     /// Tells the workers which flags to offer in the current role.
     pub(super) fn publish_features(&mut self) {
         if self.options.rules.keeper_extensions {
             let features = READ_FEATURES.union(self.write_features());
-            self.outbox.iter_mut().for_each(|outbox| outbox.items.push(Item::Features(features)));
+            self.outbox.publish_features(features);
         }
     }
 }

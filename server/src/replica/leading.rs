@@ -3,7 +3,7 @@
 //! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::clients`]).
 
 use super::local_sessions::ClosedSessions;
-use super::{PendingClient, ReplicaOptions, millis};
+use super::{ReplicaOptions, WaitingSync, millis};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
 use crate::requests::session::{ConnId, Sessions};
@@ -14,6 +14,13 @@ use corral_zab::message::Message;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// The reply to a learner's revalidation, which waits until everything up to `zxid` is proposed.
+pub(super) struct WaitingRenewal {
+    pub(super) zxid: Zxid,
+    pub(super) link: LinkId,
+    pub(super) reply: Message,
+}
+
 pub(super) struct LeaderState {
     pub(super) sessions: Sessions,
     /// Only with local sessions.
@@ -23,11 +30,11 @@ pub(super) struct LeaderState {
     /// The size in bytes of the newest, the smallest and the largest proposal.
     pub(super) proposal_bytes: Option<[usize; 3]>,
     /// `sync` requests of this leader's own clients. Each waits until everything up to the zxid is applied.
-    pub(super) syncs: VecDeque<(Zxid, PendingClient, Option<Box<str>>)>,
+    pub(super) syncs: VecDeque<WaitingSync>,
     /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If it
     /// overtook an earlier request of the session, Apache's learners would take that for a request of the new connection.
-    pub(super) renewals: VecDeque<(Zxid, LinkId, Message)>,
-    /// Connections whose handshake waits until the zxid is applied ([`super::handshakes`]).
+    pub(super) renewals: VecDeque<WaitingRenewal>,
+    /// Connections whose handshake waits until the zxid is applied ([`super::sessions`]).
     pub(super) handshakes: Vec<(Zxid, ConnId)>,
     /// It has refused clients, so their sessions get their full timeout again before any expires.
     pub(super) was_stale: bool,

@@ -9,18 +9,17 @@
 //!
 //! **Not here**: what happens to a request afterwards ([`super::clients`]).
 
-use super::{Now, PendingClient, Replica, Role, TxnOrigin, millis};
-use crate::clients::delivery::Item;
+use super::following::SessionClient;
+use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, millis};
 use crate::options::LocalSessions;
 use crate::requests::session::{ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::keeper::{Batch, Write};
-use corral_proto::peer::learner::ForwardedRequest;
 use corral_proto::request::{CreateRequest, Lifetime};
 use corral_proto::response::Response;
-use corral_proto::{CreateMode, MultiOp, OpCode, Request, SessionId, Xid};
+use corral_proto::{CreateMode, MultiOp, OpCode, Request, SessionId};
 use corral_zab::PeerOptions;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -73,9 +72,13 @@ fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
         }
         _ => false,
     };
-    match op {
-        OpCode::Multi => Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write)),
-        _ => matches!(Request::decode(op, body), Ok(Request::Create(it) | Request::Create2(it)) if is_ephemeral(it)),
+
+    if op == OpCode::Multi {
+        return Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write));
+    }
+    match Request::decode(op, body) {
+        Ok(Request::Create(create) | Request::Create2(create)) => is_ephemeral(create),
+        _ => false,
     }
 }
 
@@ -83,7 +86,7 @@ impl Replica {
     /// Opens a local session.
     pub(super) fn open_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
         self.local_sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now);
-        self.enqueue(conn, Item::Session { conn, opened: Some((session, timeout_ms)) });
+        self.outbox.accept_session(conn, session, timeout_ms);
     }
 
     /// Does what a request needs if its session is local. Returns `None` if nothing is left to do.
@@ -100,6 +103,7 @@ impl Replica {
             return None;
         }
         self.local_sessions.touch(session, now.uptime);
+
         if op == OpCode::CloseSession {
             // The reply must not overtake those to earlier requests. Then it takes their way.
             if self.has_unanswered(conn, session) {
@@ -109,39 +113,41 @@ impl Replica {
             self.answer_locally(tree, request, 0);
             return None;
         }
-        match (creates_ephemeral(op, body), self.options.local_sessions) {
-            (false, _) => Some(Scope::Local),
-            (true, LocalSessions::WithUpgrade) => {
-                self.upgrade(tree, log, now, (conn, session), timeout.as_millis() as i32);
-                Some(Scope::Global)
-            }
-            (true, _) => Some(Scope::Refused),
+
+        if !creates_ephemeral(op, body) {
+            return Some(Scope::Local);
         }
+        if self.options.local_sessions != LocalSessions::WithUpgrade {
+            return Some(Scope::Refused);
+        }
+
+        self.upgrade(tree, log, now, conn, session, timeout.as_millis() as i32);
+        Some(Scope::Global)
     }
 
     fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
-        let is_logged = self
-            .proposals
-            .iter()
-            .any(|proposal| matches!(proposal.from, TxnOrigin::Client(asker) if asker.conn == conn));
-        is_logged
-            || match &self.role {
-                Role::Leading(leading) => leading.syncs.iter().any(|(_, asker, _)| asker.conn == conn),
-                Role::Following(following) => following.has_unanswered(conn, session),
-                Role::Idle => false,
-            }
+        if self.proposals.has_request_of(conn) {
+            return true;
+        }
+
+        match &self.role {
+            Role::Leading(leading) => leading.syncs.iter().any(|sync| sync.client.conn == conn),
+            Role::Following(following) => following.has_unanswered(conn, session),
+            Role::Idle => false,
+        }
     }
 
     /// Replies to a request without a transaction. A `closeSession` ends the session.
     pub(super) fn answer_locally(&mut self, tree: &Tree, request: &WriteRequest<'_>, error: i32) {
-        let ends = request.op == OpCode::CloseSession;
-        if ends {
+        let closes_session = request.op == OpCode::CloseSession;
+        if closes_session {
             self.local_sessions.close(request.session);
         }
-        ReadsWithWrite::of(request, &mut self.room_for_reads)
-            .into_iter()
-            .for_each(|reads| self.answer_reads(tree, reads));
-        self.answer(PendingClient::of(request), tree.last_applied(), error, &Response::Empty, ends);
+
+        if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
+        }
+        self.outbox.reply(PendingClient::of(request), tree.last_applied(), error, &Response::Empty, closes_session);
     }
 
     /// Makes a local session global. The transaction is ordered right before the client's request, and has no reply.
@@ -150,17 +156,18 @@ impl Replica {
         tree: &Tree,
         log: &mut GroupCommit,
         now: Now,
-        (conn, session): (ConnId, SessionId),
+        conn: ConnId,
+        session: SessionId,
         timeout_ms: i32,
     ) {
         self.local_sessions.close(session);
-        match &mut self.role {
-            Role::Following(following) => {
-                following.clients.insert(session, (conn, timeout_ms));
-                let (op, body) = (OpCode::CreateSession.code(), &timeout_ms.to_be_bytes());
-                self.forward(ForwardedRequest { session, xid: Xid(0), op, body }, None);
-            }
-            _ => self.create_session(tree, log, now, (session, timeout_ms), (Owner::Client(conn), TxnOrigin::Nobody)),
+
+        if let Role::Following(following) = &mut self.role {
+            following.clients.insert(session, SessionClient { conn, timeout_ms });
+            self.forward_create_session(session, timeout_ms);
+        } else {
+            let source = TxnSource::of_session(session, TxnOrigin::Nobody);
+            self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
         }
     }
 
@@ -178,7 +185,7 @@ impl Replica {
         let expired = self.local_sessions.expired(now, limit);
         for session in &expired {
             if let Some(Owner::Client(conn)) = self.local_sessions.close(*session) {
-                self.enqueue(conn, Item::Close { conn });
+                self.outbox.close(conn);
             }
         }
         expired

@@ -5,7 +5,9 @@
 //! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader (`leading`) or as a
 //! learner (`following`). A standalone server always leads, and its writes take the same path. Without a quorum, a member can serve
 //! reads (`read_only`). `verification` checks that the tree is what the member claims. `stats` has what operators ask for.
-//! `keeper` negotiates the extensions of ClickHouse Keeper.
+//! `keeper` negotiates the extensions of ClickHouse Keeper. `clients` orders or forwards requests, and `sessions`
+//! opens, resumes and expires sessions. Transactions wait in `proposals` until they are applied, and replies wait in
+//! `outbox` until they are delivered.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -28,58 +30,55 @@
 
 mod clients;
 mod following;
-mod handshakes;
 mod keeper;
 mod leading;
 mod local_sessions;
 mod observer_master;
+mod outbox;
+mod proposals;
 mod protocol;
 mod read_only;
 mod reconfig;
+mod sessions;
 mod stats;
 mod txn_ages;
 mod verification;
 
 pub use crate::options::LocalSessions;
 pub use reconfig::with_logged_change;
-pub use stats::ReplicaCounters;
+pub use stats::{ElectionCounters, ReplicaCounters};
 pub use txn_ages::TxnTimes;
 
-use crate::clients::delivery::{Delivery, Item};
-use crate::clients::worker::{View, answer_piggybacked};
+use crate::clients::delivery::Delivery;
 use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
 use crate::requests::session::{ConnId, SessionIds, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
-use crate::requests::{ReadsWithWrite, WriteRequest, prefetch};
-use bytes::{Bytes, BytesMut};
+use crate::requests::{ReadsWithWrite, WriteRequest};
+use bytes::BytesMut;
 use corral_engine::Tree;
-use corral_engine::histogram::Histogram;
-use corral_engine::tree::Change;
+use corral_engine::tree::{Applied, Change};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
-use corral_net::put_frame;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Message, Record};
 use corral_zab::roster::Credentials;
 use corral_zab::{Action, LinkId, Membership, Peer, PeerOptions};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
+use outbox::Outbox;
+use proposals::{Proposal, Proposals};
 use read_only::ReadOnly;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use txn_ages::TxnAges;
 
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
 const WRITE_OVERHEAD: usize = 256;
-
-/// A lone transaction below this size has too few lookups for their cache misses to overlap, so it is not prefetched.
-const LONE_PREFETCH_BYTES_MIN: usize = 512;
 
 /// The time of a step. The caller reads both clocks once per step.
 #[derive(Clone, Copy, Debug)]
@@ -149,17 +148,13 @@ pub struct Replica {
     waits_for_log: bool,
     read_only: ReadOnly,
     local_sessions: Sessions,
-    proposals: VecDeque<Proposal>,
-    /// The sum of their charges.
-    proposal_bytes: usize,
+    proposals: Proposals,
     /// For [`ReadsWithWrite::of`].
-    room_for_reads: BytesMut,
-    /// How many proposals at the front of `proposals` have their record.
-    sliced_proposals: usize,
+    reads_buffer: BytesMut,
     session_ids: SessionIds,
     request_numbers: RequestNumbers,
     throttle: Option<Throttle>,
-    outbox: Vec<Delivery>,
+    outbox: Outbox,
     /// The actions that the caller must carry out.
     actions: Vec<Action>,
     has_unstored_membership: bool,
@@ -170,29 +165,23 @@ pub struct Replica {
     ages: TxnAges,
 }
 
-/// The elections in which a member took part.
-#[derive(Clone, Debug, Default)]
-pub struct ElectionCounters {
-    /// How many there were.
-    pub count: u64,
-    /// How long they took, in ns.
-    pub times: Histogram,
-    /// When the current one began.
-    since: Option<Duration>,
-    /// When this member was elected. `None` unless it leads.
-    pub leads_since: Option<Duration>,
+/// The request from which a transaction results.
+struct TxnSource {
+    session: SessionId,
+    cxid: Xid,
+    from: TxnOrigin,
+    /// The reads that are answered right before the transaction is applied.
+    reads: Option<ReadsWithWrite>,
 }
 
-/// A transaction that is logged but not applied.
-struct Proposal {
-    zxid: Zxid,
-    from: TxnOrigin,
-    /// Its record, a slice of the log's memory. Empty until it is cut.
-    record: Bytes,
-    /// Reads that are answered right before it is applied.
-    reads: Option<ReadsWithWrite>,
-    /// The memory that is held until it is applied, in bytes.
-    charge: usize,
+impl TxnSource {
+    /// A transaction that a leader creates by itself, for no session.
+    const LEADER: TxnSource = TxnSource::of_session(SessionId::NONE, TxnOrigin::Nobody);
+
+    /// A transaction that has no request number, such as the creation or the expiry of a session.
+    const fn of_session(session: SessionId, from: TxnOrigin) -> TxnSource {
+        TxnSource { session, cxid: Xid(0), from, reads: None }
+    }
 }
 
 /// Where a transaction came from, as far as this member must know.
@@ -219,6 +208,13 @@ impl PendingClient {
     }
 }
 
+/// A `sync` that is answered when everything up to `zxid` is applied.
+struct WaitingSync {
+    zxid: Zxid,
+    client: PendingClient,
+    path: Option<Box<str>>,
+}
+
 impl Replica {
     /// Creates a member. `tree` must have everything in its log, and `history` has the newest transactions of
     /// the log. A standalone server leads at once. Sessions that were open before a restart get their full
@@ -235,6 +231,7 @@ impl Replica {
         if options.early_commit {
             peer.enable_early_commit();
         }
+
         let mut replica = Replica {
             peer,
             peer_actions,
@@ -246,14 +243,12 @@ impl Replica {
             waits_for_log: false,
             read_only: ReadOnly::Off,
             local_sessions: Sessions::new(options.peer.tick),
-            proposals: VecDeque::new(),
-            proposal_bytes: 0,
-            room_for_reads: BytesMut::new(),
-            sliced_proposals: 0,
+            proposals: Proposals::default(),
+            reads_buffer: BytesMut::new(),
             session_ids: SessionIds::new(options.first_session),
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             throttle: options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now)),
-            outbox: (0..options.cores).map(|_| Delivery::default()).collect(),
+            outbox: Outbox::new(options.cores),
             actions: Vec::new(),
             has_unstored_membership: false,
             proposed: 0,
@@ -262,6 +257,7 @@ impl Replica {
             ages: TxnAges::default(),
             options,
         };
+
         if replica.options.peer.is_standalone {
             replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, now)));
             replica.serve(tree, now);
@@ -278,17 +274,16 @@ impl Replica {
     /// to the disk.
     pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
         for RecordSlice { zxid, bytes, held } in records {
-            let proposal = &mut self.proposals[self.sliced_proposals];
-            assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
+            self.proposals.attach_record(zxid, bytes.clone());
             if let Role::Leading(leading) = &mut self.role {
                 leading.record_proposal(bytes.len());
                 self.proposed += 1;
             }
+
             // These actions only send the proposal.
-            self.peer.logged(zxid, Record { bytes: bytes.clone(), held }, &mut self.actions);
-            proposal.record = bytes;
-            self.sliced_proposals += 1;
+            self.peer.logged(zxid, Record { bytes, held }, &mut self.actions);
         }
+
         self.answer_renewals();
     }
 
@@ -322,18 +317,24 @@ impl Replica {
         now: Duration,
         mut changes: Option<&mut Vec<Change>>,
     ) {
-        let (mut applied, mut prefetched) = (0, 0);
+        let mut applied_bytes = 0;
+        let mut prefetched = 0;
         for _ in 0..count {
-            if !self.has_committed() || applied >= bytes {
+            if !self.has_committed() || applied_bytes >= bytes {
                 break;
             }
-            self.prefetch(tree, &mut prefetched);
-            applied += self.proposals[0].record.len();
+
+            if prefetched == 0 {
+                prefetched = self.proposals.prefetch(tree);
+            }
+            prefetched -= 1;
+
             // A `sync` is answered in order: after the writes before it, and before those after it.
             self.answer_syncs(tree);
-            self.apply_one(tree, now, changes.as_deref_mut());
+            applied_bytes += self.apply_one(tree, now, changes.as_deref_mut());
             self.compare(tree, now);
         }
+
         self.answer_syncs(tree);
         self.resume_handshakes(tree);
     }
@@ -347,6 +348,7 @@ impl Replica {
         if !self.peer.serves() {
             return;
         }
+
         tree.set_fuzzy(false);
         tree.set_tentative(false);
         if !self.options.rules.digests {
@@ -358,11 +360,13 @@ impl Replica {
         }
         self.publish_members(tree);
         self.check_position(tree);
+
         match &mut self.role {
             Role::Leading(leading) => leading.serve(tree, now),
             Role::Following(_) => {}
             _ => panic!("only a leader or a learner serves"),
         }
+
         self.serving = true;
         self.publish_features();
         self.record_service(now);
@@ -374,8 +378,10 @@ impl Replica {
         if self.serving || self.is_read_only() || !self.follows() {
             return None;
         }
-        let front = self.proposals.front()?;
-        Some(self.peer.catch_up_limit()).filter(|limit| front.zxid <= *limit)
+
+        let oldest = self.proposals.front()?;
+        let limit = self.peer.catch_up_limit();
+        (oldest.zxid <= limit).then_some(limit)
     }
 
     /// Returns true if this member is connected to its leader.
@@ -387,129 +393,106 @@ impl Replica {
     /// not established, these transactions may be undone later, like those that a restart finds in the log.
     pub fn catch_up(&mut self, tree: &mut Tree, upto: Zxid, now: Duration) {
         assert!(!self.serving, "no clients are served, because they would miss changes");
+
         let mut prefetched = 0;
         while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
             tree.set_tentative(true);
-            self.prefetch(tree, &mut prefetched);
+            if prefetched == 0 {
+                prefetched = self.proposals.prefetch(tree);
+            }
+            prefetched -= 1;
             self.apply_one(tree, now, None);
         }
     }
 
-    /// Counts one transaction off those that are `prefetched`. If there is none, prefetches the nodes of the next few.
-    fn prefetch(&self, tree: &Tree, prefetched: &mut usize) {
-        *prefetched = match *prefetched {
-            0 if self.proposals.len() == 1 && self.proposals[0].record.len() < LONE_PREFETCH_BYTES_MIN => 0,
-            0 => {
-                let covered = tree.prefetch_txns(self.proposals.iter().map(|proposal| &proposal.record[..]));
-                let reads = self.proposals.iter().take(covered).filter_map(|proposal| proposal.reads.as_ref());
-                prefetch::piggybacked(tree, reads.map(|reads| &reads.frames[..]));
-                covered - 1
-            }
-            left => left - 1,
-        };
-    }
-
-    fn apply_one(&mut self, tree: &mut Tree, now: Duration, changes: Option<&mut Vec<Change>>) {
-        let proposal = self.proposals.pop_front().expect("the caller has checked that there is one");
+    /// Applies the oldest proposal and creates its replies. Returns the size of its record.
+    fn apply_one(&mut self, tree: &mut Tree, now: Duration, changes: Option<&mut Vec<Change>>) -> usize {
+        let Proposal { zxid, from, record, mut reads, .. } =
+            self.proposals.pop().expect("the caller has checked that there is one");
         // On a leader, a quorum of others may be faster than the leader's own disk. A learner reports a
         // transaction as committed only when it is durable.
         let leads = matches!(self.role, Role::Leading(_));
-        assert!(
-            self.sliced_proposals > 0 && (leads || proposal.zxid <= self.durable_upto()),
-            "committed transactions are in the log"
-        );
-        self.sliced_proposals -= 1;
-        self.proposal_bytes -= proposal.charge;
-        let entry = TxnEntry::decode(&proposal.record).expect("it was checked when received, or encoded here");
-        assert!(entry.header.zxid == proposal.zxid, "the record has the zxid of its proposal");
-        self.ages.others += u64::from(!matches!(proposal.from, TxnOrigin::Client(_)));
-        let mut reads = proposal.reads;
-        if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem) {
-            reads.take().into_iter().for_each(|reads| self.answer_reads(tree, reads));
+        assert!(leads || zxid <= self.durable_upto(), "committed transactions are in the log");
+
+        let entry = TxnEntry::decode(&record).expect("it was checked when received, or encoded here");
+        assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
+        if matches!(from, TxnOrigin::Nobody) {
+            self.ages.count_other();
         }
-        if let (Txn::CloseSession { .. }, Some(user)) = (&entry.txn, &self.options.access.audited_by) {
+
+        if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
+            && let Some(reads) = reads.take()
+        {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
+        }
+        if matches!(entry.txn, Txn::CloseSession { .. })
+            && let Some(user) = &self.options.access.audited_by
+        {
             log_ephemerals(user, entry.header.session, &tree.ephemerals(entry.header.session));
         }
+
         let is_own = leads && self.serving;
         let applied = if is_own { tree.apply_own(&entry, changes) } else { tree.apply(&entry, changes) };
         assert!(
             !is_own || entry.digest.is_none_or(|digest| digest == tree.digest()),
-            "after {} the tree has the digest that the leader predicted",
-            proposal.zxid
+            "after {zxid} the tree has the digest that the leader predicted"
         );
         self.applied_digest = tree.digest();
-        reads.into_iter().for_each(|reads| self.answer_reads(tree, reads));
-        let session = entry.header.session;
-        match entry.txn {
-            Txn::CreateSession { timeout_ms } => {
-                self.session_opened(session, timeout_ms, proposal.from, now);
-                if let TxnOrigin::Client(PendingClient { conn, .. }) = proposal.from {
-                    self.enqueue(conn, Item::Session { conn, opened: Some((session, timeout_ms)) });
-                }
-            }
-            txn => {
-                let owner = match txn {
-                    Txn::CloseSession { .. } => self.session_closed(session, now),
-                    _ => None,
-                };
-                match (proposal.from, txn) {
-                    (TxnOrigin::Client(asker), _) if asker.is_refused => {
-                        self.answer(
-                            asker,
-                            proposal.zxid,
-                            ErrorCode::EphemeralOnLocalSession.code(),
-                            &Response::Empty,
-                            false,
-                        );
-                    }
-                    (TxnOrigin::Client(PendingClient { conn, .. }), Txn::Error(code)) if ends_connection(code) => {
-                        self.enqueue(conn, Item::Close { conn });
-                    }
-                    (TxnOrigin::Client(asker), txn) => {
-                        let (error, body) = build_reply(&txn, &applied);
-                        let last = matches!(txn, Txn::CloseSession { .. });
-                        self.answer(asker, proposal.zxid, error, &body, last);
-                    }
-                    (_, _) => {
-                        if let Some(conn) = owner {
-                            self.enqueue(conn, Item::Close { conn });
-                        }
-                    }
-                }
-            }
+
+        // Only the mutation leaves reads unanswered until now.
+        if let Some(reads) = reads {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
         }
+        self.complete_request(&entry, &applied, from, now);
+
         if let Role::Leading(leading) = &mut self.role {
-            leading.sequencer.applied(proposal.zxid);
+            leading.sequencer.applied(zxid);
         }
-        self.step(now, |peer, out| peer.applied(now, proposal.zxid, out));
+        self.step(now, |peer, out| peer.applied(now, zxid, out));
+        record.len()
     }
 
-    /// Answers the reads that a connection sent right before a write. The tree is in the state before this
-    /// write.
-    fn answer_reads(&mut self, tree: &Tree, ReadsWithWrite { conn, session, identities: who, frames }: ReadsWithWrite) {
-        let view = View { tree, access: &self.options.access, who: &who, session };
-        answer_piggybacked(&view, conn, &frames, &mut self.outbox[usize::from(conn.core)]);
-    }
+    /// Updates the sessions after a transaction was applied, and replies to the local client that requested it.
+    fn complete_request(&mut self, entry: &TxnEntry<'_>, applied: &Applied, from: TxnOrigin, now: Duration) {
+        let session = entry.header.session;
+        let zxid = entry.header.zxid;
+        if let Txn::CreateSession { timeout_ms } = entry.txn {
+            self.session_opened(session, timeout_ms, from, now);
+            if let TxnOrigin::Client(client) = from {
+                self.outbox.accept_session(client.conn, session, timeout_ms);
+            }
+            return;
+        }
 
-    fn answer(&mut self, asker: PendingClient, zxid: Zxid, error: i32, body: &Response<'_>, last: bool) {
-        let outbox = &mut self.outbox[usize::from(asker.conn.core)];
-        let start = outbox.bytes.len();
-        put_frame(&mut outbox.bytes, |out| {
-            ReplyHeader { xid: asker.xid, zxid, error }.encode(out);
-            body.encode(out);
-        });
-        let PendingClient { conn, xid, op, .. } = asker;
-        outbox.items.push(Item::Reply { conn, xid, op, zxid, frame: start..outbox.bytes.len(), last });
+        let closes_session = matches!(entry.txn, Txn::CloseSession { .. });
+        let former_owner = if closes_session { self.session_closed(session, now) } else { None };
+        let TxnOrigin::Client(client) = from else {
+            if let Some(conn) = former_owner {
+                self.outbox.close(conn);
+            }
+            return;
+        };
+
+        if client.is_refused {
+            let error = ErrorCode::EphemeralOnLocalSession.code();
+            self.outbox.reply(client, zxid, error, &Response::Empty, false);
+        } else if matches!(entry.txn, Txn::Error(code) if ends_connection(code)) {
+            self.outbox.close(client.conn);
+        } else {
+            let (error, body) = build_reply(&entry.txn, applied);
+            self.outbox.reply(client, zxid, error, &body, closes_session);
+        }
     }
 
     /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are answered right
     /// before it is applied.
     fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
-        let (zxid, charge) = (log.last(), charge(log.last_held(), reads.as_ref()));
-        self.proposal_bytes += charge;
+        let zxid = log.last();
         self.counters.logged += 1;
         self.ages.logged(zxid, created_ms);
-        self.proposals.push_back(Proposal { zxid, from, record: Bytes::new(), reads, charge });
+
+        let charge = charge(log.last_held(), reads.as_ref());
+        self.proposals.push(zxid, from, reads, charge);
     }
 
     /// The bytes that are charged for writes in flight: on a leader those that are not applied yet, on a learner those that it has
@@ -517,7 +500,7 @@ impl Replica {
     pub fn in_flight_bytes(&self) -> usize {
         match &self.role {
             Role::Following(following) => following.forwarded_charge,
-            _ => self.proposal_bytes,
+            _ => self.proposals.total_charge(),
         }
     }
 
@@ -545,17 +528,17 @@ impl Replica {
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
     /// the time at which they were in the tree.
     pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<[Change]>>, applied: Duration) -> Delivery {
-        Delivery { changes: changes.cloned(), applied, ..self.outbox[core].take() }
+        Delivery { changes: changes.cloned(), applied, ..self.outbox.take(core) }
     }
 
     /// Returns true if there is a delivery for any worker.
     pub fn has_deliveries(&self) -> bool {
-        (0..self.outbox.len()).any(|core| self.has_delivery(core))
+        !self.outbox.is_empty()
     }
 
     /// Returns true if there is a delivery for worker `core`.
     pub fn has_delivery(&self, core: usize) -> bool {
-        !self.outbox[core].items.is_empty()
+        !self.outbox.items(core).is_empty()
     }
 
     /// The state machine of the protocol.
@@ -570,15 +553,11 @@ impl Replica {
 
     /// When this member must stop serving unless its lease is renewed ([`Peer::lease_end`]).
     pub fn lease_end(&self) -> Option<Duration> {
-        self.peer.lease_end().filter(|_| self.serving)
+        if self.serving { self.peer.lease_end() } else { None }
     }
 
     fn tick_time(&self) -> Duration {
         self.options.peer.tick
-    }
-
-    fn enqueue(&mut self, conn: ConnId, item: Item) {
-        self.outbox[usize::from(conn.core)].items.push(item);
     }
 }
 

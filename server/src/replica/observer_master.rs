@@ -9,9 +9,8 @@
 //!
 //! **Not here**: relaying transactions ([`corral_zab`]).
 
-use super::following::Asker;
+use super::following::Requester;
 use super::{Replica, Role};
-use crate::clients::delivery::Item;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::request::PathVersion;
@@ -22,49 +21,60 @@ use std::time::Duration;
 
 impl Replica {
     /// Handles an observer's packet about sessions or requests.
-    pub(super) fn on_observer_request(&mut self, now: Duration, link: LinkId, mut message: Message) {
+    pub(super) fn on_observer_request(&mut self, now: Duration, link: LinkId, message: Message) {
         let Role::Following(following) = &mut self.role else { return };
-        let mut moved_from = None;
         match message.kind {
             PacketKind::Ping => {
                 let active = ActiveSession::list(message.bytes()).map(|active| (active.session, active.timeout_ms));
-                return following.touched_sessions.extend(active);
+                following.touched_sessions.extend(active);
             }
             PacketKind::Revalidate => {
                 let Ok(ActiveSession { session, .. }) = ActiveSession::decode(message.bytes()) else {
                     return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
                 };
                 following.session_links.insert(session, link);
-                moved_from = following.clients.remove(&session);
-                following.renewals.entry(session).or_default().push_back(Asker::Observer(link));
-            }
-            _ => match ForwardedRequest::decode(message.bytes()) {
-                Ok(request) if request.op == OpCode::Sync.code() => following.forward_observers_sync(link),
-                // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
-                Ok(request) if following.session_links.get(&request.session).is_some_and(|owner| *owner != link) => {
-                    let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
-                    let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
-                    self.actions.push(Action::Send(link, notice));
-                    let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
-                    let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
-                    message =
-                        Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };
+                let former_owner = following.clients.remove(&session);
+                following.renewals.entry(session).or_default().push_back(Requester::Observer(link));
+
+                self.actions.push(Action::Send(following.link, message));
+                if let Some(former_owner) = former_owner {
+                    self.outbox.close(former_owner.conn);
                 }
-                Ok(_) => {}
-                Err(_) => return self.refuse(now, link, "a request that cannot be decoded"),
-            },
+            }
+            _ => self.relay_request(now, link, message),
         }
+    }
+
+    /// Passes an observer's write or `sync` to the leader. A write whose session has moved is replaced by one that fails.
+    fn relay_request(&mut self, now: Duration, link: LinkId, mut message: Message) {
+        let Role::Following(following) = &mut self.role else { return };
+        let Ok(request) = ForwardedRequest::decode(message.bytes()) else {
+            return self.refuse(now, link, "a request that cannot be decoded");
+        };
+
+        if request.op == OpCode::Sync.code() {
+            following.forward_observers_sync(link);
+        } else if following.session_links.get(&request.session).is_some_and(|owner| *owner != link) {
+            let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
+            let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
+            self.actions.push(Action::Send(link, notice));
+
+            // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
+            let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
+            let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
+            message = Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };
+        }
+
         self.actions.push(Action::Send(following.link, message));
-        moved_from.into_iter().for_each(|(conn, _)| self.enqueue(conn, Item::Close { conn }));
     }
 
     /// The master of this observer has refused a request, because its session has moved.
     pub(super) fn on_session_moved(&mut self, session: SessionId) {
         let Role::Following(following) = &mut self.role else { return };
         // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is undecided.
-        let global = following.clients.remove(&session).map(|(conn, _)| conn);
+        let global = following.clients.remove(&session).map(|client| client.conn);
         if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
-            self.enqueue(conn, Item::Close { conn });
+            self.outbox.close(conn);
         }
     }
 }

@@ -34,77 +34,82 @@ impl Replica {
         let result = step(&mut self.peer, &mut self.peer_actions);
         if !self.peer_actions.is_empty() {
             let mut actions = std::mem::take(&mut self.peer_actions);
-            actions.drain(..).for_each(|action| self.act(log.as_deref_mut(), now, action));
+            for action in actions.drain(..) {
+                self.act(log.as_deref_mut(), now, action);
+            }
             self.peer_actions = actions;
         }
         result
     }
 
     fn act(&mut self, log: Option<&mut GroupCommit>, now: Duration, action: Action) {
-        match (action, &mut self.role) {
-            (Action::Append(zxid, record), role) => {
-                let header = TxnHeader::peek(&record).expect("the peer has checked the transaction");
-                let client = if let Role::Following(following) = role {
-                    following.take_requesting_client(&header)
-                } else {
-                    None
-                };
-                let (from, reads) =
-                    client.map_or((TxnOrigin::Nobody, None), |(client, reads)| (TxnOrigin::Client(client), reads));
+        match action {
+            Action::Append(zxid, record) => {
                 let log = log.expect("only packets and the disk make a learner append");
-                log.append_encoded(zxid, &record, now);
-                self.logged(log, header.time_ms, from, reads);
+                self.append_proposal(log, now, zxid, &record);
             }
             // The caller asks for committed transactions when the tree is free ([`Replica::apply`]).
-            (Action::Commit(_), _) => {}
-            (Action::Deliver(link, message), _) => self.delivered = Some((link, message)),
-            (Action::Transition(transition), _) => self.transition(now, transition),
-            (Action::Send(link, ping), Role::Following(following))
-                if ping.kind == PacketKind::Ping && ping.zxid != Message::NO_HEARTBEAT && link == following.link =>
-            {
-                self.actions.extend(following.with_active_sessions(&ping).map(|ping| Action::Send(link, ping)));
-            }
-            (Action::Send(link, message), _) if message.kind == PacketKind::NewLeader => {
-                self.actions.push(Action::Send(link, self.with_features(self.with_digest(message))));
-            }
-            (Action::Serve, _) => {
+            Action::Commit(_) => {}
+            Action::Deliver(link, message) => self.delivered = Some((link, message)),
+            Action::Transition(transition) => self.transition(now, transition),
+            Action::Send(link, message) => self.send(link, message),
+            Action::Serve => {
                 // A leader that is a quorum by itself gets here without any packet.
                 self.end_read_only();
                 self.actions.push(Action::Serve);
             }
-            (action, _) => {
-                self.has_unstored_membership |= matches!(action, Action::StoreMembership(_));
+            Action::StoreMembership(_) => {
+                self.has_unstored_membership = true;
                 self.actions.push(action);
             }
+            _ => self.actions.push(action),
         }
+    }
+
+    /// Logs a proposal of the leader, and matches it with the request of a local client if there is one.
+    fn append_proposal(&mut self, log: &mut GroupCommit, now: Duration, zxid: Zxid, record: &[u8]) {
+        let header = TxnHeader::peek(record).expect("the peer has checked the transaction");
+        let request = match &mut self.role {
+            Role::Following(following) => following.take_requesting_client(&header),
+            _ => None,
+        };
+
+        log.append_encoded(zxid, record, now);
+        match request {
+            Some((client, reads)) => self.logged(log, header.time_ms, TxnOrigin::Client(client), reads),
+            None => self.logged(log, header.time_ms, TxnOrigin::Nobody, None),
+        }
+    }
+
+    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the digest and the
+    /// feature flags to `NEWLEADER`.
+    fn send(&mut self, link: LinkId, mut message: Message) {
+        let is_heartbeat = message.kind == PacketKind::Ping && message.zxid != Message::NO_HEARTBEAT;
+        if is_heartbeat
+            && let Role::Following(following) = &mut self.role
+            && following.link == link
+        {
+            for ping in following.with_active_sessions(&message) {
+                self.actions.push(Action::Send(link, ping));
+            }
+            return;
+        }
+
+        if message.kind == PacketKind::NewLeader {
+            message = self.with_features(self.with_digest(message));
+        }
+        self.actions.push(Action::Send(link, message));
     }
 
     fn transition(&mut self, now: Duration, transition: Transition) {
         match transition {
-            Transition::Left => {
-                self.role = Role::Idle;
-                // No client waits for a reply to these proposals any more, nor to the reads that it sent ahead of them.
-                self.proposals
-                    .iter_mut()
-                    .for_each(|proposal| (proposal.from, proposal.reads) = (TxnOrigin::Nobody, None));
-                if std::mem::take(&mut self.serving) {
-                    self.disconnect_clients(false);
-                    self.local_sessions = Sessions::new(self.tick_time());
-                    self.counters.unavailable_since = Some(now);
-                    self.plan_read_only(now);
-                } else {
-                    self.resume_read_only(now);
-                }
-            }
+            Transition::Left => self.leave_role(now),
             Transition::Abandons => self.counters.leaderships_abandoned += 1,
-            Transition::Looking => {
-                self.elections.count += 1;
-                (self.elections.since, self.elections.leads_since) = (Some(now), None);
-            }
+            Transition::Looking => self.elections.on_looking(now),
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => self.role = Role::Following(Box::new(FollowerState::new(link))),
             Transition::Stale => {
-                self.disconnect_clients(false);
+                self.outbox.close_all(false);
                 if let Role::Leading(leading) = &mut self.role {
                     leading.was_stale = true;
                 }
@@ -112,13 +117,29 @@ impl Replica {
         }
     }
 
+    fn leave_role(&mut self, now: Duration) {
+        self.role = Role::Idle;
+        self.proposals.detach_clients();
+
+        if self.serving {
+            self.serving = false;
+            self.outbox.close_all(false);
+            self.local_sessions = Sessions::new(self.tick_time());
+            self.counters.unavailable_since = Some(now);
+            self.plan_read_only(now);
+        } else {
+            self.resume_read_only(now);
+        }
+    }
+
     fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
-        let took = self.elections.since.take().map(|began| now.saturating_sub(began));
-        took.into_iter().for_each(|took| self.elections.times.time(took));
+        let duration = self.elections.on_elected(now, state);
+
         // Alerts look for these words in the logs of Apache's servers.
-        let how = took
-            .map_or("without an election".to_owned(), |took| format!("LEADER ELECTION TOOK - {} MS", took.as_millis()));
-        self.elections.leads_since = (state == PeerState::Leading).then_some(now);
+        let how = match duration {
+            Some(duration) => format!("LEADER ELECTION TOOK - {} MS", duration.as_millis()),
+            None => "without an election".to_owned(),
+        };
         match state {
             PeerState::Leading => {
                 tracing::info!("LEADING - {how}, in round {}", self.peer.election().round());
@@ -142,20 +163,26 @@ impl Replica {
             }
             _ => {}
         }
+
         self.step_with_log(Some(log), now.uptime, |peer, out| peer.on_message(now.uptime, link, message, out));
-        match (self.delivered.take(), &self.role) {
-            (Some((link, message)), Role::Leading(_)) => self.on_learner_request(tree, log, now, link, &message),
-            (Some((link, message)), Role::Following(following)) if following.link == link => {
-                match message.extension(Extension::SessionMoved) {
-                    Some(session) => self.on_session_moved(SessionId(session as i64)),
-                    None => self.on_leader_reply(now.uptime, &message),
-                }
-            }
-            (Some((link, message)), _) => self.on_observer_request(now.uptime, link, message),
-            (None, _) => {}
+        if let Some((link, message)) = self.delivered.take() {
+            self.on_delivered(tree, log, now, link, message);
         }
+
         if matches!(&self.role, Role::Following(following) if following.link == link) {
             self.answer_syncs(tree);
+        }
+    }
+
+    /// Handles a packet about sessions or requests, which the peer leaves to the replica.
+    fn on_delivered(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
+        match &self.role {
+            Role::Leading(_) => self.on_learner_request(tree, log, now, link, &message),
+            Role::Following(following) if following.link == link => match message.extension(Extension::SessionMoved) {
+                Some(session) => self.on_session_moved(SessionId(session as i64)),
+                None => self.on_leader_reply(now.uptime, &message),
+            },
+            _ => self.on_observer_request(now.uptime, link, message),
         }
     }
 
@@ -211,8 +238,9 @@ impl Replica {
         if self.peer.has_diverged() {
             self.resynced_in_epoch = Some(learner.epoch());
         }
+
         self.peer.loaded();
-        self.forget_proposals();
+        self.proposals.clear();
         // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode yet.
         self.withhold_tree();
     }
@@ -220,24 +248,18 @@ impl Replica {
     /// See [`Peer::truncated`].
     pub fn truncated(&mut self, end: Zxid) {
         self.peer.truncated(end);
-        self.forget_proposals();
+        self.proposals.clear();
     }
 
     /// See [`Peer::reloaded`].
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
-        self.forget_proposals();
+        self.proposals.clear();
         self.step(now, |peer, out| peer.reloaded(now, end, out))
     }
 
     /// See [`Peer::truncation_refused`].
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
-        self.forget_proposals();
-        self.step(now, |peer, out| peer.truncation_refused(now, end, why, out));
-    }
-
-    /// The tree has the whole log, because it was restored from it.
-    fn forget_proposals(&mut self) {
         self.proposals.clear();
-        (self.sliced_proposals, self.proposal_bytes) = (0, 0);
+        self.step(now, |peer, out| peer.truncation_refused(now, end, why, out));
     }
 }

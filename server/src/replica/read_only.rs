@@ -15,7 +15,6 @@
 //! **Not here**: handshakes and reads ([`crate::clients::worker`]).
 
 use super::Replica;
-use crate::clients::delivery::Item;
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::session::Sessions;
@@ -68,7 +67,7 @@ impl Replica {
         if self.read_only_from().is_some_and(|at| at <= now) {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
             self.read_only = ReadOnly::On;
-            self.disconnect_clients(true);
+            self.outbox.close_all(true);
             self.publish_features();
         }
     }
@@ -82,8 +81,7 @@ impl Replica {
 
     /// Returns true if the workers have yet to be told that the service has ended.
     pub fn is_ending_read_only(&self) -> bool {
-        let is_end = |item: &Item| matches!(item, Item::CloseAll { .. });
-        matches!(self.read_only, ReadOnly::Ended) && self.outbox.iter().any(|outbox| outbox.items.iter().any(is_end))
+        matches!(self.read_only, ReadOnly::Ended) && self.outbox.has_close_all()
     }
 
     /// Ends the service, because the tree is about to change.
@@ -94,7 +92,7 @@ impl Replica {
                 self.read_only = ReadOnly::Ended;
                 self.local_sessions = Sessions::new(self.tick_time());
                 if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                    self.disconnect_clients(false);
+                    self.outbox.close_all(false);
                 }
             }
             ReadOnly::Off | ReadOnly::Ended | ReadOnly::Postponed(_) => {}
@@ -113,11 +111,6 @@ impl Replica {
     /// Returns true if this member serves read-only clients.
     pub fn is_read_only(&self) -> bool {
         matches!(self.read_only, ReadOnly::On)
-    }
-
-    /// Closes all connections. Afterwards this member serves read-only clients, or not.
-    pub(super) fn disconnect_clients(&mut self, read_only: bool) {
-        self.outbox.iter_mut().for_each(|outbox| outbox.items.push(Item::CloseAll { read_only }));
     }
 
     /// Refuses a write or a `sync` of a read-only client, or closes its session.

@@ -10,7 +10,7 @@ use crate::mutation::{self, Mutation};
 use crate::requests::sequencer::TxnContext;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::{ErrorCode, Request, Txn, Zxid};
+use corral_proto::{ErrorCode, OpCode, Request, SessionId, Txn, Zxid};
 use corral_zab::{Configuration, Membership};
 use std::sync::Arc;
 
@@ -23,43 +23,56 @@ fn reconfigured(tree: &Tree) -> Option<&str> {
 /// Adds to a stored membership the change that the restored `tree` has, if that was proposed in `epoch`, the epoch of the member's
 /// history, or later. Apache's servers delete the file of a pending change when they start, so it may be in the log alone.
 pub fn with_logged_change(stored: Membership, tree: &Tree, epoch: u32) -> Membership {
-    let is_pending = |logged: &Configuration| {
-        stored.version() > Zxid::ZERO
-            && logged.version() > stored.latest().version()
-            && logged.version().epoch() >= epoch
-    };
-    match reconfigured(tree).and_then(|text| Configuration::parse(text).ok()).filter(is_pending) {
-        Some(logged) => stored.with_pending(Some(Arc::new(logged))),
-        None => stored,
-    }
+    let Some(text) = reconfigured(tree) else { return stored };
+    let Ok(logged) = Configuration::parse(text) else { return stored };
+
+    let version = logged.version();
+    let is_pending = stored.version() > Zxid::ZERO && version > stored.latest().version() && version.epoch() >= epoch;
+    if is_pending { stored.with_pending(Some(Arc::new(logged))) } else { stored }
 }
 
 impl Replica {
     /// Decides a `reconfig` request, and appends the resulting transaction to the log.
     pub(super) fn reconfigure(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
-        let Ordered { session, who, cxid, from, op, body, reads } = request;
-        let checked = match Request::decode(op, body) {
-            Ok(Request::Reconfig(request)) => self.peer.check_reconfig(&request).map_err(|refusal| {
-                tracing::info!("a reconfiguration of session {session} is refused: {}", refusal.why);
-                refusal.code
-            }),
-            _ => Err(ErrorCode::MarshallingError),
-        };
+        let Ordered { source, identities, body, .. } = request;
+        let session = source.session;
+        let checked = self.check_reconfig(session, body);
+
         let mut accepted = None;
-        self.append_txn(log, now, (session, cxid), (from, reads), |leading, zxid, append| {
-            let next = checked.map(|next| next.with_version(zxid));
-            let text = next.as_ref().map(Configuration::to_string).map_err(|code| *code);
-            let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities: who };
-            let decided = text
-                .as_deref()
-                .map_err(|code| *code)
-                .and_then(|text| leading.sequencer.reconfigure(tree, context, text));
-            accepted = decided.and(next).ok();
-            let txn = decided.unwrap_or_else(|code| Txn::Error(code.code()));
-            append(txn, leading.sequencer.digest(tree, &txn));
+        self.append_txn(log, now, source, |leading, zxid, append| {
+            let next = match checked {
+                Ok(next) => next.with_version(zxid),
+                Err(error) => return append(Txn::Error(error.code()), None),
+            };
+
+            let text = next.to_string();
+            let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
+            match leading.sequencer.reconfigure(tree, context, &text) {
+                Ok(txn) => {
+                    accepted = Some(next);
+                    append(txn, leading.sequencer.digest(tree, &txn));
+                }
+                Err(error) => append(Txn::Error(error.code()), None),
+            }
         });
+
         if let Some(next) = accepted {
             self.step(now.uptime, |peer, out| peer.reconfigure(next, out));
+        }
+    }
+
+    /// Returns the configuration that a `reconfig` request leads to, if the protocol allows that change.
+    fn check_reconfig(&self, session: SessionId, body: &[u8]) -> Result<Configuration, ErrorCode> {
+        let Ok(Request::Reconfig(request)) = Request::decode(OpCode::Reconfig, body) else {
+            return Err(ErrorCode::MarshallingError);
+        };
+
+        match self.peer.check_reconfig(&request) {
+            Ok(next) => Ok(next),
+            Err(refusal) => {
+                tracing::info!("a reconfiguration of session {session} is refused: {}", refusal.why);
+                Err(refusal.code)
+            }
         }
     }
 
@@ -73,17 +86,24 @@ impl Replica {
     /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change that the tree
     /// has applied stays, because a learner that gets a snapshot of this tree must store that change first.
     pub(super) fn publish_members(&self, tree: &mut Tree) {
-        let (options, committed) = (self.peer.options(), self.peer.published_configuration());
+        let options = self.peer.options();
+        if options.is_standalone {
+            return;
+        }
+
+        let committed = self.peer.published_configuration();
+        if options.reconfig.is_none() {
+            let published = Configuration::clone(committed).without_secure_ports();
+            return tree.set_config(&published.to_string());
+        }
+        if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) {
+            return;
+        }
+
+        let (_, version_in_tree) = tree.config();
         let pending = self.peer.membership().pending().map(|pending| pending.version());
-        match options.reconfig {
-            _ if options.is_standalone => {}
-            None => tree.set_config(&Configuration::clone(committed).without_secure_ports().to_string()),
-            Some(_) if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) => {}
-            Some(_) if pending == Some(tree.config().1) => {}
-            Some(_) if committed.version() <= tree.last_applied() => {
-                tree.set_config_at(&committed.to_string(), committed.version())
-            }
-            Some(_) => {}
+        if pending != Some(version_in_tree) && committed.version() <= tree.last_applied() {
+            tree.set_config_at(&committed.to_string(), committed.version());
         }
     }
 }

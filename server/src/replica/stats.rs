@@ -2,13 +2,14 @@
 //!
 //! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output ([`crate::admin`]).
 
-use super::txn_ages::TxnTimes;
-use super::{ElectionCounters, Replica, Role};
+use super::txn_ages::{LogPosition, TxnTimes};
+use super::{Now, Replica, Role};
 use crate::requests::throttle::{Throttle, ThrottleState};
 use crate::stages::distribution::Tally;
-use corral_proto::SessionId;
+use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
-use corral_zab::Phase;
+use corral_proto::{SessionId, Zxid};
+use corral_zab::{LinkId, Phase};
 use std::time::Duration;
 
 /// Counters since the start. Times are in µs.
@@ -36,6 +37,38 @@ pub struct ReplicaCounters {
     pub(super) unavailable_since: Option<Duration>,
 }
 
+/// The elections in which a member took part.
+#[derive(Clone, Debug, Default)]
+pub struct ElectionCounters {
+    /// How many there were.
+    pub count: u64,
+    /// How long they took, in ns.
+    pub times: Histogram,
+    /// When the current one began.
+    since: Option<Duration>,
+    /// When this member was elected. `None` unless it leads.
+    pub leads_since: Option<Duration>,
+}
+
+impl ElectionCounters {
+    /// Records that an election begins.
+    pub(super) fn on_looking(&mut self, now: Duration) {
+        self.count += 1;
+        self.since = Some(now);
+        self.leads_since = None;
+    }
+
+    /// Records this member's new role. Returns the duration of the election, or `None` if there was none.
+    pub(super) fn on_elected(&mut self, now: Duration, state: PeerState) -> Option<Duration> {
+        self.leads_since = (state == PeerState::Leading).then_some(now);
+
+        let began = self.since.take()?;
+        let duration = now.saturating_sub(began);
+        self.times.time(duration);
+        Some(duration)
+    }
+}
+
 impl Replica {
     /// The counters since the start.
     pub fn counters(&self) -> &ReplicaCounters {
@@ -46,14 +79,55 @@ impl Replica {
     pub(super) fn record_service(&mut self, now: Duration) {
         self.ages.forget();
         let Some(since) = self.counters.unavailable_since.take() else { return };
-        let took = now.saturating_sub(since);
-        self.counters.unavailable.time(took);
+
+        let downtime = now.saturating_sub(since);
+        self.counters.unavailable.time(downtime);
         match &mut self.role {
             Role::Following(following) => {
-                let since = following.synchronizes_since.take();
-                since.into_iter().for_each(|since| self.counters.synchronized.time(now.saturating_sub(since)));
+                if let Some(since) = following.synchronizes_since.take() {
+                    self.counters.synchronized.time(now.saturating_sub(since));
+                }
             }
-            _ => self.counters.unavailable_as_leader.time(took),
+            _ => self.counters.unavailable_as_leader.time(downtime),
+        }
+    }
+
+    /// Records how far the transactions are. Called in every turn, after the disk has reported.
+    pub fn record_steps(&mut self, now: Now) {
+        if !self.serving {
+            return self.ages.forget();
+        }
+        if self.has_committed() {
+            self.ages.begin_apply_wait(now.uptime);
+        }
+
+        let position =
+            LogPosition { logged: self.epochs().last, durable: self.durable_upto(), committed: self.committed() };
+        let times = &mut self.counters.times;
+        match self.peer.learner() {
+            None => self.ages.record_as_leader(position, now.wall_ms, times),
+            Some((_, learner)) if learner.is_observer() => self.ages.record_as_observer(position, now.wall_ms, times),
+            Some(_) => self.ages.record_as_follower(position, now.wall_ms, times),
+        }
+    }
+
+    /// Records that everything up to `upto` is in the tree.
+    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
+        self.ages.record_applied(upto, now, &mut self.counters.times);
+        if !self.has_committed() {
+            self.ages.end_apply_wait();
+        }
+    }
+
+    /// Records that a learner has acknowledged everything up to `zxid`.
+    pub(super) fn record_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
+        let Some(leadership) = self.peer.leadership() else { return };
+        // Only voters are counted, so their number is limited.
+        if leadership.acknowledged(link).is_some()
+            && let Some(voter) = leadership.learner(link)
+            && let Some(us) = self.ages.age_us(zxid, now.wall_ms)
+        {
+            self.counters.times.acknowledged.entry(voter).or_default().record(us);
         }
     }
 
@@ -119,14 +193,21 @@ impl Replica {
     /// The role of this member. For a leader also the number of synchronized learners that vote, and of those
     /// that do not. `None` while no clients are served, or only read-only ones.
     pub fn state(&self) -> Option<(PeerState, (usize, usize))> {
-        let learners = || self.peer.leadership().map_or((0, 0), |leadership| leadership.synchronized());
-        self.serving.then(|| (self.peer.state(), learners()))
+        if !self.serving {
+            return None;
+        }
+
+        let learners = self.peer.leadership().map_or((0, 0), |leadership| leadership.synchronized());
+        Some((self.peer.state(), learners))
     }
 
     /// The phase of the protocol, in Apache's words. Empty for a standalone server.
     pub fn phase(&self) -> &'static str {
+        if self.options.peer.is_standalone {
+            return "";
+        }
+
         match self.peer.phase() {
-            _ if self.options.peer.is_standalone => "",
             Phase::Election => "election",
             Phase::Discovery => "discovery",
             Phase::Broadcast if self.serving => "broadcast",

@@ -10,10 +10,9 @@
 //!
 //! **Not here**: the stages of its own clients' writes, which are exact ([`crate::stages`]).
 
-use super::{Now, Replica};
+use super::Now;
 use crate::stages::distribution::Distribution;
 use corral_proto::{ServerId, Zxid};
-use corral_zab::LinkId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -45,6 +44,14 @@ pub struct TxnTimes {
     pub commits_received: u64,
 }
 
+/// The newest transaction that has reached each state on this member.
+#[derive(Clone, Copy)]
+pub(super) struct LogPosition {
+    pub(super) logged: Zxid,
+    pub(super) durable: Zxid,
+    pub(super) committed: Zxid,
+}
+
 /// Transactions with consecutive zxids that were created in the same millisecond.
 #[derive(Debug)]
 struct Created {
@@ -64,8 +71,8 @@ pub(super) struct TxnAges {
     applied: Zxid,
     /// When the oldest transaction that waits to be applied was committed.
     committed_at: Option<Duration>,
-    /// The number of transactions of others that were applied since [`Replica::record_applied`].
-    pub(super) others: u64,
+    /// The number of transactions of others that were applied since [`TxnAges::record_applied`].
+    others: u64,
 }
 
 impl TxnAges {
@@ -88,9 +95,68 @@ impl TxnAges {
         *self = TxnAges { created: std::mem::take(&mut self.created), ..TxnAges::default() };
     }
 
+    /// Records the ages of the transactions that have become durable or have reached a quorum.
+    pub(super) fn record_as_leader(&mut self, position: LogPosition, wall_ms: i64, times: &mut TxnTimes) {
+        step(&self.created, &mut self.durable, position.durable, wall_ms, &mut times.durable);
+        step(&self.created, &mut self.committed, position.committed, wall_ms, &mut times.quorum);
+    }
+
+    /// Records the ages of the transactions that were received, have become durable or were committed.
+    pub(super) fn record_as_follower(&mut self, position: LogPosition, wall_ms: i64, times: &mut TxnTimes) {
+        step(&self.created, &mut self.durable, position.durable, wall_ms, &mut times.durable);
+        times.proposals_received +=
+            step(&self.created, &mut self.proposal, position.logged, wall_ms, &mut times.proposal);
+        times.commits_received +=
+            step(&self.created, &mut self.committed, position.committed, wall_ms, &mut times.commit);
+    }
+
+    /// Records the ages of the transactions that were committed.
+    pub(super) fn record_as_observer(&mut self, position: LogPosition, wall_ms: i64, times: &mut TxnTimes) {
+        // An observer acknowledges nothing.
+        self.durable = position.durable;
+        times.commits_received +=
+            step(&self.created, &mut self.committed, position.committed, wall_ms, &mut times.commit);
+    }
+
+    /// Committed transactions wait to be applied. If older ones already do, their time stays.
+    pub(super) fn begin_apply_wait(&mut self, now: Duration) {
+        self.committed_at.get_or_insert(now);
+    }
+
+    /// All committed transactions are applied.
+    pub(super) fn end_apply_wait(&mut self) {
+        self.committed_at = None;
+    }
+
+    /// Counts an applied transaction that no client of this member waits for.
+    pub(super) fn count_other(&mut self) {
+        self.others += 1;
+    }
+
+    /// Records the ages of the transactions that were applied, and drops the entries that are no longer needed.
+    pub(super) fn record_applied(&mut self, upto: Zxid, now: Now, times: &mut TxnTimes) {
+        step(&self.created, &mut self.applied, upto, now.wall_ms, &mut times.applied);
+        if let Some(committed_at) = self.committed_at {
+            let wait_us = now.uptime.saturating_sub(committed_at).as_micros() as u64;
+            times.others.record_n(wait_us, self.others);
+            self.others = 0;
+        }
+
+        let done = self.durable.min(self.committed).min(self.applied);
+        while self.created.len() > RETAINED_AFTER && self.created[0].last <= done {
+            self.created.pop_front();
+        }
+    }
+
+    /// The age of a transaction in µs, if it is known.
+    pub(super) fn age_us(&self, zxid: Zxid, wall_ms: i64) -> Option<u64> {
+        age(self.created_ms(zxid)?, wall_ms)
+    }
+
     /// When this transaction was created.
     fn created_ms(&self, zxid: Zxid) -> Option<i64> {
-        let entry = self.created.get(self.created.partition_point(|entry| entry.last < zxid))?;
+        let index = self.created.partition_point(|entry| entry.last < zxid);
+        let entry = self.created.get(index)?;
         (entry.first <= zxid).then_some(entry.at_ms)
     }
 }
@@ -102,79 +168,29 @@ fn step(created: &VecDeque<Created>, reached: &mut Zxid, upto: Zxid, wall_ms: i6
         return 0;
     }
     let before = std::mem::replace(reached, upto);
+
     // Usually only the newest entry has any.
-    let newest = created.back().filter(|newest| newest.first.0 <= before.0 + 1 && before < newest.last);
-    let old = newest.map_or_else(|| created.partition_point(|entry| entry.last <= before), |_| created.len() - 1);
-    let new = created.range(old..);
-    let mut all = 0;
-    for entry in new.take_while(|entry| entry.first <= upto) {
+    let start = match created.back() {
+        Some(newest) if newest.first.0 <= before.0 + 1 && before < newest.last => created.len() - 1,
+        _ => created.partition_point(|entry| entry.last <= before),
+    };
+
+    let mut total = 0;
+    for entry in created.range(start..).take_while(|entry| entry.first <= upto) {
         let first = entry.first.0.max(before.0 + 1);
         let count = (entry.last.min(upto).0 - first + 1) as u64;
-        all += count;
+        total += count;
         if let Some(us) = age(entry.at_ms, wall_ms) {
             ages.record_n(us, count);
         }
     }
-    all
+    total
 }
 
 /// The age in µs. `None` if the clocks of the two members differ too much. The time of the creation comes from another member,
 /// and may be anything.
 fn age(created_ms: i64, wall_ms: i64) -> Option<u64> {
     u64::try_from(wall_ms.saturating_sub(created_ms)).ok().map(|ms| ms.saturating_mul(1000))
-}
-
-impl Replica {
-    /// Records how far the transactions are. Called in every turn, after the disk has reported.
-    pub fn record_steps(&mut self, now: Now) {
-        if !self.serving {
-            return self.ages.forget();
-        }
-        if self.has_committed() {
-            self.ages.committed_at.get_or_insert(now.uptime);
-        }
-        let (durable, committed_upto, last) = (self.durable_upto(), self.committed(), self.epochs().last);
-        let (ages, times, wall_ms) = (&mut self.ages, &mut self.counters.times, now.wall_ms);
-        let (is_leader, votes) =
-            self.peer.learner().map_or((true, true), |(_, learner)| (false, !learner.is_observer()));
-        match votes {
-            true => _ = step(&ages.created, &mut ages.durable, durable, wall_ms, &mut times.durable),
-            // An observer acknowledges nothing.
-            false => ages.durable = durable,
-        }
-        if !is_leader && votes {
-            times.proposals_received += step(&ages.created, &mut ages.proposal, last, wall_ms, &mut times.proposal);
-        }
-        let committed = if is_leader { &mut times.quorum } else { &mut times.commit };
-        let count = step(&ages.created, &mut ages.committed, committed_upto, wall_ms, committed);
-        times.commits_received += if is_leader { 0 } else { count };
-    }
-
-    /// Records that everything up to `upto` is in the tree.
-    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
-        let is_more = self.has_committed();
-        let (ages, times) = (&mut self.ages, &mut self.counters.times);
-        step(&ages.created, &mut ages.applied, upto, now.wall_ms, &mut times.applied);
-        if let Some(since) = ages.committed_at.take_if(|_| !is_more).or(ages.committed_at) {
-            let took = now.uptime.saturating_sub(since).as_micros() as u64;
-            times.others.record_n(took, std::mem::take(&mut ages.others));
-        }
-        let done = ages.durable.min(ages.committed).min(ages.applied);
-        while ages.created.len() > RETAINED_AFTER && ages.created[0].last <= done {
-            ages.created.pop_front();
-        }
-    }
-
-    /// Records that a learner has acknowledged everything up to `zxid`.
-    pub(super) fn record_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
-        let Some(leadership) = self.peer.leadership() else { return };
-        // Only voters are counted, so their number is limited.
-        let voter = leadership.acknowledged(link).and(leadership.learner(link));
-        let us = self.ages.created_ms(zxid).and_then(|created_ms| age(created_ms, now.wall_ms));
-        if let (Some(voter), Some(us)) = (voter, us) {
-            self.counters.times.acknowledged.entry(voter).or_default().record(us);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -28,14 +28,16 @@ impl Replica {
     /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both in its
     /// votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
     pub fn check_position(&mut self, tree: &Tree) {
-        let (applied, last) = (tree.last_applied(), self.epochs().last);
-        let is_right = match self.proposals.front() {
+        let applied = tree.last_applied();
+        let last = self.epochs().last;
+        let is_consistent = match self.proposals.front() {
             Some(next) => {
                 applied < next.zxid && (applied.next() == Some(next.zxid) || next.zxid.epoch() > applied.epoch())
             }
             None => applied >= last && is_same_state(applied, last),
         };
-        assert!(is_right, "the tree is at {applied}, but the history of this server ends at {last}");
+        assert!(is_consistent, "the tree is at {applied}, but the history of this server ends at {last}");
+
         if let Some((_, learner)) = self.peer.learner() {
             let claimed = learner.logged();
             assert!(
@@ -43,13 +45,17 @@ impl Replica {
                 "the history ends at {last}, but this server reported {claimed} to the leader"
             );
         }
+
         self.applied_digest = tree.digest();
     }
 
     /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before the first
     /// actions are carried out.
     pub fn check_restored(&mut self, tree: &Tree, now: Duration) {
-        if let Some(difference) = tree.difference().filter(|_| self.options.rules.digests && self.peer.has_rivals()) {
+        if let Some(difference) = tree.difference()
+            && self.options.rules.digests
+            && self.peer.has_rivals()
+        {
             self.actions.retain(|action| !matches!(action, Action::Notify(..)));
             self.diverge(now, difference);
         }
@@ -68,29 +74,36 @@ impl Replica {
         if !matches!(&self.role, Role::Following(following) if following.link == link) {
             return;
         }
+
         self.catch_up(tree, upto, now);
         if self.options.rules.digests && tree.digest() != leaders {
             Probe::DigestDiffersAfterSync.hit();
             self.differs_from_leader(now, Difference { zxid: upto, here: tree.digest(), leaders }, true);
         }
+
         self.step_with_log(Some(log), now, |peer, out| peer.verified(now, out));
     }
 
     /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
     pub(super) fn with_digest(&self, new_leader: Message) -> Message {
-        let Some(leadership) = self.peer.learner_master().filter(|_| self.options.rules.digests) else {
-            return new_leader;
-        };
-        let unapplied = self.proposals.iter().rev().filter(|proposal| proposal.zxid <= leadership.committed());
-        let mut entries =
-            unapplied.map(|proposal| TxnEntry::decode(&proposal.record).expect("it was checked or encoded here"));
-        match entries
-            .find(|entry| !matches!(entry.txn, Txn::Error(_)))
-            .map_or(Some(self.applied_digest), |entry| entry.digest)
+        if self.options.rules.digests
+            && let Some(leadership) = self.peer.learner_master()
+            && let Some(digest) = self.digest_after(leadership.committed())
         {
-            Some(digest) => new_leader.with_extension(Extension::TreeDigest, digest.0),
-            None => new_leader,
+            return new_leader.with_extension(Extension::TreeDigest, digest.0);
         }
+        new_leader
+    }
+
+    /// The digest that the tree has when all proposals up to `zxid` are applied, if that is known.
+    fn digest_after(&self, zxid: Zxid) -> Option<TreeDigest> {
+        for proposal in self.proposals.iter().rev().filter(|proposal| proposal.zxid <= zxid) {
+            let entry = TxnEntry::decode(&proposal.record).expect("it was checked or encoded here");
+            if !matches!(entry.txn, Txn::Error(_)) {
+                return entry.digest;
+            }
+        }
+        Some(self.applied_digest)
     }
 
     /// Acts on a difference that the tree has found while it applied transactions.

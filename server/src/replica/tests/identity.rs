@@ -47,7 +47,7 @@ fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
         let auth = auth.map(|who| who.encoded().clone());
         let message = hostile::forwarded(SessionId(77), request.op(), &request.to_vec());
         member.on_message(link, Message { auth, ..message });
-        let record = &member.replica.proposals.back().expect("it was ordered").record;
+        let record = &member.replica.proposals.iter().next_back().expect("it was ordered").record;
         let txn = TxnEntry::decode(record).expect("encoded here").txn;
         assert_eq!(txn != refused, taken, "{request:?}: {txn:?}");
         if let Txn::Create(create) = txn {

@@ -22,13 +22,15 @@ mod slow_disk;
 mod stats;
 
 use super::*;
+use crate::clients::delivery::Item;
 use crate::requests::identity::Identities;
 use crate::requests::{WriteRequest, is_write, session};
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::group::PlacedBatch;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
+use corral_net::put_frame;
 use corral_proto::request::{CreateRequest, PathVersion, SetDataRequest};
-use corral_proto::{AclList, Decoder, ErrorCode, Request, ServerId};
+use corral_proto::{AclList, Decoder, ErrorCode, Jute, ReplyHeader, Request, ServerId};
 use slow_disk::SlowDisk;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
@@ -187,7 +189,7 @@ impl Rig {
 
     /// What the worker of this core is told.
     fn delivered(&mut self, core: usize) -> Vec<String> {
-        assert_eq!(self.replica.has_delivery(core), !self.replica.outbox[core].items.is_empty());
+        assert_eq!(self.replica.has_delivery(core), !self.replica.outbox.items(core).is_empty());
         let delivery = self.replica.take_delivery(core, None, Duration::ZERO);
         assert!(!self.replica.has_delivery(core));
         let mut last_zxid = Zxid::ZERO;

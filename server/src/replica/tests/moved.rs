@@ -93,6 +93,6 @@ fn a_local_session_that_an_observer_master_refuses_loses_its_connection() {
     let (conn, session) = (ConnId { core: 0, slot: 1, generation: 1 }, SessionId(9));
     member.replica.open_local(member.now, conn, session, 4000);
     member.replica.on_session_moved(session);
-    assert!(matches!(member.replica.outbox[0].items.last(), Some(Item::Close { conn: closed }) if *closed == conn));
+    assert!(matches!(member.replica.outbox.items(0).last(), Some(Item::Close { conn: closed }) if *closed == conn));
     assert!(member.replica.local_sessions.timeout(session).is_some(), "its client can resume it");
 }

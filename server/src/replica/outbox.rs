@@ -1,0 +1,108 @@
+//! Collects what the replica has to deliver to the workers, in one [`Delivery`] for each core.
+//!
+//! **Invariants**: an item goes to the core that owns its connection; each core gets its items in the order in which
+//! they were added; the byte ranges of an item refer to the delivery that contains it.
+//!
+//! **Not here**: when deliveries are handed over ([`crate::machine`]), and their effect ([`crate::clients::worker`]).
+
+use super::PendingClient;
+use crate::clients::delivery::{Delivery, Item};
+use crate::clients::worker::{View, answer_piggybacked};
+use crate::options::AccessOptions;
+use crate::requests::ReadsWithWrite;
+use crate::requests::session::ConnId;
+use corral_engine::Tree;
+use corral_net::put_frame;
+use corral_proto::keeper::Features;
+use corral_proto::response::Response;
+use corral_proto::{Jute, ReplyHeader, SessionId, Zxid};
+
+/// The pending deliveries, indexed by core.
+pub(super) struct Outbox {
+    deliveries: Vec<Delivery>,
+}
+
+impl Outbox {
+    pub(super) fn new(cores: usize) -> Outbox {
+        Outbox { deliveries: (0..cores).map(|_| Delivery::default()).collect() }
+    }
+
+    /// Encodes the reply to a request. If it is the `last` one, the connection is closed after it.
+    pub(super) fn reply(&mut self, client: PendingClient, zxid: Zxid, error: i32, body: &Response<'_>, last: bool) {
+        let PendingClient { conn, xid, op, .. } = client;
+        let delivery = self.delivery_for(conn);
+
+        let start = delivery.bytes.len();
+        put_frame(&mut delivery.bytes, |out| {
+            ReplyHeader { xid, zxid, error }.encode(out);
+            body.encode(out);
+        });
+        let frame = start..delivery.bytes.len();
+        delivery.items.push(Item::Reply { conn, xid, op, zxid, frame, last });
+    }
+
+    /// Answers the reads that a connection sent right before a write. The tree is in the state before this
+    /// write.
+    pub(super) fn answer_reads(&mut self, tree: &Tree, access: &AccessOptions, reads: ReadsWithWrite) {
+        let view = View { tree, access, who: &reads.identities, session: reads.session };
+        answer_piggybacked(&view, reads.conn, &reads.frames, self.delivery_for(reads.conn));
+    }
+
+    /// Completes a handshake with the session that was opened or resumed.
+    pub(super) fn accept_session(&mut self, conn: ConnId, session: SessionId, timeout_ms: i32) {
+        self.delivery_for(conn).items.push(Item::Session { conn, opened: Some((session, timeout_ms)) });
+    }
+
+    /// Completes a handshake whose session cannot be resumed.
+    pub(super) fn reject_session(&mut self, conn: ConnId) {
+        self.delivery_for(conn).items.push(Item::Session { conn, opened: None });
+    }
+
+    /// Resumes a handshake that has waited for a transaction.
+    pub(super) fn resume_handshake(&mut self, conn: ConnId) {
+        self.delivery_for(conn).items.push(Item::CaughtUp { conn });
+    }
+
+    /// Closes a connection without another message.
+    pub(super) fn close(&mut self, conn: ConnId) {
+        self.delivery_for(conn).items.push(Item::Close { conn });
+    }
+
+    /// Closes all connections. Afterwards this member serves read-only clients, or not.
+    pub(super) fn close_all(&mut self, read_only: bool) {
+        for delivery in &mut self.deliveries {
+            delivery.items.push(Item::CloseAll { read_only });
+        }
+    }
+
+    /// Tells all workers which extensions of ClickHouse Keeper to offer.
+    pub(super) fn publish_features(&mut self, features: Features) {
+        for delivery in &mut self.deliveries {
+            delivery.items.push(Item::Features(features));
+        }
+    }
+
+    /// Returns true if a worker has yet to be told of an [`Outbox::close_all`].
+    pub(super) fn has_close_all(&self) -> bool {
+        let mut items = self.deliveries.iter().flat_map(|delivery| &delivery.items);
+        items.any(|item| matches!(item, Item::CloseAll { .. }))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.deliveries.iter().all(|delivery| delivery.items.is_empty())
+    }
+
+    /// The pending items of a core.
+    pub(super) fn items(&self, core: usize) -> &[Item] {
+        &self.deliveries[core].items
+    }
+
+    /// Takes the pending delivery of a core.
+    pub(super) fn take(&mut self, core: usize) -> Delivery {
+        self.deliveries[core].take()
+    }
+
+    fn delivery_for(&mut self, conn: ConnId) -> &mut Delivery {
+        &mut self.deliveries[usize::from(conn.core)]
+    }
+}

@@ -1,0 +1,125 @@
+//! The transactions that are logged but not applied, in the order of their zxids.
+//!
+//! A proposal is queued when it is appended to the log, gets its record when the log's batch is cut, and is removed
+//! when it is applied.
+//!
+//! **Invariants**: the proposals that have their record are a prefix of the queue, and only they can be applied; the
+//! total charge is the sum of the charges of the queued proposals.
+//!
+//! **Not here**: when a proposal is committed ([`corral_zab`]), and applying it ([`super::Replica::apply`]).
+
+use super::TxnOrigin;
+use crate::requests::session::ConnId;
+use crate::requests::{ReadsWithWrite, prefetch};
+use bytes::Bytes;
+use corral_engine::Tree;
+use corral_proto::Zxid;
+use std::collections::VecDeque;
+
+/// A lone transaction below this size has too few lookups for their cache misses to overlap, so it is not prefetched.
+const LONE_PREFETCH_BYTES_MIN: usize = 512;
+
+/// A transaction that is logged but not applied.
+pub(super) struct Proposal {
+    pub(super) zxid: Zxid,
+    pub(super) from: TxnOrigin,
+    /// Its record, a slice of the log's memory. Empty until it is cut.
+    pub(super) record: Bytes,
+    /// Reads that are answered right before it is applied.
+    pub(super) reads: Option<ReadsWithWrite>,
+    /// The memory that is held until it is applied, in bytes.
+    charge: usize,
+}
+
+/// The queue of proposals, oldest first.
+#[derive(Default)]
+pub(super) struct Proposals {
+    queue: VecDeque<Proposal>,
+    /// How many proposals at the front have their record.
+    with_record: usize,
+    total_charge: usize,
+}
+
+impl Proposals {
+    /// Queues a transaction that was appended to the log.
+    pub(super) fn push(&mut self, zxid: Zxid, from: TxnOrigin, reads: Option<ReadsWithWrite>, charge: usize) {
+        self.total_charge += charge;
+        self.queue.push_back(Proposal { zxid, from, record: Bytes::new(), reads, charge });
+    }
+
+    /// Charges `bytes` until the newest proposal is applied, and returns its zxid. Without a proposal, this charges
+    /// nothing and returns `None`.
+    pub(super) fn charge_newest(&mut self, bytes: usize) -> Option<Zxid> {
+        let newest = self.queue.back_mut()?;
+        newest.charge += bytes;
+        self.total_charge += bytes;
+        Some(newest.zxid)
+    }
+
+    /// Sets the record of the oldest proposal that has none.
+    pub(super) fn attach_record(&mut self, zxid: Zxid, record: Bytes) {
+        let proposal = &mut self.queue[self.with_record];
+        assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
+        proposal.record = record;
+        self.with_record += 1;
+    }
+
+    /// Removes the oldest proposal, which must be committed, and releases its charge.
+    pub(super) fn pop(&mut self) -> Option<Proposal> {
+        let proposal = self.queue.pop_front()?;
+        assert!(self.with_record > 0, "committed transactions are in the log");
+        self.with_record -= 1;
+        self.total_charge -= proposal.charge;
+        Some(proposal)
+    }
+
+    /// No client waits for a reply to these proposals any more, nor to the reads that it sent ahead of them.
+    pub(super) fn detach_clients(&mut self) {
+        for proposal in &mut self.queue {
+            proposal.from = TxnOrigin::Nobody;
+            proposal.reads = None;
+        }
+    }
+
+    /// Forgets all proposals. The tree has the whole log, because it was restored from it.
+    pub(super) fn clear(&mut self) {
+        self.queue.clear();
+        self.with_record = 0;
+        self.total_charge = 0;
+    }
+
+    /// Prefetches the nodes of the next few proposals. Returns how many can be applied before the next call, which is
+    /// at least one. The queue must not be empty.
+    pub(super) fn prefetch(&self, tree: &Tree) -> usize {
+        if self.queue.len() == 1 && self.queue[0].record.len() < LONE_PREFETCH_BYTES_MIN {
+            return 1;
+        }
+
+        let covered = tree.prefetch_txns(self.queue.iter().map(|proposal| &proposal.record[..]));
+        let reads = self.queue.iter().take(covered).filter_map(|proposal| proposal.reads.as_ref());
+        prefetch::piggybacked(tree, reads.map(|reads| &reads.frames[..]));
+        covered
+    }
+
+    /// Returns true if this connection waits for the reply to a proposal.
+    pub(super) fn has_request_of(&self, conn: ConnId) -> bool {
+        self.queue.iter().any(|proposal| matches!(proposal.from, TxnOrigin::Client(client) if client.conn == conn))
+    }
+
+    pub(super) fn front(&self) -> Option<&Proposal> {
+        self.queue.front()
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Proposal> {
+        self.queue.iter()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// The sum of all charges, in bytes.
+    pub(super) fn total_charge(&self) -> usize {
+        self.total_charge
+    }
+}
