@@ -11,8 +11,10 @@ use crate::mutation::{self, Mutation};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The memory of the latency histograms of a member, and of each core, in bytes.
-const HISTOGRAMS: (usize, usize) = (1 << 20, 320 << 10);
+/// The memory of the latency histograms of a member, in bytes.
+const MEMBER_HISTOGRAM_BYTES: usize = 1 << 20;
+/// The same for each core.
+const CORE_HISTOGRAM_BYTES: usize = 320 << 10;
 
 /// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/reference/limits.md` has the others too,
 /// each with its file and with what happens at the bound.
@@ -71,16 +73,18 @@ impl Bounds {
     /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half empty.
     pub fn memory_max(&self, tree: usize, shape: Shape) -> usize {
         let Shape { learners, cores, connections, item, chunk, read } = shape;
+
         let in_flight = self.window() + item;
-        let own = HISTOGRAMS.0
+        let own = MEMBER_HISTOGRAM_BYTES
             + 2 * (in_flight + self.backlog + item)
             + self.recent_txns
             + 4 * (read + chunk)
             + 8 * chunk.min(self.window());
         let learner = 2 * self.learner + in_flight + 2 * item;
         // Three batches for each of the two inboxes, and what `core-0` admits.
-        let core = HISTOGRAMS.1 + self.spare_buffers + 10 * (self.request_batch + item);
+        let core = CORE_HISTOGRAM_BYTES + self.spare_buffers + 10 * (self.request_batch + item);
         let connection = 2 * (self.requests + self.replies + self.events + 4 * item);
+
         tree + tree / 4 + own + learners * learner + cores * core + connections * connection
     }
 

@@ -51,31 +51,45 @@ pub fn read_log_range<E>(
     let failed = |error: corral_engine::StorageError| TransferError::Lacking(error.to_string());
     let mut excerpt = LiveLogReader::open(dir, log_range.have).map_err(failed)?;
     let mut walk = LogRangeWalk::new(log_range, excerpt.last());
+
     while !walk.is_complete() {
-        let mut went = Ok(());
+        let mut result = Ok(());
         let more = excerpt.next_batch(|record| {
-            let zxid = record.entry.header.zxid;
-            if went.is_ok() {
-                went = walk.next(zxid, record.bytes).map_err(TransferError::Lacking).and_then(|step| {
-                    let proposal = Packet::with_data(PacketKind::Proposal, zxid, record.bytes);
-                    let commit = Packet::without_data(PacketKind::Commit, zxid);
-                    let first = step.first.map_or(Ok(()), |first| send(Packet::without_data(first.kind, first.zxid)));
-                    let sent = first
-                        .and_then(|()| if step.send { send(proposal).and_then(|()| send(commit)) } else { Ok(()) });
-                    sent.map_err(TransferError::Unsent)
-                });
+            if result.is_ok() {
+                result = send_record(&mut walk, record.entry.header.zxid, record.bytes, &mut send);
             }
         });
-        went?;
+        result?;
+
         if let Break(stop) = more.map_err(failed)? {
             let upto = log_range.upto;
             return Err(TransferError::Lacking(format!("the log cannot be read up to {upto}: {stop}")));
         }
     }
+
     if let Some(first) = walk.end().map_err(TransferError::Lacking)? {
         send(Packet::without_data(first.kind, first.zxid)).map_err(TransferError::Unsent)?;
     }
     Ok(walk)
+}
+
+/// Advances the walk by one record of the log, and sends the packets that the learner needs for it.
+fn send_record<E>(
+    walk: &mut LogRangeWalk,
+    zxid: Zxid,
+    record: &[u8],
+    send: &mut impl FnMut(Packet<'_>) -> Result<(), E>,
+) -> Result<(), TransferError<E>> {
+    let step = walk.next(zxid, record).map_err(TransferError::Lacking)?;
+
+    if let Some(first) = step.first {
+        send(Packet::without_data(first.kind, first.zxid)).map_err(TransferError::Unsent)?;
+    }
+    if step.send {
+        send(Packet::with_data(PacketKind::Proposal, zxid, record)).map_err(TransferError::Unsent)?;
+        send(Packet::without_data(PacketKind::Commit, zxid)).map_err(TransferError::Unsent)?;
+    }
+    Ok(())
 }
 
 /// A tree that is being sent.
@@ -92,7 +106,10 @@ impl SnapshotEncoder {
     /// control lists to `out`.
     pub fn new(tree: &Tree, start: Zxid, out: &mut Vec<u8>) -> SnapshotEncoder {
         SnapshotRecord::Sessions(tree.sessions().len() as u32).encode(out);
-        tree.sessions().iter().for_each(|(id, timeout_ms)| SnapshotRecord::Session(*id, *timeout_ms).encode(out));
+        for (id, timeout_ms) in tree.sessions() {
+            SnapshotRecord::Session(*id, *timeout_ms).encode(out);
+        }
+
         let lists = tree.acl_lists().map(|list| &list[..]).filter(|list| *list != AclList::OPEN.encoded());
         let acls: BTreeMap<Vec<u8>, i64> =
             lists.chain([AclList::UNKNOWN.encoded()]).map(<[u8]>::to_vec).zip(1..).collect();
@@ -100,15 +117,18 @@ impl SnapshotEncoder {
         for (list, number) in &acls {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
         }
+
         SnapshotEncoder { start, acls, ancestors: Vec::new(), begun: false }
     }
 
     /// Appends up to `limit` nodes, or about `bytes` bytes, to `out`. Returns false after the last node.
     pub fn step(&mut self, tree: &Tree, limit: usize, bytes: usize, out: &mut Vec<u8>) -> bool {
         let full = out.len() + bytes;
-        if !std::mem::replace(&mut self.begun, true) {
+        if !self.begun {
+            self.begun = true;
             self.visit(tree, NodeId::ROOT, "/".to_owned(), out);
         }
+
         for _ in 0..limit {
             if out.len() >= full {
                 return true;
@@ -118,6 +138,7 @@ impl SnapshotEncoder {
                 SnapshotRecord::Signature.encode(out);
                 return false;
             };
+
             if let Some((id, name)) = children.next(tree) {
                 let path = format!("{}/{name}", if parent == "/" { "" } else { parent });
                 self.visit(tree, id, path, out);
@@ -133,6 +154,7 @@ impl SnapshotEncoder {
         if image.stat.czxid > self.start {
             return;
         }
+
         // If the list was set after the table was sent, the transaction that sets it follows.
         let acl = match image.acl.encoded() {
             list if list == AclList::OPEN.encoded() => OPEN_ACL,
@@ -140,6 +162,7 @@ impl SnapshotEncoder {
         };
         let written = if path == "/" { "" } else { &path };
         SnapshotRecord::Node { path: written, data: image.data, acl, stat: image.stat }.encode(out);
+
         if tree.num_children(id) > 0 {
             self.ancestors.push((path, ChildWalk::new(tree, id)));
         }
@@ -182,19 +205,19 @@ impl SnapshotDecoder {
     fn take_until(&mut self, is_end: fn(&Parser) -> bool, bytes: &[u8]) -> Result<usize, String> {
         let mut used = 0;
         while !is_end(&self.parser) {
-            match self.parser.next(&bytes[used..]).map_err(|error| error.to_string())? {
-                Parsed::Incomplete => break,
-                Parsed::Complete(piece, len) => {
-                    used += len;
-                    match piece {
-                        SnapshotRecord::Session(id, timeout_ms) => self.builder.session(id, timeout_ms),
-                        SnapshotRecord::Acl(number, list) => _ = self.acls.insert(number, list.encoded().to_vec()),
-                        SnapshotRecord::Node { path, data, acl, stat } if stat.czxid <= self.start => {
-                            restore_node(&mut self.builder, &self.acls, path, data, acl, stat)?;
-                        }
-                        _ => {}
-                    }
+            let parsed = self.parser.next(&bytes[used..]).map_err(|error| error.to_string())?;
+            let Parsed::Complete(record, len) = parsed else { break };
+            used += len;
+
+            match record {
+                SnapshotRecord::Session(id, timeout_ms) => self.builder.session(id, timeout_ms),
+                SnapshotRecord::Acl(number, list) => {
+                    self.acls.insert(number, list.encoded().to_vec());
                 }
+                SnapshotRecord::Node { path, data, acl, stat } if stat.czxid <= self.start => {
+                    restore_node(&mut self.builder, &self.acls, path, data, acl, stat)?;
+                }
+                _ => {}
             }
         }
         Ok(used)
@@ -236,8 +259,12 @@ impl TreeSample {
 
     /// Takes a sample of the nodes that a transaction has created.
     pub fn of(tree: &Tree) -> TreeSample {
-        let (mut nodes, mut bytes, mut next) = (Vec::new(), 0, Some(0));
-        while let Some(slot) = next.filter(|_| bytes < TreeSample::BYTES_MAX) {
+        let mut nodes = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(0);
+        while let Some(slot) = next
+            && bytes < TreeSample::BYTES_MAX
+        {
             let before = nodes.len();
             next = tree.walk(slot, 1, |path, image| {
                 if image.stat.czxid > Zxid::ZERO {
@@ -246,8 +273,10 @@ impl TreeSample {
                 }
                 true
             });
+
             if nodes.len() > before.max(TreeSample::NODES) {
-                next = next.map(|slot| slot.saturating_add((tree.len() / TreeSample::NODES) as u32));
+                let stride = (tree.len() / TreeSample::NODES) as u32;
+                next = next.map(|slot| slot.saturating_add(stride));
             }
         }
         TreeSample(nodes)

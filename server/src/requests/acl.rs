@@ -33,13 +33,20 @@ impl AccessOptions {
     /// identities.
     #[cold]
     fn grants_to(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
-        let who: SmallVec<[(&str, &str); 4]> = who.list().iter().collect();
-        let is_named = |Acl { scheme, id, .. }: Acl<'_>| {
-            let Some((scheme, listed)) = scheme.and_then(|name| self.scheme(name)).zip(id) else { return false };
-            let is_any_user = scheme == Scheme::Sasl && self.any_sasl_user() == Some(listed);
-            who.iter().any(|(name, own)| *name == scheme.name() && (is_any_user || scheme.matches(own, listed)))
-        };
-        who.iter().any(|(name, _)| *name == SUPER) || acl.iter().filter(|entry| entry.perms & wanted != 0).any(is_named)
+        let identities: SmallVec<[(&str, &str); 4]> = who.list().iter().collect();
+        if identities.iter().any(|(scheme, _)| *scheme == SUPER) {
+            return true;
+        }
+        acl.iter().any(|entry| entry.perms & wanted != 0 && self.matches_any(entry, &identities))
+    }
+
+    /// Returns true if an ACL entry covers one of these identities, each given as its scheme and its id.
+    fn matches_any(&self, entry: Acl<'_>, identities: &[(&str, &str)]) -> bool {
+        let Some(scheme) = entry.scheme.and_then(|name| self.scheme(name)) else { return false };
+        let Some(listed) = entry.id else { return false };
+
+        let is_any_user = scheme == Scheme::Sasl && self.any_sasl_user() == Some(listed);
+        identities.iter().any(|(name, own)| *name == scheme.name() && (is_any_user || scheme.matches(own, listed)))
     }
 
     /// Like [`AccessOptions::allows`], but returns an error.
@@ -51,39 +58,44 @@ impl AccessOptions {
     }
 
     /// Normalizes an ACL from a client and returns it encoded. Duplicates are removed, and each `auth` entry is
-    /// replaced by the identities that the client has proved. These new entries may take up to `room` bytes.
+    /// replaced by the identities that the client has proved. These new entries may take up to `growth_max` bytes.
     ///
     /// # Errors
     /// [`ErrorCode::InvalidAcl`] if the ACL is empty, has an unknown scheme or an invalid id, has an `auth`
-    /// entry although the client has proved no identity, or needs more than `room` bytes for `auth`.
+    /// entry although the client has proved no identity, or needs more than `growth_max` bytes for `auth`.
     pub fn normalize_acl<'a>(
         &self,
         who: &Identities,
         acl: AclList<'a>,
-        room: usize,
+        growth_max: usize,
     ) -> Result<Cow<'a, [u8]>, ErrorCode> {
         if acl == AclList::OPEN {
             return Ok(Cow::Borrowed(acl.encoded()));
         }
+
         let who = who.list();
         let mut seen = BTreeSet::new();
         let mut entries: Vec<Acl<'_>> = Vec::new();
-        let (mut is_same, mut grown) = (true, 0);
+        let mut is_same = true;
+        let mut growth = 0;
         for entry in acl.iter() {
             if !seen.insert((entry.perms, entry.scheme, entry.id)) {
                 is_same = false;
                 continue;
             }
+
             match (entry.scheme, entry.id) {
                 (Some("world"), Some("anyone")) => entries.push(entry),
                 (Some("auth"), _) => {
-                    let proved = |(name, id)| self.scheme(name)?.needs_proof().then_some((name, id));
                     let before = entries.len();
-                    for (scheme, id) in who.iter().filter_map(proved) {
-                        entries.push(Acl { perms: entry.perms, scheme: Some(scheme), id: Some(id) });
+                    for (scheme, id) in who.iter() {
+                        if self.scheme(scheme).is_some_and(Scheme::needs_proof) {
+                            entries.push(Acl { perms: entry.perms, scheme: Some(scheme), id: Some(id) });
+                        }
                     }
-                    grown += entries[before..].iter().map(Jute::encoded_len).sum::<usize>();
-                    if entries.len() == before || grown > room {
+
+                    growth += entries[before..].iter().map(Jute::encoded_len).sum::<usize>();
+                    if entries.len() == before || growth > growth_max {
                         return Err(ErrorCode::InvalidAcl);
                     }
                     is_same = false;
@@ -94,11 +106,14 @@ impl AccessOptions {
                 _ => return Err(ErrorCode::InvalidAcl),
             }
         }
-        match is_same {
-            _ if entries.is_empty() => Err(ErrorCode::InvalidAcl),
-            true => Ok(Cow::Borrowed(acl.encoded())),
-            false => Ok(Cow::Owned(encode_acls(entries.into_iter()))),
+
+        if entries.is_empty() {
+            return Err(ErrorCode::InvalidAcl);
         }
+        if is_same {
+            return Ok(Cow::Borrowed(acl.encoded()));
+        }
+        Ok(Cow::Owned(encode_acls(entries.into_iter())))
     }
 
     /// The identities of a client after an `auth` request. None if the request fails.
@@ -117,19 +132,15 @@ impl AccessOptions {
     /// The identities of a client that has shown a certificate with this subject. None if it is too long.
     pub fn certify(&self, who: &Identities, subject: &str) -> Option<Identities> {
         let own = (Scheme::X509.name(), subject);
-        match self.super_subject.as_deref() == Some(subject) {
-            true => who.with(&[(SUPER, subject), own]),
-            false => who.with(&[own]),
-        }
+        let is_super = self.super_subject.as_deref() == Some(subject);
+        if is_super { who.with(&[(SUPER, subject), own]) } else { who.with(&[own]) }
     }
 
     /// The identities of a client that has logged in with SASL as this user. None if there are too many.
     pub fn log_in(&self, who: &Identities, user: &str) -> Option<Identities> {
         let own = (Scheme::Sasl.name(), user);
-        match self.sasl.as_ref().is_some_and(|sasl| sasl.super_users.iter().any(|name| name == user)) {
-            true => who.with(&[own, (SUPER, "")]),
-            false => who.with(&[own]),
-        }
+        let is_super = self.sasl.as_ref().is_some_and(|sasl| sasl.super_users.iter().any(|name| name == user));
+        if is_super { who.with(&[own, (SUPER, "")]) } else { who.with(&[own]) }
     }
 
     fn any_sasl_user(&self) -> Option<&str> {

@@ -22,7 +22,8 @@ pub fn build_reply<'a>(txn: &Txn<'a>, applied: &Applied) -> (i32, Response<'a>) 
             (0, Response::Empty)
         }
         (Txn::Multi(parts), Applied::Multi(applied)) => {
-            (0, Response::Multi(parts.iter().zip(applied).map(|(part, applied)| result(&part, applied)).collect()))
+            let results = parts.iter().zip(applied).map(|(part, applied)| part_result(&part, applied));
+            (0, Response::Multi(results.collect()))
         }
         (Txn::Multi(parts), Applied::Nothing) => {
             let codes = parts.iter().map(|part| match part {
@@ -35,7 +36,7 @@ pub fn build_reply<'a>(txn: &Txn<'a>, applied: &Applied) -> (i32, Response<'a>) 
     }
 }
 
-fn result<'a>(part: &Txn<'a>, applied: &Applied) -> MultiResult<'a> {
+fn part_result<'a>(part: &Txn<'a>, applied: &Applied) -> MultiResult<'a> {
     match (part, applied) {
         (Txn::Create(create), Applied::Stat(_)) => MultiResult::Create { path: create.path },
         (Txn::Create2(create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _), Applied::Stat(stat)) => {

@@ -47,50 +47,83 @@ struct Change<'a> {
     details: String,
 }
 
+impl Change<'_> {
+    fn log_success(&self, client: &str) {
+        tracing::info!(target: TARGET, "{}", self.line(client, "success"));
+    }
+
+    fn log_failure(&self, client: &str) {
+        tracing::error!(target: TARGET, "{}", self.line(client, "failure"));
+    }
+
+    fn line(&self, client: &str, result: &str) -> String {
+        let Change { operation, path, details } = self;
+        let path = path.map(|path| format!("\tznode={}", clean(path))).unwrap_or_default();
+        format!("{client}\toperation={operation}{path}{details}\tresult={result}")
+    }
+}
+
 impl AuditedRequest<'_> {
     /// Logs what happened. `reply` has the header and the body of the reply. `None`: the request was refused.
     pub fn log(&self, access: &AccessOptions, reply: Option<&[u8]>) {
+        let client = self.client_fields(access);
+        let request = Request::decode(self.op, self.body).ok();
+        let is_extended = self.op == OpCode::Multi && request.is_none();
+        let extended = if is_extended { Batch::decode(self.body).ok() } else { None };
+
+        let Some(response) = reply.and_then(|reply| success(self.op, reply)) else {
+            let only = extended.filter(|writes| writes.iter().len() == 1).and_then(|writes| writes.iter().next());
+            let failed = only.and_then(|write| extended_change(write, None, 0));
+            let failed = failed.unwrap_or_else(|| change(self.op, request.as_ref(), None));
+            return failed.log_failure(&client);
+        };
+
+        match response {
+            Response::Multi(results) if let Some(writes) = &extended => log_extended_multi(&client, writes, &results),
+            Response::Multi(results) if let Some(Request::Multi(parts)) = &request => {
+                log_multi(&client, parts.iter(), &results);
+            }
+            Response::Path(path) | Response::PathStat(path, _) => {
+                change(self.op, request.as_ref(), Some(path)).log_success(&client);
+            }
+            _ => change(self.op, request.as_ref(), None).log_success(&client),
+        }
+    }
+
+    /// The fields of a line that identify the client.
+    fn client_fields(&self, access: &AccessOptions) -> String {
         let infos = access.client_infos(self.who);
         let infos = IdList::from_encoded(&infos).expect("encoded by the previous line");
         let users: Vec<&str> = infos.iter().map(|(_, user)| user).filter(|user| !user.is_empty()).collect();
         let ip = infos.iter().find(|(scheme, _)| *scheme == "ip").map_or("", |(_, ip)| ip);
-        let client = format!("session={}\tuser={}\tip={ip}", self.session, clean(&users.join(",")));
-        let line = |Change { operation, path, details }: Change<'_>, result: &str| {
-            let path = path.map(|path| format!("\tznode={}", clean(path))).unwrap_or_default();
-            format!("{client}\toperation={operation}{path}{details}\tresult={result}")
+        format!("session={}\tuser={}\tip={ip}", self.session, clean(&users.join(",")))
+    }
+}
+
+/// Logs each change of a successful multi.
+fn log_multi<'a>(client: &str, parts: impl Iterator<Item = MultiOp<'a>>, results: &[MultiResult<'a>]) {
+    for (part, result) in parts.zip(results) {
+        let created = match result {
+            MultiResult::Create { path } | MultiResult::Create2 { path, .. } => Some(*path),
+            _ => None,
         };
-        let request = Request::decode(self.op, self.body).ok();
-        let succeeded = |change| tracing::info!(target: TARGET, "{}", line(change, "success"));
-        let extended = (self.op == OpCode::Multi && request.is_none()).then(|| Batch::decode(self.body).ok()).flatten();
-        match (reply.and_then(|reply| success(self.op, reply)), &request) {
-            (Some(Response::Multi(results)), None) if let Some(writes) = &extended => {
-                for Outcome { write, result, nodes } in outcomes(writes, &results).unwrap_or_default() {
-                    let created = match result.body {
-                        Response::Path(path) | Response::PathStat(path, _) => Some(path),
-                        _ => None,
-                    };
-                    extended_change(write, created, nodes).filter(|_| nodes > 0).into_iter().for_each(succeeded);
-                }
-            }
-            (Some(Response::Multi(results)), Some(Request::Multi(parts))) => {
-                for (part, result) in parts.iter().zip(&results) {
-                    let created = match result {
-                        MultiResult::Create { path } | MultiResult::Create2 { path, .. } => Some(*path),
-                        _ => None,
-                    };
-                    part_change(part, created).into_iter().for_each(succeeded);
-                }
-            }
-            (Some(Response::Path(path) | Response::PathStat(path, _)), _) => {
-                succeeded(change(self.op, request.as_ref(), Some(path)));
-            }
-            (Some(_), _) => succeeded(change(self.op, request.as_ref(), None)),
-            (None, _) => {
-                let only = extended.filter(|writes| writes.iter().len() == 1).and_then(|writes| writes.iter().next());
-                let failed = only.and_then(|write| extended_change(write, None, 0));
-                let failed = failed.unwrap_or_else(|| change(self.op, request.as_ref(), None));
-                tracing::error!(target: TARGET, "{}", line(failed, "failure"));
-            }
+        if let Some(change) = part_change(part, created) {
+            change.log_success(client);
+        }
+    }
+}
+
+/// Logs each change of a successful multi with extensions.
+fn log_extended_multi<'a>(client: &str, writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) {
+    for Outcome { write, result, nodes } in outcomes(writes, results).unwrap_or_default() {
+        let created = match result.body {
+            Response::Path(path) | Response::PathStat(path, _) => Some(path),
+            _ => None,
+        };
+        if nodes > 0
+            && let Some(change) = extended_change(write, created, nodes)
+        {
+            change.log_success(client);
         }
     }
 }
@@ -117,11 +150,19 @@ pub fn log_server(user: &str, operation: &str, result: &str) {
 
 /// The body of a reply, unless it says that the request has failed.
 fn success(op: OpCode, reply: &[u8]) -> Option<Response<'_>> {
-    let d = &mut Decoder::new(reply);
-    let header = ReplyHeader::decode(d).ok().filter(|header| header.error == 0);
-    let response = header.and_then(|_| Response::decode(op, d).ok())?;
-    let has_failed = |results: &[MultiResult<'_>]| results.iter().any(|it| matches!(it, MultiResult::Error(_)));
-    (!matches!(&response, Response::Multi(results) if has_failed(results))).then_some(response)
+    let mut decoder = Decoder::new(reply);
+    let header = ReplyHeader::decode(&mut decoder).ok()?;
+    if header.error != 0 {
+        return None;
+    }
+
+    let response = Response::decode(op, &mut decoder).ok()?;
+    if let Response::Multi(results) = &response
+        && results.iter().any(|result| matches!(result, MultiResult::Error(_)))
+    {
+        return None;
+    }
+    Some(response)
 }
 
 /// `request` is `None` if it cannot be decoded. `created` is the path of a new node, with its sequence number.
@@ -196,6 +237,7 @@ fn describe(acl: AclList<'_>) -> String {
         let granted: String = bits.iter().filter(|(bit, _)| perms & bit != 0).map(|(_, letter)| letter).collect();
         format!("{}:{}:{granted}", scheme.unwrap_or("null"), id.unwrap_or("null"))
     };
+
     let masked = mask_hashes(acl);
     let acl = AclList::from_encoded(&masked).expect("encoded by the previous line");
     clean(&acl.iter().map(entry).collect::<Vec<_>>().join(","))

@@ -22,10 +22,6 @@ pub fn early_refusal(
     op: OpCode,
     body: &[u8],
 ) -> Option<ErrorCode> {
-    let parent = |child| match BUILT_IN.contains(&child) || child.contains('\0') {
-        true => None,
-        false => path::split(child).map(|(parent, _)| parent),
-    };
     let (path, wanted, acl) = match Request::decode(op, body).ok()? {
         Request::Create(request) | Request::Create2(request) => {
             (parent(request.path)?, perms::CREATE, Some(request.acl))
@@ -35,8 +31,19 @@ pub fn early_refusal(
         Request::SetAcl(request) => (request.path, perms::ADMIN, Some(request.acl)),
         _ => return None,
     };
+
     if acl.is_some_and(|acl| access.normalize_acl(who, acl, ACL_GROWTH_MAX).is_err()) {
         return Some(ErrorCode::InvalidAcl);
     }
-    access.check(who, tree.acl(tree.find(path)?), wanted).err()
+
+    let id = tree.find(path)?;
+    access.check(who, tree.acl(id), wanted).err()
+}
+
+/// The parent whose ACL decides whether `child` may be created or deleted. `None` if the leader must decide.
+fn parent(child: &str) -> Option<&str> {
+    if BUILT_IN.contains(&child) || child.contains('\0') {
+        return None;
+    }
+    path::split(child).map(|(parent, _)| parent)
 }

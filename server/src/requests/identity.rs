@@ -45,6 +45,7 @@ impl Identities {
                 ids.push(*id);
             }
         }
+
         let encoded = encode_ids(ids.iter().copied());
         (ids.len() <= IDS_MAX && encoded.len() <= BYTES_MAX).then(|| Identities(encoded.into()))
     }

@@ -44,9 +44,15 @@ pub struct Outcome<'a> {
 /// not match, which a correct leader never causes.
 pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) -> Option<Vec<Outcome<'a>>> {
     let mut results = results.iter().peekable();
-    let outcome = |write: Write<'a>| {
-        let is_removal = matches!(write, Write::RemoveRecursive { .. });
-        let deleted = std::iter::from_fn(|| results.next_if(|it| is_removal && **it == MultiResult::Delete)).count();
+    let mut outcomes = Vec::new();
+    for write in writes.iter() {
+        let mut nodes = 0;
+        if matches!(write, Write::RemoveRecursive { .. }) {
+            while results.next_if_eq(&&MultiResult::Delete).is_some() {
+                nodes += 1;
+            }
+        }
+
         let last = results.next()?;
         let result = match (write, last) {
             (_, MultiResult::Error(_)) => return None,
@@ -57,8 +63,14 @@ pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) 
             (_, MultiResult::Check) => OpResult::success(write.op(), Response::Empty),
             _ => return None,
         };
-        Some(Outcome { write, result, nodes: deleted + usize::from(*last != MultiResult::Check) })
-    };
-    let outcomes = writes.iter().map(outcome).collect();
-    if results.next().is_none() { outcomes } else { None }
+        if *last != MultiResult::Check {
+            nodes += 1;
+        }
+        outcomes.push(Outcome { write, result, nodes });
+    }
+
+    if results.next().is_some() {
+        return None;
+    }
+    Some(outcomes)
 }

@@ -71,15 +71,17 @@ impl ReadsWithWrite {
     /// Copies the reads out of `request`. None if the request has none. The copies of many requests share a block of memory,
     /// of which `unused` is the rest.
     pub fn of(request: &WriteRequest<'_>, unused: &mut BytesMut) -> Option<ReadsWithWrite> {
-        let WriteRequest { conn, session, identities: who, reads, .. } = *request;
+        let WriteRequest { conn, session, identities, reads, .. } = *request;
         if reads.is_empty() {
             return None;
         }
+
         if unused.capacity() < reads.len() {
             *unused = BytesMut::with_capacity(reads.len().max(READS_BLOCK_BYTES));
         }
         unused.extend_from_slice(reads);
-        Some(ReadsWithWrite { conn, session, identities: who.clone(), frames: unused.split().freeze() })
+        let frames = unused.split().freeze();
+        Some(ReadsWithWrite { conn, session, identities: identities.clone(), frames })
     }
 }
 

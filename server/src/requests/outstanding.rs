@@ -60,8 +60,18 @@ impl NodeState {
     }
 }
 
-/// The number of changes, and bytes of paths, for which memory is kept when no txn is outstanding.
-const KEPT: (usize, usize) = (16 << 10, 2 << 20);
+/// The parent of a node that is being created.
+pub(super) struct ParentUpdate<'a> {
+    pub(super) path: &'a str,
+    /// Its state with the new child.
+    pub(super) state: NodeState,
+    pub(super) stat_before: &'a StatPersisted,
+}
+
+/// The number of changes for which memory is kept when no txn is outstanding.
+const RETAINED_CHANGES: usize = 16 << 10;
+/// The same for the bytes of their paths.
+const RETAINED_PATH_BYTES: usize = 2 << 20;
 
 /// The state in which a txn leaves a node.
 struct Change {
@@ -118,9 +128,11 @@ impl Changes {
     }
 
     fn pop_oldest(&mut self) {
-        let unused = self.queue.pop_front().expect("there is a change").path.end - self.dropped_bytes;
+        let oldest = self.queue.pop_front().expect("there is a change");
         self.first += 1;
+
         // Moving the remaining paths takes less time than it took to append those before them.
+        let unused = oldest.path.end - self.dropped_bytes;
         if unused * 2 >= self.paths.len() {
             self.paths.drain(..unused);
             self.dropped_bytes += unused;
@@ -180,6 +192,7 @@ impl Outstanding {
         if let Some(change) = self.newest_change(path) {
             return change.state.clone();
         }
+
         let id = tree.find(path)?;
         Some(NodeState {
             acl: tree.acl_shared(id).clone(),
@@ -197,7 +210,9 @@ impl Outstanding {
         let mut walk = tree.find(path).map(|id| ChildWalk::new(tree, id));
         let prefix = path.strip_suffix('/').unwrap_or(path);
         let applied = std::iter::from_fn(move || walk.as_mut()?.next(tree).map(|(_, name)| format!("{prefix}/{name}")));
-        let unapplied = |link: Option<NonZeroUsize>| link.map(usize::from).filter(|it| *it >= self.changes.first);
+
+        let unapplied =
+            |link: Option<NonZeroUsize>| link.map(usize::from).filter(|number| *number >= self.changes.first);
         let previous = move |number: &usize| unapplied(self.changes.get(*number).previous_creation);
         let created = std::iter::successors(unapplied(node.newest_creation), previous);
         created.map(|number| self.changes.path(number).to_owned()).chain(applied)
@@ -231,22 +246,27 @@ impl Outstanding {
 
     /// Records that txn `zxid` creates a node. The parent is given as for [`Outstanding::set_stat`], and the node as for
     /// [`Outstanding::set_data`].
-    pub fn create(
+    pub(super) fn create(
         &mut self,
         tree: &Tree,
         zxid: Zxid,
-        (parent_path, mut parent, before): (&str, NodeState, &StatPersisted),
-        (path, node, data): (&str, NodeState, Option<&[u8]>),
+        mut parent: ParentUpdate<'_>,
+        path: &str,
+        node: NodeState,
+        data: Option<&[u8]>,
     ) {
         // The node's change follows that of its parent.
-        let previous = std::mem::replace(&mut parent.newest_creation, NonZeroUsize::new(self.changes.end() + 1));
-        self.set_stat(tree, zxid, parent_path, parent, before);
+        let previous = parent.state.newest_creation;
+        parent.state.newest_creation = NonZeroUsize::new(self.changes.end() + 1);
+        self.set_stat(tree, zxid, parent.path, parent.state, parent.stat_before);
+
         self.set_data(tree, zxid, path, node, data);
         self.changes.queue.back_mut().expect("a change was just recorded").previous_creation = previous;
     }
 
     fn set(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, number: u32) {
-        self.digest = self.digest(tree).exchange(std::mem::replace(&mut state.digest, number), number);
+        self.digest = self.digest(tree).exchange(state.digest, number);
+        state.digest = number;
         self.put(zxid, path, Some(state));
     }
 
@@ -258,21 +278,34 @@ impl Outstanding {
     }
 
     fn put(&mut self, zxid: Zxid, path: &str, state: Option<NodeState>) {
-        let (hash, number) = (self.hasher.hash_one(path), self.changes.end());
+        let hash = self.hasher.hash_one(path);
+        let number = self.changes.end();
         self.changes.push(zxid, path, hash, state);
+        self.index_owner(number);
+
         let changes = &self.changes;
-        self.owned.extend(changes.owner(number).map(|owner| (owner, number)));
         match self.newest.entry(hash, |other| changes.path(*other) == path, |other| changes.get(*other).hash) {
-            Entry::Vacant(entry) => _ = entry.insert(number),
+            Entry::Vacant(entry) => {
+                entry.insert(number);
+            }
             Entry::Occupied(mut entry) => {
                 let older = std::mem::replace(entry.get_mut(), number);
-                self.superseded.extend(self.undo.as_ref().map(|_| (number, older)));
-                self.disown(older);
+                if self.undo.is_some() {
+                    self.superseded.push((number, older));
+                }
+                self.unindex_owner(older);
             }
         }
     }
 
-    fn disown(&mut self, number: usize) {
+    /// Adds a change to `owned`, if it leaves an ephemeral node.
+    fn index_owner(&mut self, number: usize) {
+        if let Some(owner) = self.changes.owner(number) {
+            self.owned.insert((owner, number));
+        }
+    }
+
+    fn unindex_owner(&mut self, number: usize) {
         if let Some(owner) = self.changes.owner(number) {
             self.owned.remove(&(owner, number));
         }
@@ -283,14 +316,14 @@ impl Outstanding {
         let Ok(mut entry) = self.newest.find_entry(self.changes.get(number).hash, |other| *other == number) else {
             return;
         };
-        match older {
-            Some(older) => {
-                *entry.get_mut() = older;
-                self.owned.extend(self.changes.owner(older).map(|owner| (owner, older)));
-            }
-            None => _ = entry.remove(),
+
+        if let Some(older) = older {
+            *entry.get_mut() = older;
+            self.index_owner(older);
+        } else {
+            entry.remove();
         }
-        self.disown(number);
+        self.unindex_owner(number);
     }
 
     /// Begins a multi. [`Outstanding::end`] can undo all changes from here on.
@@ -321,10 +354,11 @@ impl Outstanding {
             self.withdraw(self.changes.first, None);
             self.changes.pop_oldest();
         }
+
         if self.changes.queue.is_empty() {
             assert!(self.newest.is_empty(), "no node has a change when no txn is outstanding");
-            self.changes.queue.shrink_to(KEPT.0);
-            self.changes.paths.shrink_to(KEPT.1);
+            self.changes.queue.shrink_to(RETAINED_CHANGES);
+            self.changes.paths.shrink_to(RETAINED_PATH_BYTES);
         }
     }
 

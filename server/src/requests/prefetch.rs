@@ -16,7 +16,11 @@ pub(super) const MULTI_OPS: usize = 8 * BATCH;
 
 /// Prefetches for the first [`BATCH`] requests, each given as its operation and its body.
 pub fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8])>) {
-    tree.prefetch(|batch| requests.take(BATCH).for_each(|(op, body)| add(batch, op, body)));
+    tree.prefetch(|batch| {
+        for (op, body) in requests.take(BATCH) {
+            add(batch, op, body);
+        }
+    });
 }
 
 /// Prefetches for a client's request `frame`, and for the next complete frames in the bytes that `follow` it, [`BATCH`] in all.
@@ -55,13 +59,19 @@ pub(super) fn multi<'a>(tree: &Tree, ops: impl Iterator<Item = MultiOp<'a>>) {
 }
 
 fn request(frame: &[u8]) -> Option<(OpCode, &[u8])> {
-    let d = &mut Decoder::new(frame);
-    Some((OpCode::from_code(RequestHeader::decode(d).ok()?.op)?, d.rest()))
+    let mut decoder = Decoder::new(frame);
+    let header = RequestHeader::decode(&mut decoder).ok()?;
+    let op = OpCode::from_code(header.op)?;
+    Some((op, decoder.rest()))
 }
 
 /// The body of each of these operations begins with its path.
 fn add(batch: &mut Prefetch<'_>, op: OpCode, body: &[u8]) {
-    let Some(path) = Decoder::new(body).buffer().ok().flatten().filter(|path| path.len() <= PATH_MAX) else { return };
+    let Ok(Some(path)) = Decoder::new(body).buffer() else { return };
+    if path.len() > PATH_MAX {
+        return;
+    }
+
     match op {
         OpCode::GetData => batch.node(path),
         OpCode::Exists | OpCode::SetData => batch.stat(path),

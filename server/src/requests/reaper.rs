@@ -45,6 +45,7 @@ impl Reaper {
         if self.at.is_none() {
             self.began = now;
         }
+
         for (count, id) in tree.mortals(self.at).enumerate() {
             if count == STEP {
                 return None;
@@ -55,6 +56,7 @@ impl Reaper {
                 return Some(id);
             }
         }
+
         self.at = None;
         self.next = now.max(self.began + self.options.every);
         None

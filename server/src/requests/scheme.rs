@@ -67,11 +67,18 @@ struct Network {
 
 impl Network {
     fn parse(text: &str) -> Option<Network> {
-        let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+        let (address, prefix_len) = match text.split_once('/') {
+            Some((address, prefix_len)) => (address, Some(prefix_len)),
+            None => (text, None),
+        };
         let address = parse_address(address)?;
-        let all = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(all), |bits| bits.parse().ok())?;
-        (bits <= all).then_some(Network { address, bits })
+
+        let width = if address.is_ipv4() { 32 } else { 128 };
+        let bits = match prefix_len {
+            Some(prefix_len) => prefix_len.parse().ok()?,
+            None => width,
+        };
+        (bits <= width).then_some(Network { address, bits })
     }
 
     fn contains(&self, other: IpAddr) -> bool {
@@ -87,8 +94,12 @@ impl Network {
 /// Parses an address as Apache does: IPv4 may have leading zeros, and IPv6 must not end in an IPv4 address.
 fn parse_address(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
-        return text.parse::<Ipv6Addr>().ok().filter(|_| !text.contains('.')).map(IpAddr::V6);
+        if text.contains('.') {
+            return None;
+        }
+        return text.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
     }
+
     let mut bytes = text.split('.').map(|part| part.parse::<u8>().ok());
     let mut next = || bytes.next().flatten();
     let address = Ipv4Addr::new(next()?, next()?, next()?, next()?);
@@ -106,10 +117,8 @@ impl DigestOptions {
     pub(super) fn add(&self, who: &Identities, sent: &[u8]) -> Option<Identities> {
         let id = self.identity(&String::from_utf8_lossy(sent));
         let own = (Scheme::Digest.name(), &*id);
-        match self.super_digest.as_ref() == Some(&id) {
-            true => who.with(&[(SUPER, ""), own]),
-            false => who.with(&[own]),
-        }
+        let is_super = self.super_digest.as_ref() == Some(&id);
+        if is_super { who.with(&[(SUPER, ""), own]) } else { who.with(&[own]) }
     }
 }
 

@@ -12,7 +12,7 @@
 //! in), the log.
 
 use super::keeper::NO_CHANGE;
-use super::outstanding::{NodeState, Outstanding};
+use super::outstanding::{NodeState, Outstanding, ParentUpdate};
 use super::prefetch;
 use super::subtree::{self, DELETE_LEN, SearchBudget};
 use crate::mutation::{self, Mutation};
@@ -31,6 +31,7 @@ use corral_proto::{
     AclList, CreateMode, ErrorCode, MultiOp, OpCode, Request, SessionId, StatPersisted, SubTxns, TreeDigest, Txn, Zxid,
 };
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Upper bound on the bytes of deletions in one `closeSession` txn, and in each multi that precedes it.
@@ -54,11 +55,40 @@ pub struct Sequencer {
     /// The last ACL check that passed, for an ACL that is not open to everybody: identities, ACL and wanted
     /// permission. The next write often comes from the same client and goes to a node with the same ACL. Without this, one
     /// to a node with a `digest` ACL costs 8 % more CPU than one to an open node, and with it 1 %.
-    last_allowed: Option<(Identities, Arc<[u8]>, i32)>,
+    last_allowed: Option<AllowedAccess>,
     /// Bytes of [`ACL_GROWTH_MAX`] that the current request has left.
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
+}
+
+/// An ACL check that has passed.
+struct AllowedAccess {
+    identities: Identities,
+    acl: Arc<[u8]>,
+    wanted: i32,
+}
+
+/// The operation that makes a multi fail.
+struct MultiFailure {
+    index: usize,
+    error: ErrorCode,
+}
+
+impl MultiFailure {
+    /// Encodes an error for each of the multi's operations.
+    fn encode_parts(&self, write_count: usize) -> Vec<u8> {
+        let mut parts = Vec::new();
+        for index in 0..write_count {
+            let code = match index.cmp(&self.index) {
+                Ordering::Less => 0,
+                Ordering::Equal => self.error.code(),
+                Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
+            };
+            SubTxns::push(&mut parts, &Txn::Error(code));
+        }
+        parts
+    }
 }
 
 /// The zxid, time and origin of the txn that a request becomes.
@@ -144,13 +174,14 @@ impl Sequencer {
     ) -> R {
         self.acl_growth_left = ACL_GROWTH_MAX;
         let then = |sequencer: &Sequencer, txn: Txn<'_>| then(txn, sequencer.digest(tree, &txn));
+
         let decided = match Request::decode(op, body) {
             Err(_)
                 if op == OpCode::Multi
                     && self.options.keeper_extensions
                     && let Ok(writes) = Batch::<Write<'_>>::decode(body) =>
             {
-                let (count, parts) = self.multi(tree, context, writes.iter(), (writes.iter().len(), body.len()));
+                let (count, parts) = self.multi(tree, context, writes.iter(), writes.iter().len(), body.len());
                 return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
             }
             Err(_) => Err(ErrorCode::MarshallingError),
@@ -175,7 +206,7 @@ impl Sequencer {
             },
             Ok(Request::Multi(request)) => {
                 let writes = request.iter().map(Write::Standard);
-                let (count, parts) = self.multi(tree, context, writes, (request.len(), body.len()));
+                let (count, parts) = self.multi(tree, context, writes, request.len(), body.len());
                 return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
             }
             Ok(Request::CloseSession) => {
@@ -184,7 +215,9 @@ impl Sequencer {
             }
             Ok(_) => unreachable!("{op:?} does not go through the log"),
         };
-        then(self, decided.unwrap_or_else(|error| Txn::Error(error.code())))
+
+        let txn = decided.unwrap_or_else(|error| Txn::Error(error.code()));
+        then(self, txn)
     }
 
     /// Checks that a client may reconfigure the ensemble, and returns the txn that writes this `configuration`.
@@ -208,7 +241,8 @@ impl Sequencer {
     /// hold all of them. Each inner list is for one multi. The result is empty if `closeSession` can hold all
     /// nodes.
     pub fn excess_ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<Vec<String>> {
-        let (mut pieces, mut bytes) = (vec![Vec::new()], 0);
+        let mut pieces = vec![Vec::new()];
+        let mut bytes = 0;
         for path in self.outstanding.ephemerals(tree, session) {
             let len = DELETE_LEN + path.len();
             if bytes + len > CLOSE_BYTES_MAX {
@@ -218,6 +252,7 @@ impl Sequencer {
             bytes += len;
             pieces.last_mut().expect("there is at least one piece").push(path);
         }
+
         // The `closeSession` txn deletes the nodes of the last piece.
         pieces.pop();
         pieces
@@ -243,6 +278,7 @@ impl Sequencer {
         {
             paths.extend(self.outstanding.ephemerals(tree, *other));
         }
+
         let mut raw = Vec::new();
         for path in &paths {
             put_string(&mut raw, path);
@@ -254,8 +290,9 @@ impl Sequencer {
     /// Deletes a node without children, and without permission checks.
     fn delete_unchecked(&mut self, tree: &Tree, zxid: Zxid, path: &str) {
         let (parent_path, _) = path::split(path).expect("the root is never deleted");
-        let [parent, node] = [parent_path, path].map(|path| self.outstanding.get(tree, path));
-        let [parent, node] = [parent, node].map(|state| state.expect("the node and its parent exist"));
+        let parent = self.outstanding.get(tree, parent_path).expect("the node and its parent exist");
+        let node = self.outstanding.get(tree, path).expect("the node and its parent exist");
+
         self.unlink(tree, zxid, parent_path, parent);
         self.outstanding.remove(tree, zxid, path, &node);
     }
@@ -279,9 +316,10 @@ impl Sequencer {
     ) -> Result<CheckedCreate<'a>, ErrorCode> {
         let CreateMode { lifetime, sequential } = self.mode(op, request.flags, ttl_ms)?;
         let (parent_path, _) = split(request.path)?;
-        let acl = self.fix_up(context.identities, request.acl)?;
+        let acl = self.normalize_acl(context.identities, request.acl)?;
         let mut parent = self.outstanding.get(tree, parent_path).ok_or(ErrorCode::NoNode)?;
         self.check(context.identities, &parent, perms::CREATE)?;
+
         let path = if sequential {
             // The last sequence number is used up. Refuse the request, so that no name is given twice.
             if parent.stat.created == i32::MAX {
@@ -291,6 +329,7 @@ impl Sequencer {
         } else {
             Cow::Borrowed(request.path)
         };
+
         if !path::is_valid(&path) {
             return Err(ErrorCode::BadArguments);
         }
@@ -301,12 +340,14 @@ impl Sequencer {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         self.check_quota(tree, &path, 1, request.data.map_or(0, <[u8]>::len) as i64)?;
+
         let before = parent.stat;
         parent.stat.created = parent.stat.created.saturating_add(1);
         // The tree does the same once the counter is at its maximum.
         parent.stat.pzxid = if before.created == i32::MAX { context.zxid.max(before.pzxid) } else { context.zxid };
         parent.num_children += 1;
         let parent_cversion = parent.stat.created;
+
         let owner = match lifetime {
             Lifetime::Persistent => SessionId::NONE,
             Lifetime::Ephemeral => context.session,
@@ -315,8 +356,10 @@ impl Sequencer {
         };
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
         let shared_acl = if *parent.acl == *acl { parent.acl.clone() } else { (&*acl).into() };
-        let node = (&*path, NodeState::new(shared_acl, stat), request.data);
-        self.outstanding.create(tree, context.zxid, (parent_path, parent, &before), node);
+        let node = NodeState::new(shared_acl, stat);
+
+        let parent = ParentUpdate { path: parent_path, state: parent, stat_before: &before };
+        self.outstanding.create(tree, context.zxid, parent, &path, node, request.data);
         Ok(CheckedCreate { path, data: request.data, acl, op, lifetime, ttl_ms, parent_cversion })
     }
 
@@ -355,6 +398,7 @@ impl Sequencer {
         if BUILT_IN.contains(&request.path) {
             return Err(ErrorCode::BadArguments);
         }
+
         let parent = self.outstanding.get(tree, parent_path).ok_or(ErrorCode::NoNode)?;
         self.check(context.identities, &parent, perms::DELETE)?;
         let node = self.outstanding.get(tree, request.path).ok_or(ErrorCode::NoNode)?;
@@ -362,6 +406,7 @@ impl Sequencer {
         if node.num_children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
+
         self.unlink(tree, context.zxid, parent_path, parent);
         self.outstanding.remove(tree, context.zxid, request.path, &node);
         Ok(Txn::Delete { path: request.path })
@@ -377,6 +422,7 @@ impl Sequencer {
         let data_len = request.data.map_or(0, <[u8]>::len);
         self.check_quota(tree, request.path, 0, data_len as i64 - node.data_len as i64)?;
         check_version(node.stat.version, request.version)?;
+
         let version = node.stat.version.wrapping_add(1);
         node.stat = StatPersisted { version, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
         self.outstanding.set_data(tree, context.zxid, request.path, node, request.data);
@@ -392,10 +438,12 @@ impl Sequencer {
         if !path::is_valid(request.path) {
             return Err(ErrorCode::BadArguments);
         }
-        let acl = self.fix_up(context.identities, request.acl)?;
+        let acl = self.normalize_acl(context.identities, request.acl)?;
         let mut node = self.existing(tree, context.identities, request.path, perms::ADMIN)?;
         check_version(node.stat.aversion, request.version)?;
-        let (before, version) = (node.stat, node.stat.aversion.wrapping_add(1));
+
+        let before = node.stat;
+        let version = before.aversion.wrapping_add(1);
         node.stat.aversion = version;
         node.acl = (&*acl).into();
         self.outstanding.set_stat(tree, context.zxid, request.path, node, &before);
@@ -409,47 +457,71 @@ impl Sequencer {
         tree: &Tree,
         context: TxnContext<'_>,
         mut writes: impl Iterator<Item = Write<'a>>,
-        (write_count, request_bytes): (usize, usize),
+        write_count: usize,
+        request_bytes: usize,
     ) -> (u32, Vec<u8>) {
         // A part of the txn is at most a few bytes longer than that of the request, unless it is expanded.
         let mut parts = Vec::with_capacity(request_bytes + 16 * write_count);
-        let bytes_max = self.options.removal_bytes_max.saturating_sub(MULTI_OVERHEAD);
-        let (mut budget, mut last_removal, mut removed) = (SearchBudget::new(bytes_max), None, 0);
+        let mut budget = SearchBudget::new(self.removal_bytes_max());
+
         // The operations that are prefetched are decoded only once.
-        let first: Vec<Write<'_>> = writes.by_ref().take(prefetch::MULTI_OPS).collect();
-        prefetch::multi(
-            tree,
-            first.iter().filter_map(|write| if let Write::Standard(op) = write { Some(*op) } else { None }),
-        );
+        let prefetched: Vec<Write<'_>> = writes.by_ref().take(prefetch::MULTI_OPS).collect();
+        let standard_ops = prefetched.iter().filter_map(|write| match write {
+            Write::Standard(op) => Some(*op),
+            _ => None,
+        });
+        prefetch::multi(tree, standard_ops);
+        let writes = prefetched.into_iter().chain(writes);
+
         self.outstanding.begin(tree);
-        let failed = first.into_iter().chain(writes).enumerate().find_map(|(index, write)| {
-            let result = match write {
-                Write::Standard(op) => self.part(tree, context, op, &mut parts),
-                Write::CheckNotExists(check) => self.check_not_exists(tree, context, check, &mut parts),
-                Write::CreateIfNotExists(create) => self.create_if_not_exists(tree, context, &create, &mut parts),
+        let result = self.sequence_writes(tree, context, writes, &mut budget, &mut parts);
+        self.search_work += budget.spent();
+        self.outstanding.end(context.zxid, result.is_ok());
+
+        match result {
+            Ok(removed) => ((write_count + removed) as u32, parts),
+            Err(failure) => (write_count as u32, failure.encode_parts(write_count)),
+        }
+    }
+
+    /// Appends the parts for the operations of a multi, up to the first failure. Returns the number of nodes that its
+    /// recursive removals delete.
+    fn sequence_writes<'a>(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        writes: impl Iterator<Item = Write<'a>>,
+        budget: &mut SearchBudget,
+        parts: &mut Vec<u8>,
+    ) -> Result<usize, MultiFailure> {
+        let mut last_removal = None;
+        let mut removed = 0;
+        for (index, write) in writes.enumerate() {
+            let failure = |error| MultiFailure { index, error };
+            match write {
+                Write::Standard(op) => self.part(tree, context, op, parts).map_err(failure)?,
+                Write::CheckNotExists(check) => self.check_not_exists(tree, context, check, parts).map_err(failure)?,
+                Write::CreateIfNotExists(create) => {
+                    self.create_if_not_exists(tree, context, &create, parts).map_err(failure)?;
+                }
                 Write::RemoveRecursive { path, limit } => {
                     last_removal = Some(index);
-                    let count = self.remove_recursive(tree, context, (path, limit), &mut budget, &mut parts);
-                    count.map(|count| removed += count)
+                    removed += self.remove_recursive(tree, context, path, limit, budget, parts).map_err(failure)?;
                 }
-            };
-            result.err().map(|error| (index, error))
-        });
-        let failed = failed.or(last_removal.filter(|_| parts.len() > bytes_max).map(|at| (at, subtree::TOO_LARGE)));
-        self.search_work += budget.spent();
-        self.outstanding.end(context.zxid, failed.is_none());
-        if let Some((at, error)) = failed {
-            (parts, removed) = (Vec::new(), 0);
-            for index in 0..write_count {
-                let code = match index.cmp(&at) {
-                    std::cmp::Ordering::Less => 0,
-                    std::cmp::Ordering::Equal => error.code(),
-                    std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
-                };
-                SubTxns::push(&mut parts, &Txn::Error(code));
             }
         }
-        ((write_count + removed) as u32, parts)
+
+        if let Some(index) = last_removal
+            && parts.len() > self.removal_bytes_max()
+        {
+            return Err(MultiFailure { index, error: subtree::TOO_LARGE });
+        }
+        Ok(removed)
+    }
+
+    /// Upper bound on the bytes of the parts of a multi that has a recursive removal.
+    fn removal_bytes_max(&self) -> usize {
+        self.options.removal_bytes_max.saturating_sub(MULTI_OVERHEAD)
     }
 
     fn check_not_exists(
@@ -479,6 +551,7 @@ impl Sequencer {
         if CreateMode::from_flags(request.flags).is_some_and(|mode| mode.sequential) {
             return Err(ErrorCode::BadArguments);
         }
+
         match self.create(tree, context, OpCode::Create, request, NO_TTL) {
             Ok(creation) => SubTxns::push(parts, &creation.txn()),
             Err(ErrorCode::NodeExists) => SubTxns::push(parts, &NO_CHANGE),
@@ -498,19 +571,23 @@ impl Sequencer {
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        (root, limit): (&str, u32),
+        root: &str,
+        limit: u32,
         budget: &mut SearchBudget,
         parts: &mut Vec<u8>,
     ) -> Result<usize, ErrorCode> {
         if !path::is_valid(root) || BUILT_IN.contains(&root) {
             return Err(ErrorCode::BadArguments);
         }
+
         let authorize = |node: &NodeState| self.access.check(context.identities, node.acl(), perms::DELETE);
-        if let Some(parent) = self.outstanding.get(tree, split(root)?.0) {
+        let (parent_path, _) = split(root)?;
+        if let Some(parent) = self.outstanding.get(tree, parent_path) {
             budget.spend_on_acl(&parent)?;
             authorize(&parent)?;
         }
-        let paths = subtree::collect((tree, &self.outstanding), root, limit, budget, authorize)?;
+
+        let paths = subtree::collect(tree, &self.outstanding, root, limit, budget, authorize)?;
         for path in paths.iter().rev() {
             self.delete_unchecked(tree, context.zxid, path);
             SubTxns::push(parts, &Txn::Delete { path });
@@ -528,10 +605,12 @@ impl Sequencer {
     ) -> Result<(), ErrorCode> {
         match op {
             MultiOp::Create(request) | MultiOp::Create2(request) | MultiOp::CreateContainer(request) => {
-                SubTxns::push(parts, &self.create(tree, context, op.op(), &request, NO_TTL)?.txn());
+                let creation = self.create(tree, context, op.op(), &request, NO_TTL)?;
+                SubTxns::push(parts, &creation.txn());
             }
             MultiOp::CreateTtl(request, ttl_ms) => {
-                SubTxns::push(parts, &self.create(tree, context, op.op(), &request, ttl_ms)?.txn());
+                let creation = self.create(tree, context, op.op(), &request, ttl_ms)?;
+                SubTxns::push(parts, &creation.txn());
             }
             MultiOp::Delete(request) => SubTxns::push(parts, &self.delete(tree, context, request)?),
             MultiOp::SetData(request) => SubTxns::push(parts, &self.set_data(tree, context, request)?),
@@ -546,13 +625,19 @@ impl Sequencer {
 
     /// Checks that the client has the permission `wanted` on a node.
     fn check(&mut self, who: &Identities, node: &NodeState, wanted: i32) -> Result<(), ErrorCode> {
-        let is_same =
-            |(other, acl, what): &(Identities, Arc<[u8]>, i32)| *what == wanted && *acl == node.acl && other == who;
-        if *node.acl == *AclList::OPEN.encoded() || self.last_allowed.as_ref().is_some_and(is_same) {
+        if *node.acl == *AclList::OPEN.encoded() {
             return Ok(());
         }
+        if let Some(last) = &self.last_allowed
+            && last.wanted == wanted
+            && last.acl == node.acl
+            && last.identities == *who
+        {
+            return Ok(());
+        }
+
         self.access.check(who, node.acl(), wanted)?;
-        self.last_allowed = Some((who.clone(), node.acl.clone(), wanted));
+        self.last_allowed = Some(AllowedAccess { identities: who.clone(), acl: node.acl.clone(), wanted });
         Ok(())
     }
 
@@ -560,31 +645,16 @@ impl Sequencer {
     /// enforced. A write over a hard limit fails. If only a soft limit is set, a write that crosses it logs a
     /// warning. As in Apache, outstanding txns do not count yet.
     fn check_quota(&self, tree: &Tree, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
-        let Some(Quota { path, limits, stats }) = tree.quota(path).filter(|_| self.options.enforces_quotas) else {
+        if !self.options.enforces_quotas {
             return Ok(());
-        };
-        for (what, more, now, soft, hard) in [
-            ("nodes", count, stats.count, limits.count, limits.count_hard),
-            ("bytes", bytes, stats.bytes, limits.bytes, limits.bytes_hard),
-        ] {
-            let limit = if hard > -1 { hard } else { soft };
-            let will_be = now.saturating_add(more);
-            if more == 0 || limit < 0 || will_be <= limit {
-                continue;
-            }
-            if hard > -1 {
-                return Err(ErrorCode::QuotaExceeded);
-            }
-            if now <= limit {
-                tracing::warn!(
-                    "{path} exceeds its soft quota: {will_be} {what}, limit {limit}; delete data or raise the quota"
-                );
-            }
         }
-        Ok(())
+        let Some(Quota { path, limits, stats }) = tree.quota(path) else { return Ok(()) };
+
+        check_quota_limit(path, "nodes", stats.count, count, limits.count, limits.count_hard)?;
+        check_quota_limit(path, "bytes", stats.bytes, bytes, limits.bytes, limits.bytes_hard)
     }
 
-    fn fix_up<'a>(&mut self, who: &Identities, acl: AclList<'a>) -> Result<Cow<'a, [u8]>, ErrorCode> {
+    fn normalize_acl<'a>(&mut self, who: &Identities, acl: AclList<'a>) -> Result<Cow<'a, [u8]>, ErrorCode> {
         let fixed = self.access.normalize_acl(who, acl, self.acl_growth_left)?;
         self.acl_growth_left -= fixed.len().saturating_sub(acl.encoded().len());
         Ok(fixed)
@@ -598,6 +668,24 @@ impl Sequencer {
         self.check(who, &node, wanted)?;
         Ok(node)
     }
+}
+
+/// Checks that an `increase` of the `usage` of nodes or bytes fits into the quota on `path`. A negative limit is unset.
+fn check_quota_limit(path: &str, unit: &str, usage: i64, increase: i64, soft: i64, hard: i64) -> Result<(), ErrorCode> {
+    let is_hard = hard >= 0;
+    let limit = if is_hard { hard } else { soft };
+    let total = usage.saturating_add(increase);
+    if increase == 0 || limit < 0 || total <= limit {
+        return Ok(());
+    }
+
+    if is_hard {
+        return Err(ErrorCode::QuotaExceeded);
+    }
+    if usage <= limit {
+        tracing::warn!("{path} exceeds its soft quota: {total} {unit}, limit {limit}; delete data or raise the quota");
+    }
+    Ok(())
 }
 
 fn split(path: &str) -> Result<(&str, &str), ErrorCode> {

@@ -96,6 +96,7 @@ pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>,
     let byte = |id: ServerId| id.0 as u8;
     let alike: Vec<ServerId> = members.into_iter().filter(|id| byte(*id) == byte(me)).collect();
     let index = alike.iter().position(|id| *id == me).unwrap_or_default() as i64;
+
     let bits = alike.len().next_power_of_two().trailing_zeros();
     let shift = 56 - bits;
     let clock = first_id(byte(me), wall_ms).0 & !(((1 << bits) - 1) << shift);
@@ -109,13 +110,14 @@ pub fn password(id: SessionId) -> [u8; 16] {
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;
     const MASK: u64 = (1 << 48) - 1;
     const SECRET: u64 = 0xB341_5C00;
+
     let mut state = (id.0 as u64 ^ SECRET ^ MULTIPLIER) & MASK;
     let mut password = [0; 16];
     for word in password.chunks_mut(4) {
         state = (state.wrapping_mul(MULTIPLIER).wrapping_add(0xB)) & MASK;
-        let bytes = ((state >> 16) as u32).to_be_bytes();
         // Java's `Random.nextBytes` emits the low byte of each word first.
-        word.iter_mut().zip(bytes.iter().rev()).for_each(|(to, from)| *to = *from);
+        word.copy_from_slice(&((state >> 16) as u32).to_be_bytes());
+        word.reverse();
     }
     password
 }
@@ -202,17 +204,17 @@ impl Sessions {
     /// if its client is connected elsewhere. The client behind the learner gets this error.
     pub fn check_learner(&mut self, link: LinkId, id: SessionId) -> Result<(), ErrorCode> {
         let session = self.sessions.get_mut(&id).filter(|session| !session.closing).ok_or(ErrorCode::SessionExpired)?;
-        let is_owner = *session.owner.get_or_insert(Owner::Learner(link)) == Owner::Learner(link);
-        match is_owner || mutation::is_on(Mutation::SessionsHaveManyOwners) {
-            true => Ok(()),
-            false => Err(ErrorCode::SessionMoved),
+        let owner = *session.owner.get_or_insert(Owner::Learner(link));
+        if owner != Owner::Learner(link) && !mutation::is_on(Mutation::SessionsHaveManyOwners) {
+            return Err(ErrorCode::SessionMoved);
         }
+        Ok(())
     }
 
     /// Restarts the timeout of the session, because its client gave a sign of life.
     pub fn touch(&mut self, id: SessionId, now: Duration) {
         let Some(session) = self.sessions.get(&id).filter(|session| !session.closing) else { return };
-        let timeout = session.timeout / if mutation::is_on(Mutation::SessionsEndEarly) { 8 } else { 1 };
+        let timeout = if mutation::is_on(Mutation::SessionsEndEarly) { session.timeout / 8 } else { session.timeout };
         let bucket = self.bucket(now, timeout);
         if bucket > session.bucket {
             self.put_into_bucket(id, bucket);
@@ -281,8 +283,9 @@ impl Sessions {
 pub fn round_up(at: Duration, tick: Duration) -> Duration {
     // Nanoseconds in 64 bits last for 584 years and are fast to divide. Every ping of every client calls this
     // function.
-    let (at, tick) = (at.as_nanos() as u64, tick.as_nanos() as u64);
-    Duration::from_nanos((at / tick + 1) * tick)
+    let at_ns = at.as_nanos() as u64;
+    let tick_ns = tick.as_nanos() as u64;
+    Duration::from_nanos((at_ns / tick_ns + 1) * tick_ns)
 }
 
 #[cfg(test)]

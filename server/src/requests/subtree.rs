@@ -53,33 +53,67 @@ fn spend(left: &mut usize, amount: usize) -> Result<(), ErrorCode> {
 /// # Errors
 /// The error of `authorize` for a node with children, or [`TOO_LARGE`] if there are more than `limit` or the budget is exhausted.
 pub(super) fn collect(
-    (tree, outstanding): (&Tree, &Outstanding),
+    tree: &Tree,
+    outstanding: &Outstanding,
     root: &str,
     limit: u32,
     budget: &mut SearchBudget,
     authorize: impl Fn(&NodeState) -> Result<(), ErrorCode>,
 ) -> Result<BTreeSet<String>, ErrorCode> {
-    let (mut found, mut nodes_left) = (BTreeSet::new(), limit as usize);
-    let mut parents = Vec::new();
-    let mut visit = |path: String, parents: &mut Vec<(String, NodeState)>| {
-        spend(&mut budget.work, LOOKUP_COST + path.len())?;
-        let Some(node) = outstanding.get(tree, &path).filter(|_| !found.contains(&path)) else { return Ok(()) };
-        budget.spend_on_acl(&node)?;
-        if node.num_children > 0 {
-            authorize(&node)?;
-        }
-        // Children count as soon as their parent is found, so that a wide subtree fails before it is listed.
-        spend(&mut nodes_left, usize::from(found.is_empty()) + node.num_children as usize)?;
-        spend(&mut budget.txn_bytes, DELETE_LEN + path.len())?;
-        if node.num_children > 0 {
-            parents.push((path.clone(), node));
-        }
-        found.insert(path);
-        Ok(())
+    let mut search = Search {
+        tree,
+        outstanding,
+        budget,
+        authorize,
+        nodes_left: limit as usize,
+        found: BTreeSet::new(),
+        parents: Vec::new(),
     };
-    visit(root.to_owned(), &mut parents)?;
-    while let Some((path, node)) = parents.pop() {
-        outstanding.child_candidates(tree, &path, &node).try_for_each(|child| visit(child, &mut parents))?;
+
+    search.visit(root.to_owned())?;
+    while let Some((path, node)) = search.parents.pop() {
+        for child in outstanding.child_candidates(tree, &path, &node) {
+            search.visit(child)?;
+        }
     }
-    Ok(found)
+    Ok(search.found)
+}
+
+/// The state of one call of [`collect`].
+struct Search<'a, F> {
+    tree: &'a Tree,
+    outstanding: &'a Outstanding,
+    budget: &'a mut SearchBudget,
+    authorize: F,
+    nodes_left: usize,
+    found: BTreeSet<String>,
+    /// The found nodes whose children have not been visited yet.
+    parents: Vec<(String, NodeState)>,
+}
+
+impl<F: Fn(&NodeState) -> Result<(), ErrorCode>> Search<'_, F> {
+    /// Adds the node at `path`, unless it does not exist or was found before.
+    fn visit(&mut self, path: String) -> Result<(), ErrorCode> {
+        spend(&mut self.budget.work, LOOKUP_COST + path.len())?;
+        let Some(node) = self.outstanding.get(self.tree, &path) else { return Ok(()) };
+        if self.found.contains(&path) {
+            return Ok(());
+        }
+
+        self.budget.spend_on_acl(&node)?;
+        if node.num_children > 0 {
+            (self.authorize)(&node)?;
+        }
+
+        // Children count as soon as their parent is found, so that a wide subtree fails before it is listed.
+        let is_root = self.found.is_empty();
+        spend(&mut self.nodes_left, usize::from(is_root) + node.num_children as usize)?;
+        spend(&mut self.budget.txn_bytes, DELETE_LEN + path.len())?;
+
+        if node.num_children > 0 {
+            self.parents.push((path.clone(), node));
+        }
+        self.found.insert(path);
+        Ok(())
+    }
 }

@@ -57,15 +57,18 @@ impl Throttle {
     /// are taken.
     pub fn admits(&mut self, is_resumed: bool, now: Duration) -> bool {
         let ThrottleOptions { tokens: max, new_session, resumed_session, .. } = self.options;
+        let weight = if is_resumed { resumed_session } else { new_session };
         // A client that needs more tokens than the bucket can hold would never be admitted.
-        let need = if is_resumed { resumed_session } else { new_session }.min(max);
+        let cost = weight.min(max);
+
         self.refill(now);
-        let is_admitted = !self.refuses_at_random(need, now) && need <= self.tokens;
-        match is_admitted {
-            true => self.tokens -= need,
-            false => self.refused += 1,
+        if self.refuses_at_random(cost, now) || cost > self.tokens {
+            self.refused += 1;
+            return false;
         }
-        is_admitted
+
+        self.tokens -= cost;
+        true
     }
 
     fn refill(&mut self, now: Duration) {
@@ -73,21 +76,23 @@ impl Throttle {
         let every_ms = u64::from(refill_every_ms);
         let refills = (now.as_millis() as u64).saturating_sub(self.refilled_ms) / every_ms;
         self.refilled_ms += refills * every_ms;
+
         let tokens = refills.saturating_mul(refill.into()).saturating_add(self.tokens.into());
         self.tokens = tokens.min(max.into()) as u32;
     }
 
     /// Changes the share if it is time for that, and draws whether this handshake belongs to it.
-    fn refuses_at_random(&mut self, need: u32, now: Duration) -> bool {
+    fn refuses_at_random(&mut self, cost: u32, now: Duration) -> bool {
         let Some(RandomRefusals { every, increase, decrease, missing_max }) = self.options.random else { return false };
         if now.saturating_sub(self.share_changed) >= every {
             self.share_changed = now;
-            if self.tokens < need {
+            if self.tokens < cost {
                 self.random_share = (self.random_share + increase).min(1.0);
             } else if self.options.tokens - self.tokens <= missing_max {
                 self.random_share = (self.random_share - decrease).max(0.0);
             }
         }
+
         self.random.random::<f64>() < self.random_share
     }
 

@@ -60,7 +60,7 @@ impl SideWorks {
 impl fmt::Display for SideWorks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<&str> = self.names().collect();
-        f.pad(if names.is_empty() { "-".to_owned() } else { names.join("+") }.as_str())
+        if names.is_empty() { f.pad("-") } else { f.pad(&names.join("+")) }
     }
 }
 

@@ -77,7 +77,9 @@ impl Stages {
 
     /// Adds the counts of another core.
     pub fn add(&mut self, other: &Stages) {
-        self.0.iter_mut().zip(&other.0).for_each(|(mine, theirs)| mine.add(theirs));
+        for (histogram, other_histogram) in self.0.iter_mut().zip(&other.0) {
+            histogram.add(other_histogram);
+        }
     }
 
     /// The histogram of one stage.
@@ -164,9 +166,12 @@ impl Timeline {
     pub fn submitted(&mut self, batch: LoggedBatch, now: Duration) {
         let before = self.batches.back().map_or(Zxid::ZERO, |before| before.last);
         let first = self.writes.partition_point(|write| write.zxid <= before);
-        if let Some(first) = self.writes.get(first).filter(|first| first.zxid <= batch.last) {
+        if let Some(first) = self.writes.get(first)
+            && first.zxid <= batch.last
+        {
             self.waited.time(now.saturating_sub(first.until));
         }
+
         // A learner logs batches without any write of its own clients.
         if !self.writes.is_empty() {
             self.batches.push_back(batch);
@@ -176,7 +181,8 @@ impl Timeline {
     /// All txns up to `upto` are durable on this server.
     pub fn durable(&mut self, upto: Zxid, now: Duration) {
         for write in self.writes.range_mut(self.durable..).take_while(|write| write.zxid <= upto) {
-            self.stages.record(Stage::Log, write.end(Stage::Log, now), 1);
+            let latency = write.end(Stage::Log, now);
+            self.stages.record(Stage::Log, latency, 1);
             self.durable += 1;
         }
     }
@@ -186,37 +192,50 @@ impl Timeline {
         // The other members may have formed the quorum before this server's disk finished. The rest of the
         // disk write then delays nobody, so the `log` stage ends here.
         self.durable(upto, now);
-        let mut alike = EqualLatencies::default();
+
+        let mut latencies = EqualLatencies::default();
         for write in self.writes.range_mut(self.committed..).take_while(|write| write.zxid <= upto) {
-            alike.count(&mut self.stages, Stage::Quorum, write.end(Stage::Quorum, now));
+            let latency = write.end(Stage::Quorum, now);
+            latencies.count(&mut self.stages, Stage::Quorum, latency);
             self.committed += 1;
         }
-        alike.flush(&mut self.stages, Stage::Quorum);
+        latencies.flush(&mut self.stages, Stage::Quorum);
     }
 
     /// All txns up to `upto` are in the tree, so they are committed, too.
     pub fn applied(&mut self, upto: Zxid, now: Duration) {
         self.committed(upto, now);
-        let mut alike = EqualLatencies::default();
+
+        let mut latencies = EqualLatencies::default();
         while self.committed > 0
             && let Some(mut write) = self.writes.pop_front_if(|write| write.zxid <= upto)
         {
             self.committed -= 1;
             self.durable -= 1;
-            alike.count(&mut self.stages, Stage::Apply, write.end(Stage::Apply, now));
-            let core = usize::from(write.core);
-            if core >= self.slowest.len() {
-                self.slowest.resize(core + 1, None);
-            }
-            // They all end now, so the slowest one is the one that came first.
-            if self.slowest[core].as_ref().is_none_or(|slowest| write.received < slowest.received) {
-                let batch = self.batches.iter().find(|batch| write.zxid <= batch.last);
-                write.batch = batch.copied().unwrap_or_default();
-                self.slowest[core] = Some(Box::new(write));
-            }
+            let latency = write.end(Stage::Apply, now);
+            latencies.count(&mut self.stages, Stage::Apply, latency);
+            self.keep_if_slowest(write);
         }
-        while self.batches.pop_front_if(|batch| batch.last <= upto).is_some() {}
-        alike.flush(&mut self.stages, Stage::Apply);
+        latencies.flush(&mut self.stages, Stage::Apply);
+
+        while self.batches.front().is_some_and(|batch| batch.last <= upto) {
+            self.batches.pop_front();
+        }
+    }
+
+    /// Keeps a write that was just applied, if it is the slowest one of its core.
+    fn keep_if_slowest(&mut self, mut write: TimedWrite) {
+        let core = usize::from(write.core);
+        if core >= self.slowest.len() {
+            self.slowest.resize(core + 1, None);
+        }
+
+        // They all end now, so the slowest one is the one that came first.
+        if self.slowest[core].as_ref().is_none_or(|slowest| write.received < slowest.received) {
+            let batch = self.batches.iter().find(|batch| write.zxid <= batch.last);
+            write.batch = batch.copied().unwrap_or_default();
+            self.slowest[core] = Some(Box::new(write));
+        }
     }
 
     /// Takes the slowest write of `core` that was applied since the last call.
@@ -229,7 +248,8 @@ impl Timeline {
     pub fn clear(&mut self) {
         self.writes.clear();
         self.batches.clear();
-        (self.durable, self.committed) = (0, 0);
+        self.durable = 0;
+        self.committed = 0;
     }
 
     /// The histograms recorded so far.

@@ -42,12 +42,17 @@ impl SlowestWrites {
         if self.recent.len() == COUNT && write.total() <= self.recent[COUNT - 1].total() {
             return;
         }
-        match self.recent.iter().position(|it| it.batch == write.batch) {
-            Some(same) if self.recent[same].total() >= write.total() => return,
-            Some(same) => drop(self.recent.remove(same)),
-            None => self.recent.truncate(COUNT - 1),
+
+        if let Some(same_batch) = self.recent.iter().position(|other| other.batch == write.batch) {
+            if self.recent[same_batch].total() >= write.total() {
+                return;
+            }
+            self.recent.remove(same_batch);
+        } else {
+            self.recent.truncate(COUNT - 1);
         }
-        let index = self.recent.partition_point(|it| it.total() > write.total());
+
+        let index = self.recent.partition_point(|other| other.total() > write.total());
         self.recent.insert(index, write.clone());
     }
 
@@ -70,6 +75,7 @@ pub fn condense(writes: &mut Vec<TimedWrite>, now: Duration) {
     writes.retain(|write| now.saturating_sub(write.until) < KEPT_FOR);
     writes.sort_by_key(|write| Reverse((write.batch.last, write.total())));
     writes.dedup_by_key(|write| write.batch.last);
+
     // The slowest of the writes that are newer than the next one.
     let mut newer: Vec<Duration> = Vec::with_capacity(COUNT + 1);
     writes.retain(|write| {
