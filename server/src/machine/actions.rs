@@ -18,6 +18,7 @@ use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use bytes::Buf;
 use corral_engine::disk::Disk;
+use corral_proto::Zxid;
 use corral_proto::peer::{Notification, PacketKind, PeerState};
 use corral_zab::Action;
 use corral_zab::LinkId;
@@ -37,7 +38,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     }
 
     pub(super) fn mark_accept_ready(&mut self) {
-        self.peers.iter_mut().for_each(|peers| peers.is_accept_ready = true);
+        if let Some(peers) = &mut self.peers {
+            peers.is_accept_ready = true;
+        }
     }
 
     /// Takes votes, connections and packets from other members.
@@ -48,45 +51,57 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ) -> Result<(), TurnError> {
         let Some(peers) = &mut self.peers else { return Ok(()) };
         peers.links.poll_streams();
+
         while let Some(event) = environment.next_peer_event() {
-            match event {
-                PeerEvent::Vote(from, vote, config, annex) => {
-                    let vote = Notification { config: config.as_deref(), ..vote };
-                    self.replica.tell(now.uptime, |peer, out| peer.notified_from(now.uptime, from, &vote, &annex, out));
-                }
-                PeerEvent::Duplicate(id, incumbent, rival) => {
-                    self.replica
-                        .tell(now.uptime, |peer, out| peer.found_duplicate(now.uptime, id, [incumbent, rival], out));
-                }
-                PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
-                PeerEvent::Dialed(leader, connection) => {
-                    let links = &mut self.peers().links;
-                    let mut watch = |stream: &mut S, link| environment.watch(stream, link);
-                    let link = connection.and_then(|(stream, remote)| links.dialed(stream, remote, &mut watch).ok());
-                    self.replica.dialed(now.uptime, leader, link);
-                }
-            }
+            self.on_peer_event(now, event, environment);
             self.execute_actions(now, environment)?;
         }
+
         if std::mem::take(&mut self.peers().is_accept_ready) {
             self.accept(now, environment);
         }
+
         if !Probe::BacklogPausesLink.hit_if(self.is_behind()) {
             for link in self.peers().links.take_dirty() {
-                match self.peers().links.is_paused(link) {
-                    true => self.peers().links.event(link, false, false),
-                    false => self.receive_from_link(now, link, environment)?,
+                if self.peers().links.is_paused(link) {
+                    self.peers().links.event(link, false, false);
+                } else {
+                    self.receive_from_link(now, link, environment)?;
                 }
             }
         }
         self.replica.tick(now.uptime);
 
         let foreign_servers = self.replica.peer().foreign_servers();
-        if std::mem::replace(&mut self.peers().foreign_servers, foreign_servers) < foreign_servers {
+        let known_foreign_servers = std::mem::replace(&mut self.peers().foreign_servers, foreign_servers);
+        if foreign_servers > known_foreign_servers {
             // That server could win the next election, so this one must know its commit point even after a crash.
             self.maintenance.hasten_high_water_mark();
         }
         self.execute_actions(now, environment)
+    }
+
+    fn on_peer_event(&mut self, now: Now, event: PeerEvent<S>, environment: &mut dyn CoreEnvironment<D, S>) {
+        match event {
+            PeerEvent::Vote(from, vote, config, annex) => {
+                let vote = Notification { config: config.as_deref(), ..vote };
+                self.replica.tell(now.uptime, |peer, out| peer.notified_from(now.uptime, from, &vote, &annex, out));
+            }
+            PeerEvent::Duplicate(id, incumbent, rival) => {
+                self.replica
+                    .tell(now.uptime, |peer, out| peer.found_duplicate(now.uptime, id, [incumbent, rival], out));
+            }
+            PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
+            PeerEvent::Dialed(leader, connection) => {
+                let links = &mut self.peers().links;
+                let mut watch = |stream: &mut S, link| environment.watch(stream, link);
+                let link = match connection {
+                    Some((stream, remote)) => links.dialed(stream, remote, &mut watch).ok(),
+                    None => None,
+                };
+                self.replica.dialed(now.uptime, leader, link);
+            }
+        }
     }
 
     fn accept(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
@@ -115,13 +130,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Returns true if other members need work that no event announces.
     pub(super) fn has_peer_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
-        self.peers.as_ref().is_some_and(|peers| {
-            let has_chunks = || peers.links.has_chunks() && !mutation::is_on(Mutation::TransfersWaitForATimer);
-            peers.is_accept_ready
-                || environment.has_peer_events()
-                || peers.links.has_dirty() && !self.is_behind()
-                || has_chunks()
-        })
+        let Some(peers) = &self.peers else { return false };
+        peers.is_accept_ready
+            || environment.has_peer_events()
+            || (peers.links.has_dirty() && !self.is_behind())
+            || (peers.links.has_chunks() && !mutation::is_on(Mutation::TransfersWaitForATimer))
     }
 
     fn receive_from_link(
@@ -132,14 +145,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ) -> Result<(), TurnError> {
         let peers = self.peers.as_mut().expect("only a member of an ensemble has links");
         peers.flush(&mut self.replica, now, link);
-        let is_unbegun = peers.links.is_unbegun(link);
+        let stream_failed_to_start = peers.links.take_start_failure(link);
         if peers.links.fill(link) {
             self.replica.tell(now.uptime, |peer, _| peer.progress(now.uptime, link));
         }
-        if is_unbegun {
+        if stream_failed_to_start {
             self.replica.tell(now.uptime, |peer, out| peer.log_lacks(now.uptime, link, out));
             self.execute_actions(now, environment)?;
         }
+
         loop {
             if self.must_disconnect_readers(link) {
                 // The next turn continues here.
@@ -148,10 +162,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
 
             let peers = self.peers();
-            let came = match &mut peers.arrival {
-                Some(Arrival { link: from, decoder, .. }) if *from == link => match peers.links.raw(link) {
-                    None => None,
-                    Some(bytes) => match decoder.take(bytes) {
+            let event = match &mut peers.arrival {
+                Some(Arrival { link: from, decoder, .. }) if *from == link => {
+                    let Some(bytes) = peers.links.raw(link) else { return Ok(()) };
+                    match decoder.take(bytes) {
                         Ok(used) => {
                             bytes.advance(used);
                             if decoder.is_complete() {
@@ -164,32 +178,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                             peers.links.close(link);
                             Some(LinkEvent::End(format!("it sent an invalid snapshot: {why}")))
                         }
-                    },
-                },
+                    }
+                }
                 _ => peers.links.next(link),
             };
-            match came {
+
+            match event {
                 None => return Ok(()),
-                Some(LinkEvent::Message(message)) if self.must_wait(link, &message) => {
-                    if message.kind == PacketKind::Revalidate {
-                        self.replica.touch(&[session_of(&message)], now.uptime);
-                    }
-                    Probe::ForwardedWriteWaitsForAdmission.hit();
-                    self.admission.has_deferred = true;
-                    self.peers().links.defer(link, message);
-                }
-                Some(LinkEvent::Message(message)) => {
-                    // A snapshot or a truncation before it may have taken long.
-                    let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
-                    if message.kind == PacketKind::AckEpoch {
-                        let sync_horizon = self.sync_horizon();
-                        self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
-                    }
-                    let exchange = self.exchange.clone();
-                    let direct = self.direct_port(now);
-                    direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
-                    self.execute_actions(now, environment)?;
-                }
+                Some(LinkEvent::Message(message)) if self.must_wait(link, &message) => self.defer(now, link, message),
+                Some(LinkEvent::Message(message)) => self.on_message(now, link, message, environment)?,
                 Some(LinkEvent::End(why)) => {
                     self.replica.lost(now.uptime, link, &why);
                     return self.execute_actions(now, environment);
@@ -200,6 +197,38 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 }
             }
         }
+    }
+
+    /// Keeps a learner's packet on its link until it is admitted.
+    fn defer(&mut self, now: Now, link: LinkId, message: Message) {
+        if message.kind == PacketKind::Revalidate {
+            self.replica.touch(&[session_of(&message)], now.uptime);
+        }
+
+        Probe::ForwardedWriteWaitsForAdmission.hit();
+        self.admission.has_deferred = true;
+        self.peers().links.defer(link, message);
+    }
+
+    /// Passes a packet to the replica, and carries out the resulting actions.
+    fn on_message(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        message: Message,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
+        // A snapshot or a truncation before it may have taken long.
+        let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
+        if message.kind == PacketKind::AckEpoch {
+            let sync_horizon = self.sync_horizon();
+            self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
+        }
+
+        let exchange = self.exchange.clone();
+        let direct = self.direct_port(now);
+        direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
+        self.execute_actions(now, environment)
     }
 
     /// Ends the read-only service if the next packet on `link` begins a synchronization. Returns true if that packet
@@ -234,10 +263,13 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// while this core sends.
     pub(super) fn send(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         self.execute_actions(now, environment)?;
-        let dirty = self.peers.as_mut().map(|peers| peers.links.take_dirty()).unwrap_or_default();
+
+        let Some(peers) = &mut self.peers else { return Ok(()) };
+        let dirty = peers.links.take_dirty();
         if !dirty.is_empty() {
             self.start_queued_writes();
         }
+
         let Some(peers) = &mut self.peers else { return Ok(()) };
         for link in dirty {
             peers.flush(&mut self.replica, now, link);
@@ -261,6 +293,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 retry_while_full(environment, |_| Ok(credentials.store(&mut self.peers().epochs)))?;
                 environment.show_credentials(&credentials);
             }
+
             let actions = self.replica.take_actions();
             if actions.is_empty() {
                 return Ok(());
@@ -279,8 +312,9 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     ) -> Result<(), TurnError> {
         match action {
             Action::Send(link, message) => {
-                let is_sync = matches!(message.kind, PacketKind::Diff | PacketKind::Trunc);
-                self.stats.synchronized.0 += u64::from(is_sync);
+                if matches!(message.kind, PacketKind::Diff | PacketKind::Trunc) {
+                    self.stats.diff_syncs += 1;
+                }
                 self.send_on(link, message);
             }
             Action::Notify(to, notification) => {
@@ -316,29 +350,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.history.remove_initialize_files();
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
-            Action::Snapshot(link, zxid) => {
-                if self.replica.state().is_none() {
-                    // No client is served yet, so no worker needs to hear of these changes.
-                    let mut tree = self.exchange.tree.write();
-                    self.replica.catch_up(&mut tree, zxid, now.uptime);
-                    self.replica.compare(&tree, now.uptime);
-                }
-                if self.replica.peer().learner_master().is_none() {
-                    return Ok(());
-                }
-                self.stats.synchronized.1 += 1;
-                self.send_on(link, Message::about(PacketKind::Snap, zxid));
-                self.stream(link, |chunks, wanted| {
-                    environment.send(TransferRequest::Tree(link, zxid), chunks, wanted)
-                })?;
-            }
+            Action::Snapshot(link, zxid) => self.send_snapshot(now, link, zxid, environment)?,
             Action::SendLogRange(link, log_range) => {
-                self.stats.synchronized.0 += u64::from(!log_range.continues);
+                if !log_range.continues {
+                    self.stats.diff_syncs += 1;
+                }
                 self.stream(link, |chunks, wanted| environment.send(TransferRequest::Log(log_range), chunks, wanted))?;
             }
             Action::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
             Action::Verify(link, upto, digest) => {
-                let (exchange, now) = (self.exchange.clone(), environment.now());
+                let exchange = self.exchange.clone();
+                let now = environment.now();
                 let direct = self.direct_port(now);
                 direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
             }
@@ -349,6 +371,29 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         }
         Ok(())
+    }
+
+    /// Starts to send a learner the snapshot of `zxid`.
+    fn send_snapshot(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        zxid: Zxid,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
+        if self.replica.state().is_none() {
+            // No client is served yet, so no worker needs to hear of these changes.
+            let mut tree = self.exchange.tree.write();
+            self.replica.catch_up(&mut tree, zxid, now.uptime);
+            self.replica.compare(&tree, now.uptime);
+        }
+        if self.replica.peer().learner_master().is_none() {
+            return Ok(());
+        }
+
+        self.stats.snapshot_syncs += 1;
+        self.send_on(link, Message::about(PacketKind::Snap, zxid));
+        self.stream(link, |chunks, wanted| environment.send(TransferRequest::Tree(link, zxid), chunks, wanted))
     }
 
     /// See [`crate::replica::Replica::check_position`].
@@ -369,10 +414,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return Ok(());
         }
         self.complete_snapshot()?;
+
         let epochs = self.replica.epochs();
         // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log does.
-        if let Some(last) =
-            self.history.take_from_backup().filter(|last| self.replica.follows() && *last != epochs.last)
+        if let Some(last) = self.history.take_from_backup()
+            && self.replica.follows()
+            && last != epochs.last
         {
             tracing::warn!(
                 "the data of this server was restored from a backup, up to {last}. It has now been synchronized with \
@@ -380,6 +427,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 epochs.last
             );
         }
+
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
         Ok(())

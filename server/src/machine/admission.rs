@@ -82,14 +82,17 @@ impl Admission {
         if !self.current.is_empty() {
             return;
         }
-        let next = if self.until_own_turn == 0 && !self.local_writes.is_empty() { None } else { other() };
-        self.until_own_turn = if next.is_some() { self.until_own_turn.saturating_sub(1) } else { self.other_cores };
-        match next {
-            Some(batch) => self.current = batch,
-            None if self.local_writes.is_empty() => {}
-            None => {
-                self.current = std::mem::replace(&mut self.local_writes, RequestBatch::new(self.bounds.request_batch))
-            }
+
+        let is_own_turn = self.until_own_turn == 0 && !self.local_writes.is_empty();
+        if !is_own_turn && let Some(batch) = other() {
+            self.until_own_turn = self.until_own_turn.saturating_sub(1);
+            self.current = batch;
+            return;
+        }
+
+        self.until_own_turn = self.other_cores;
+        if !self.local_writes.is_empty() {
+            self.current = std::mem::replace(&mut self.local_writes, RequestBatch::new(self.bounds.request_batch));
         }
     }
 }

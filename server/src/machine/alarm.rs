@@ -13,17 +13,17 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Interval at which an unchanged warning is repeated.
-const AGAIN: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The severity of the shortage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     #[default]
-    Well,
+    Healthy,
     /// The next segment cannot be made, but the current ones still have room.
-    Short,
+    Low,
     /// The log is full, and writes wait.
-    Out,
+    Full,
 }
 
 /// The last warning and its time.
@@ -31,36 +31,40 @@ enum State {
 pub(super) struct Alarm {
     reported: State,
     since: Duration,
-    again_at: Option<Duration>,
+    repeat_at: Option<Duration>,
 }
 
 impl Alarm {
     /// Checks the log, and logs a warning if the state has changed or the last warning is old.
     pub(super) fn check<D: Disk>(&mut self, log: &Log<D>, now: Duration) {
         let Some(shortage) = log.shortage() else {
-            if self.reported != State::Well {
+            if self.reported != State::Healthy {
                 let seconds = (now - self.since).as_secs();
                 tracing::warn!("log segments can be created again after {seconds} s; no write waits for disk space");
                 *self = Alarm::default();
             }
             return;
         };
-        let state = if log.is_waiting() { State::Out } else { State::Short };
-        if state == self.reported && self.again_at.is_some_and(|at| now < at) {
+
+        let state = if log.is_waiting() { State::Full } else { State::Low };
+        if state == self.reported && self.repeat_at.is_some_and(|at| now < at) {
             return;
         }
-        if self.reported == State::Well {
+
+        if self.reported == State::Healthy {
             self.since = now;
         }
-        (self.reported, self.again_at) = (state, Some(now + AGAIN));
-        let (what, todo) = cause(&shortage.error, shortage.bytes, log.dir());
+        self.reported = state;
+        self.repeat_at = Some(now + REPEAT_INTERVAL);
+
+        let (problem, remedy) = cause(&shortage.error, shortage.bytes, log.dir());
         match state {
-            State::Out => tracing::error!(
-                "writes wait, reads continue: {what}, {}; {todo} (retried every second, nothing is lost)",
+            State::Full => tracing::error!(
+                "writes wait, reads continue: {problem}, {}; {remedy} (retried every second, nothing is lost)",
                 shortage.error
             ),
             _ => tracing::error!(
-                "the log has only {} KiB of space left: {}; {todo} before writes block",
+                "the log has only {} KiB of space left: {}; {remedy} before writes block",
                 log.free_bytes() >> 10,
                 shortage.error
             ),
@@ -69,7 +73,7 @@ impl Alarm {
 
     /// When the log must be checked again, even without an event.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        self.again_at
+        self.repeat_at
     }
 }
 
@@ -79,7 +83,7 @@ fn cause(error: &StorageError, bytes: u64, dir: &Path) -> (&'static str, String)
     match error {
         StorageError::Full { .. } => ("the log is full", format!("free {} MiB in {dir}", bytes.div_ceil(1 << 20))),
         StorageError::Io { source, .. } => {
-            let todo = match Errno::from_io_error(source) {
+            let remedy = match Errno::from_io_error(source) {
                 Some(Errno::PERM | Errno::ACCESS) => format!("allow this server to create files in {dir}"),
                 Some(Errno::ROFS) => {
                     format!(
@@ -89,7 +93,7 @@ fn cause(error: &StorageError, bytes: u64, dir: &Path) -> (&'static str, String)
                 Some(Errno::MFILE | Errno::NFILE) => "raise the open-file limit (ulimit -n, LimitNOFILE)".to_owned(),
                 _ => format!("make {dir} usable"),
             };
-            ("the log cannot grow", todo)
+            ("the log cannot grow", remedy)
         }
         _ => ("the log cannot grow", format!("make {dir} usable")),
     }
@@ -107,15 +111,15 @@ mod tests {
         for full in [Errno::NOSPC, Errno::DQUOT] {
             assert_eq!(cause_of(full), ("the log is full", "free 3 MiB in /log".to_owned()));
         }
-        for (errno, todo) in [
+        for (errno, remedy) in [
             (Errno::PERM, "allow this server to create files in /log"),
             (Errno::ACCESS, "allow this server to create files in /log"),
             (Errno::MFILE, "raise the open-file limit"),
             (Errno::ROFS, "read-only"),
             (Errno::IO, "make /log usable"),
         ] {
-            let (what, advice) = cause_of(errno);
-            assert!(what == "the log cannot grow" && advice.contains(todo), "{errno}: {advice}");
+            let (problem, advice) = cause_of(errno);
+            assert!(problem == "the log cannot grow" && advice.contains(remedy), "{errno}: {advice}");
         }
     }
 }

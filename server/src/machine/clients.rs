@@ -21,6 +21,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// Which changes of the tree a worker needs.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct WatchInterest {
+    /// It needs changes.
+    watching: bool,
+    /// It needs them regardless of the watch filter.
+    unfiltered: bool,
+}
+
 /// The clients of one core, with the way to the replica.
 pub struct Clients {
     core: usize,
@@ -33,7 +42,7 @@ pub struct Clients {
     /// The end of the last lease that has run out here.
     ended_lease: Duration,
     /// What [`Clients::publish_watching`] has published last.
-    published: (bool, bool),
+    published: WatchInterest,
     /// The worker that handles the clients' connections.
     pub worker: Worker,
     /// The times that writes spent in the stages before the log and after the tree.
@@ -43,24 +52,28 @@ pub struct Clients {
 impl Clients {
     pub(super) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
         let core = usize::from(options.core);
-        let [request_batch, session_batch] = [(); 2].map(|()| RequestBatch::new(options.bounds.request_batch));
-        let (mut worker, stages) = (Worker::new(options), Stages::default());
+        let request_batch = RequestBatch::new(options.bounds.request_batch);
+        let session_batch = RequestBatch::new(options.bounds.request_batch);
+
+        let mut worker = Worker::new(options);
         worker.share_read_budgets(exchange.read_budgets.clone());
         // The worker of `core-0` gets its changes without a wake-up, so a filter would save nothing.
-        if let Some(filter) = exchange.watch_filter.clone().filter(|_| core != 0) {
-            worker.publish_watches_to(FilterEntries::new(filter, core));
+        if core != 0
+            && let Some(filter) = &exchange.watch_filter
+        {
+            worker.publish_watches_to(FilterEntries::new(filter.clone(), core));
         }
-        let (ended_lease, published) = (Duration::ZERO, (false, false));
+
         Clients {
             core,
             exchange,
             request_batch,
             session_batch,
             owes_activity: false,
-            ended_lease,
-            published,
+            ended_lease: Duration::ZERO,
+            published: WatchInterest::default(),
             worker,
-            stages,
+            stages: Stages::default(),
         }
     }
 
@@ -86,6 +99,7 @@ impl Clients {
     ) -> R {
         self.check_lease(now.uptime);
         self.hand_over();
+
         let tree = self.exchange.tree.read();
         let route = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
         let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, route);
@@ -96,6 +110,7 @@ impl Clients {
             worker.retry(&tree, port, now.uptime);
             self.exchange.notify_capacity();
         };
+
         let is_notified_first = !mutation::is_on(Mutation::CoresReadBeforeTheyAreTold);
         if is_notified_first {
             catch_up(&mut self.worker, &mut port);
@@ -104,6 +119,7 @@ impl Clients {
         if !is_notified_first {
             catch_up(&mut self.worker, &mut port);
         }
+
         self.published = self.publish_watching();
         drop(tree);
         self.hand_over();
@@ -114,7 +130,8 @@ impl Clients {
     /// `core-0`, which a disk can block.
     fn check_lease(&mut self, now: Duration) {
         let end = self.exchange.lease_end();
-        if now >= end && std::mem::replace(&mut self.ended_lease, end) != end {
+        if now >= end && self.ended_lease != end {
+            self.ended_lease = end;
             self.worker.hang_up_all();
         }
     }
@@ -130,22 +147,25 @@ impl Clients {
     pub(super) fn deliver(&mut self, direct: DirectPort<'_>, deliveries: &[Delivery], now: Now) {
         if !deliveries.is_empty() {
             self.with_replica(direct, |worker, tree, port| {
-                deliveries.iter().for_each(|delivery| worker.deliver(now.uptime, delivery));
+                for delivery in deliveries {
+                    worker.deliver(now.uptime, delivery);
+                }
                 worker.retry(tree, port, now.uptime);
             });
         }
     }
 
     /// Tells `core-0` whether the worker wants changes, and whether it wants all of them. Returns these two flags.
-    fn publish_watching(&self) -> (bool, bool) {
-        let flags @ (watching, unfiltered) = (self.worker.wants_changes(), self.worker.wants_all_changes());
+    fn publish_watching(&self) -> WatchInterest {
+        let interest =
+            WatchInterest { watching: self.worker.wants_changes(), unfiltered: self.worker.wants_all_changes() };
         // A store in every run would take the cache line away from `core-0`.
-        if flags != self.published {
+        if interest != self.published {
             let queues = &self.exchange.queues[self.core];
-            queues.watching.store(watching, Ordering::Relaxed);
-            queues.unfiltered.store(unfiltered, Ordering::Relaxed);
+            queues.watching.store(interest.watching, Ordering::Relaxed);
+            queues.unfiltered.store(interest.unfiltered, Ordering::Relaxed);
         }
-        flags
+        interest
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected
@@ -179,6 +199,7 @@ impl Clients {
         if self.session_batch.is_full() {
             return;
         }
+
         let all = std::mem::take(&mut self.owes_activity);
         let active = self.take_active_sessions(all);
         if !active.is_empty() {

@@ -87,14 +87,18 @@ impl DeferredRequests {
                 && let Some(message) = self.requests.get_mut(*searched)
             {
                 *searched += 1;
-                let request =
-                    ForwardedRequest::decode(message.bytes()).ok().filter(|_| message.kind == PacketKind::Request);
-                let is_shed =
-                    |it: &ForwardedRequest<'_>| it.body.len() > above && OpCode::from_code(it.op).is_some_and(is_write);
-                let Some(request) = request.filter(is_shed) else { continue };
+                if message.kind != PacketKind::Request {
+                    continue;
+                }
+                let Ok(request) = ForwardedRequest::decode(message.bytes()) else { continue };
+                if request.body.len() <= above || !OpCode::from_code(request.op).is_some_and(is_write) {
+                    continue;
+                }
+
                 let data = ForwardedRequest { op: OpCode::Error.code(), body: &[], ..request }.to_vec();
                 self.bytes.release(bytes_of(message));
-                (message.data, message.auth) = (Some(data.into()), None);
+                message.data = Some(data.into());
+                message.auth = None;
                 self.bytes.hold(bytes_of(message));
             }
         }
@@ -105,6 +109,7 @@ impl DeferredRequests {
         let message = self.requests.pop_front()?;
         self.searched = self.searched.map(|count| count.saturating_sub(1));
         self.bytes.release(bytes_of(&message));
+
         match self.sessions.entry(session_of(&message)) {
             Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
             Entry::Occupied(count) => _ = count.remove(),

@@ -30,8 +30,8 @@ const RECHECK: Duration = Duration::from_millis(500);
 /// What is known about the free space.
 #[derive(Default)]
 pub(super) struct DiskSpace {
-    /// The number of segments that the log had begun at the last check, and its time. `None` if a check is due.
-    checked: Option<(u64, Duration)>,
+    /// `None` if a check is due.
+    last_check: Option<SpaceCheck>,
     pub(super) takes_snapshot: bool,
     purges: bool,
     /// Why the last snapshot has failed, if it has.
@@ -40,8 +40,22 @@ pub(super) struct DiskSpace {
     lacked_space: bool,
     /// The last purge has left space for a snapshot.
     had_space: bool,
-    /// [`Reserve::bytes`] and [`Reserve::useful_from`].
-    reserved: (u64, u64),
+    reserved: Reservation,
+}
+
+/// A check of the free space.
+#[derive(Clone, Copy)]
+struct SpaceCheck {
+    /// The number of segments that the log had begun.
+    segments: u64,
+    at: Duration,
+}
+
+/// The space that the log leaves for a snapshot: [`Reserve::bytes`] and [`Reserve::useful_from`].
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Reservation {
+    bytes: u64,
+    useful_from: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,7 +71,9 @@ impl DiskSpace {
             SnapshotOutcome::Failed(_) => Some(Failure::Other),
             _ => None,
         };
-        (self.checked, self.takes_snapshot, self.lacked_space) = (None, false, self.failure == Some(Failure::Space));
+        self.last_check = None;
+        self.takes_snapshot = false;
+        self.lacked_space = self.failure == Some(Failure::Space);
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -68,26 +84,32 @@ impl DiskSpace {
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Begins a purge if one is due.
     pub(super) fn check_space(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (log, space) = (self.log(), &self.disk_space);
-        let (segments, is_short) = (log.counters().segments, log.shortage().is_some());
-        let is_due = space.checked.is_none_or(|(before, at)| before != segments || is_short && now >= at + RECHECK);
+        let segments = self.log().counters().segments;
+        let is_short = self.log().shortage().is_some();
+        let is_due = match self.disk_space.last_check {
+            Some(check) => check.segments != segments || (is_short && now >= check.at + RECHECK),
+            None => true,
+        };
+
         // A snapshot waits until the log has all of its transactions, and here the log waits for that snapshot.
         self.replica.set_waits_for_log(is_short && environment.retained_snapshots().is_some());
         if self.is_ahead_of_blocked_log() {
-            self.reserve((0, 0), false);
+            self.reserve(Reservation::default(), false);
             if is_due && self.disk_space.takes_snapshot && self.replica.state().is_none() {
                 environment.cancel_snapshot();
                 self.snapshot_ended(SnapshotOutcome::BrokenOff, now);
             }
         }
+
         if is_due
             && self.disk_space.is_idle()
             && self.peers.as_ref().is_none_or(|peers| peers.arrival.is_none())
             && let Some(keep) = environment.retained_snapshots()
             && environment.begin(Job::Purge(self.history.snapshots().clone(), self.purge_order(keep)))
         {
-            self.disk_space =
-                DiskSpace { checked: Some((segments, now)), purges: true, lacked_space: false, ..self.disk_space };
+            self.disk_space.last_check = Some(SpaceCheck { segments, at: now });
+            self.disk_space.purges = true;
+            self.disk_space.lacked_space = false;
         }
     }
 
@@ -120,35 +142,33 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.disk_space.purges = false;
         let Purged { release_log_upto, freed, headroom, needs_spares, is_shared, fits_snapshot } = match purged {
             Ok(purged) => purged,
-            Err(error) => {
-                self.reserve((0, 0), false);
-                return match error {
-                    StorageError::Corrupt { file, offset, why } => {
-                        self.found_damage(vec![Corruption { file, offset, why }])
-                    }
-                    error => tracing::warn!("old snapshots are not purged: {error}"),
-                };
-            }
+            Err(error) => return self.purge_failed(error),
         };
         self.retention.purged(release_log_upto);
         self.release_log(now.uptime);
-        let (log, applied) = (self.log(), self.exchange.tree.read().last_applied());
-        let coverable =
-            log.bytes_after(self.maintenance.newest.unwrap_or_default()).saturating_sub(log.bytes_after(applied));
-        let (is_short, is_full) = (log.shortage().is_some(), log.is_full());
-        let (failure, snapshot_bytes) = (self.disk_space.failure, self.next_snapshot_bytes());
-        let can_help =
-            (freed > 0 || coverable > 0 && failure != Some(Failure::Other)) && !self.is_ahead_of_blocked_log();
+
+        let log = self.log();
+        let applied = self.exchange.tree.read().last_applied();
+        let newest_snapshot = self.maintenance.newest.unwrap_or_default();
+        let coverable = log.bytes_after(newest_snapshot).saturating_sub(log.bytes_after(applied));
+        let is_short = log.shortage().is_some();
+        let is_full = log.is_full();
+
+        let failure = self.disk_space.failure;
+        let snapshot_bytes = self.next_snapshot_bytes();
+        let can_free_space = freed > 0 || (coverable > 0 && failure != Some(Failure::Other));
+        let can_help = can_free_space && !self.is_ahead_of_blocked_log();
         // The additional segment is for the log of a restart, and for a leader's backlog.
         let bytes =
             if is_shared && (can_help || !is_short) { snapshot_bytes + self.options.log.segment_bytes } else { 0 };
-        self.reserve((bytes, if failure.is_some() { snapshot_bytes / 9 * 8 } else { 0 }), needs_spares);
-        if !std::mem::replace(&mut self.disk_space.had_space, fits_snapshot)
-            && fits_snapshot
-            && failure == Some(Failure::Space)
-        {
+        let useful_from = if failure.is_some() { snapshot_bytes / 9 * 8 } else { 0 };
+        self.reserve(Reservation { bytes, useful_from }, needs_spares);
+
+        let had_space = std::mem::replace(&mut self.disk_space.had_space, fits_snapshot);
+        if fits_snapshot && !had_space && failure == Some(Failure::Space) {
             self.maintenance.schedule.request(now.uptime);
         }
+
         if coverable <= headroom {
             return;
         }
@@ -160,29 +180,47 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             );
         }
         self.maintenance.schedule.hasten(now.uptime);
+
         let is_stuck = is_full && freed == 0 && self.replica.state().is_none() && !self.is_ahead_of_blocked_log();
         if is_stuck && self.peers.is_some() && self.maintenance.schedule.is_due(now.uptime) {
             self.snapshot_without_serving(now, environment);
         }
     }
 
-    fn reserve(&mut self, reserved @ (bytes, useful_from): (u64, u64), drops_spares: bool) {
-        if std::mem::replace(&mut self.disk_space.reserved, reserved) != reserved || drops_spares {
-            let dir = self.options.snapshots.dir.clone();
-            self.open_log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
+    fn purge_failed(&mut self, error: StorageError) {
+        self.reserve(Reservation::default(), false);
+        match error {
+            StorageError::Corrupt { file, offset, why } => self.found_damage(vec![Corruption { file, offset, why }]),
+            error => tracing::warn!("old snapshots are not purged: {error}"),
         }
+    }
+
+    fn reserve(&mut self, reservation: Reservation, drops_spares: bool) {
+        if self.disk_space.reserved == reservation && !drops_spares {
+            return;
+        }
+        self.disk_space.reserved = reservation;
+
+        let Reservation { bytes, useful_from } = reservation;
+        let dir = self.options.snapshots.dir.clone();
+        self.open_log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
     }
 
     /// Takes a snapshot of a tree whose last transactions may be uncommitted. It then counts like the snapshot of a leader that is
     /// not established yet: if they have to be truncated, this member asks for another one.
     fn snapshot_without_serving(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (tree, options, damaged) =
-            (&self.exchange.tree, &self.options.snapshots, self.scrubbing.damaged_snapshots());
+        let tree = &self.exchange.tree;
+        let options = &self.options.snapshots;
+        let damaged = self.scrubbing.damaged_snapshots();
         let epochs = &mut self.peers.as_mut().expect("a standalone server always serves").epochs;
-        let (applied, was_incomplete) = (tree.read().last_applied(), epochs.is_incomplete());
+
+        let applied = tree.read().last_applied();
+        let was_incomplete = epochs.is_incomplete();
         let was_tentative = tree.read().is_tentative();
+        let keep = environment.retained_snapshots();
+        let is_uncommitted = applied > self.served;
+
         let mut outcome = SnapshotOutcome::BrokenOff;
-        let (keep, is_uncommitted) = (environment.retained_snapshots(), applied > self.served);
         tree.write().set_tentative(false);
         let _ = environment.run_blocking(&mut || {
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
@@ -194,6 +232,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             }
         });
         tree.write().set_tentative(was_tentative);
+
         self.maintenance.schedule.restart();
         self.scrubbing.snapshot_begins(applied);
         self.snapshot_ended(outcome, now.uptime);

@@ -28,16 +28,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 return Ok(());
             }
         }
+
         let leads = self.leads();
-        let (replica, timeline, log) = (&mut self.replica, &mut self.timeline, self.log.as_mut().expect(OPEN));
+        let log = self.log.as_mut().expect(OPEN);
         log.submit(now.uptime, |batch| {
-            let (last, txns) = (batch.header.last, batch.header.count);
-            timeline.submitted(LoggedBatch { last, txns, bytes: batch.bytes.len() }, now.uptime);
+            let logged = LoggedBatch { last: batch.header.last, txns: batch.header.count, bytes: batch.bytes.len() };
+            self.timeline.submitted(logged, now.uptime);
             environment.observe(TurnEvent::Submitted(batch.bytes.len()));
-            replica.cut(batch.uncut().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
+            self.replica.cut(batch.uncut().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
         })?;
         self.propose_waiting(environment);
-        let (replica, log) = (&mut self.replica, self.log.as_mut().expect(OPEN));
+
+        let replica = &mut self.replica;
+        let log = self.log.as_mut().expect(OPEN);
         let is_behind = leads
             && self.peers.is_some()
             && log.group.bytes_upto(replica.committed()) > self.options.bounds.backlog / 2;
@@ -59,26 +62,28 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if has_learners && !group.is_empty() {
             let mut waiting = Vec::new();
             group.cut(|record| waiting.push(record));
-            waiting.iter().for_each(|record| environment.observe(TurnEvent::Logged(record, true)));
+            for record in &waiting {
+                environment.observe(TurnEvent::Logged(record, true));
+            }
             self.replica.cut(waiting.into_iter());
         }
     }
 
     /// Takes completed log writes. An error is final.
     pub(super) fn complete(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
-        let (stats, slow) = (&mut self.stats, self.options.slow_sync);
         let log = self.log.as_mut().expect(OPEN);
         let durable = log.complete(|took| {
-            stats.syncs.time(took);
-            if took >= slow {
-                stats.slow_syncs += 1;
+            self.stats.syncs.time(took);
+            if took >= self.options.slow_sync {
+                self.stats.slow_syncs += 1;
                 tracing::warn!(
                     "fsync-ing the write ahead log in core-0 took {}ms which will adversely effect operation latency",
                     took.as_millis()
                 );
             }
-        });
-        if let Some(durable) = durable? {
+        })?;
+
+        if let Some(durable) = durable {
             environment.observe(TurnEvent::Durable(durable.upto()));
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);
@@ -86,6 +91,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.replica.tell(now.uptime, |peer, _| peer.reset_leader_timeout(now.uptime));
             }
         }
+
         self.timeline.committed(self.replica.committed(), now.uptime);
         self.replica.record_steps(now);
         self.exchange.durable.store(self.replica.durable_upto().0, Ordering::SeqCst);

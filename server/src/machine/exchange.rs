@@ -144,7 +144,9 @@ impl CoreExchange {
 
     /// Wakes all cores.
     pub fn wake_all(&self) {
-        (0..self.cores()).for_each(|core| self.host.wake(core));
+        for core in 0..self.cores() {
+            self.host.wake(core);
+        }
     }
 
     /// Hands a batch of requests to the replica. If the queue is full, the requests stay in `request_batch`.
@@ -245,12 +247,22 @@ impl RequestBatch {
     }
 
     pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
-        let WriteRequest { conn, session, identities: who, xid, op, body, received_at: since, reads } = *request;
+        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads } = *request;
         self.bytes.extend_from_slice(body);
         self.bytes.extend_from_slice(reads);
         self.held.hold(body.len() + reads.len());
-        let (who, body, reads) = (who.clone(), body.len(), reads.len());
-        self.put(ReplicaRequest::Write { conn, session, who, xid, op, since, body, reads, handed });
+
+        self.put(ReplicaRequest::Write {
+            conn,
+            session,
+            identities: identities.clone(),
+            xid,
+            op,
+            received_at,
+            body: body.len(),
+            reads: reads.len(),
+            handed,
+        });
     }
 }
 
@@ -259,10 +271,10 @@ pub(super) enum ReplicaRequest {
     Write {
         conn: ConnId,
         session: SessionId,
-        who: Identities,
+        identities: Identities,
         xid: Xid,
         op: OpCode,
-        since: Duration,
+        received_at: Duration,
         /// Lengths in [`RequestBatch::bytes`] of the body and of the reads behind it, in bytes.
         body: usize,
         reads: usize,

@@ -137,27 +137,22 @@ impl<S: Read + Write> Links<S> {
         let id = LinkId(self.next);
         watch(&mut stream, id)?;
         self.next += 1;
-        let (inbound, outbound) = (BytesMut::new(), SendQueue::new(self.held_max));
-        let deferred = DeferredRequests::new(self.held_max);
-        let data_max = if is_accepted { HANDSHAKE_MAX } else { self.data_max };
-        let (readable, half_closed) = (true, false);
-        self.links.insert(
-            id,
-            Link {
-                stream,
-                remote,
-                is_accepted,
-                inbound,
-                outbound,
-                deferred,
-                turn: 0,
-                data_max,
-                readable,
-                half_closed,
-                write_error: None,
-                ended: None,
-            },
-        );
+
+        let link = Link {
+            stream,
+            remote,
+            is_accepted,
+            inbound: BytesMut::new(),
+            outbound: SendQueue::new(self.held_max),
+            deferred: DeferredRequests::new(self.held_max),
+            turn: 0,
+            data_max: if is_accepted { HANDSHAKE_MAX } else { self.data_max },
+            readable: true,
+            half_closed: false,
+            write_error: None,
+            ended: None,
+        };
+        self.links.insert(id, link);
         self.dirty.push(id);
         Ok(id)
     }
@@ -183,8 +178,11 @@ impl<S: Read + Write> Links<S> {
 
     /// Another thread may have new chunks for a stream: looks at all links with a stream at the front.
     pub(super) fn poll_streams(&mut self) {
-        let streams = |link: &Link<S>| link.outbound.is_streaming();
-        self.dirty.extend(self.links.iter().filter(|(_, link)| streams(link)).map(|(id, _)| *id));
+        for (id, link) in &self.links {
+            if link.outbound.is_streaming() {
+                self.dirty.push(*id);
+            }
+        }
     }
 
     /// Returns true if a stream has a chunk that could be sent now. Its thread cannot wake a core that is still awake.
@@ -199,6 +197,7 @@ impl<S: Read + Write> Links<S> {
             self.dirty.push(id);
         }
         link.outbound.packet(message);
+
         if link.lag(in_flight).is_exceeded() {
             Probe::SlowLearnerDropped.hit();
             link.ended = Some(format!("it reads too slowly: {} KiB are queued", link.outbound.held.held() >> 10));
@@ -239,9 +238,11 @@ impl<S: Read + Write> Links<S> {
             if !deferred.must_shed(tick, now) {
                 continue;
             }
-            let outcome = match deferred.shed() {
-                true => "some of them fail with ThrottledOp",
-                false => "its link is not read, so syncLimit may close it",
+
+            let outcome = if deferred.shed() {
+                "some of them fail with ThrottledOp"
+            } else {
+                "its link is not read, so syncLimit may close it"
             };
             tracing::warn!(
                 "learner {remote} forwards more writes than this leader can queue, and {outcome}; lower its \
@@ -301,16 +302,21 @@ impl<S: Read + Write> Links<S> {
             } else {
                 // A leader that hands over closes the link right after the activation, which a slow learner has yet to read.
                 link.write_error.get_or_insert_with(|| error.to_string());
-                (link.readable, link.half_closed) = (true, true);
+                link.readable = true;
+                link.half_closed = true;
             }
             self.dirty.push(id);
         } else if link.outbound.failed_before_start {
             self.dirty.push(id);
         }
-        match &link.outbound {
-            outbound if outbound.sent == before => FlushProgress::Nothing,
-            outbound if outbound.is_empty() && !outbound.failed_before_start => FlushProgress::All(outbound.sent),
-            _ => FlushProgress::Some,
+
+        let outbound = &link.outbound;
+        if outbound.sent == before {
+            FlushProgress::Nothing
+        } else if outbound.is_empty() && !outbound.failed_before_start {
+            FlushProgress::All(outbound.sent)
+        } else {
+            FlushProgress::Some
         }
     }
 
@@ -323,34 +329,37 @@ impl<S: Read + Write> Links<S> {
     /// Reads from a link. True if any bytes arrived.
     pub(super) fn fill(&mut self, id: LinkId) -> bool {
         let Some(link) = self.links.get_mut(&id) else { return false };
-        let mut room = READ;
-        while room > 0 {
+        let mut budget = READ;
+        while budget > 0 {
             if !link.readable || link.ended.is_some() {
-                return room < READ;
+                return budget < READ;
             }
-            match link.stream.read(&mut self.scratch[..room]) {
+
+            match link.stream.read(&mut self.scratch[..budget]) {
                 Ok(0) => link.ended = Some("closed by the peer".to_owned()),
                 Ok(n) => {
                     link.inbound.extend_from_slice(&self.scratch[..n]);
-                    room -= n;
+                    budget -= n;
                     // A short read has emptied the socket, and the poll announces new bytes. The end of the
                     // stream may already have been announced, so read on in that case.
-                    link.readable = link.half_closed || room == 0;
+                    link.readable = link.half_closed || budget == 0;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    (link.readable, link.ended) = (false, link.write_error.take());
+                    link.readable = false;
+                    link.ended = link.write_error.take();
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => link.ended = Some(error.to_string()),
             }
         }
+
         self.dirty.push(id);
         true
     }
 
     /// Returns true once if a stream failed before its first chunk. Everything queued after it was dropped.
-    pub(super) fn is_unbegun(&mut self, id: LinkId) -> bool {
-        self.links.get_mut(&id).is_some_and(|link| link.outbound.begins_anew())
+    pub(super) fn take_start_failure(&mut self, id: LinkId) -> bool {
+        self.links.get_mut(&id).is_some_and(|link| link.outbound.take_start_failure())
     }
 
     /// Returns true once after a stream was sent completely.
@@ -362,33 +371,37 @@ impl<S: Read + Write> Links<S> {
     /// covers those before it.
     pub(super) fn next(&mut self, id: LinkId) -> Option<LinkEvent> {
         let link = self.links.get_mut(&id)?;
-        match Packet::parse(&link.inbound, link.data_max) {
-            Ok(Parsed::Complete(mut packet, mut used)) => {
-                // The replica disconnects a peer whose first packet is wrong, so later packets get the full
-                // limit.
-                link.data_max = self.data_max;
-                let mut begin = 0;
-                while acknowledges(&packet)
-                    && let Ok(Parsed::Complete(next, more)) = Packet::parse(&link.inbound[used..], self.data_max)
-                    && acknowledges(&next)
-                    && next.zxid > packet.zxid
-                {
-                    (packet, begin, used) = (next, used, used + more);
-                }
-                let (kind, zxid, len) = (packet.kind, packet.zxid, packet.data.map(<[u8]>::len));
-                let auth = packet.auth.map(|ids| used - begin - ids.encoded_len());
-                link.inbound.advance(begin);
-                let packet = link.inbound.split_to(used - begin).freeze();
-                let data = len.map(|len| packet.slice(DATA..DATA + len));
-                let auth = auth.map(|start| packet.slice(start..));
-                Some(LinkEvent::Message(Message { auth, ..Message::new(kind, zxid, data) }))
-            }
-            Ok(Parsed::Incomplete) => self.end(id),
+        let (mut packet, mut end) = match Packet::parse(&link.inbound, link.data_max) {
+            Ok(Parsed::Complete(packet, len)) => (packet, len),
+            Ok(Parsed::Incomplete) => return self.end(id),
             Err(error) => {
                 self.links.remove(&id);
-                Some(LinkEvent::End(format!("it sent an invalid packet: {error}")))
+                return Some(LinkEvent::End(format!("it sent an invalid packet: {error}")));
             }
+        };
+        // The replica disconnects a peer whose first packet is wrong, so later packets get the full limit.
+        link.data_max = self.data_max;
+
+        let mut begin = 0;
+        while acknowledges(&packet)
+            && let Ok(Parsed::Complete(next, len)) = Packet::parse(&link.inbound[end..], self.data_max)
+            && acknowledges(&next)
+            && next.zxid > packet.zxid
+        {
+            packet = next;
+            begin = end;
+            end += len;
         }
+
+        let Packet { kind, zxid, .. } = packet;
+        let data_len = packet.data.map(<[u8]>::len);
+        let auth_start = packet.auth.map(|ids| end - begin - ids.encoded_len());
+
+        link.inbound.advance(begin);
+        let encoded = link.inbound.split_to(end - begin).freeze();
+        let data = data_len.map(|len| encoded.slice(DATA..DATA + len));
+        let auth = auth_start.map(|start| encoded.slice(start..));
+        Some(LinkEvent::Message(Message { auth, ..Message::new(kind, zxid, data) }))
     }
 
     /// The next packet on a link, if it is complete. It stays there.

@@ -35,10 +35,14 @@ pub(super) struct Maintenance {
     pub(super) newest_bytes: Option<u64>,
     /// About its size without compression, which is what a learner would be sent. 0 if there is no snapshot.
     uncompressed_bytes: u64,
-    /// The newest transaction for which a high-water mark was requested, and the time of the next one.
-    recorded: (Zxid, Duration),
-    /// The first segment that was not given to a compaction yet, and the earliest time of the next one.
-    uncompacted: (u32, Duration),
+    /// The newest transaction for which a high-water mark was requested.
+    marked_upto: Zxid,
+    /// The time of the next high-water mark.
+    next_mark_at: Duration,
+    /// The first segment that was not given to a compaction yet.
+    first_uncompacted: u32,
+    /// The earliest time of the next compaction.
+    next_compaction_at: Duration,
     /// Segments of a superseded history, for the next compaction.
     pub(super) superseded: Vec<PathBuf>,
     /// What the schedule knows of the log.
@@ -60,8 +64,10 @@ impl Maintenance {
             newest: None,
             newest_bytes: None,
             uncompressed_bytes: 0,
-            recorded: (Zxid::ZERO, Duration::ZERO),
-            uncompacted: (0, Duration::ZERO),
+            marked_upto: Zxid::ZERO,
+            next_mark_at: Duration::ZERO,
+            first_uncompacted: 0,
+            next_compaction_at: Duration::ZERO,
             superseded: Vec::new(),
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
@@ -82,14 +88,21 @@ impl Maintenance {
         self.active_since = None;
     }
 
+    /// Makes the next compaction begin with the oldest segment.
+    fn restart_compaction(&mut self, not_before: Duration) {
+        self.first_uncompacted = 0;
+        self.next_compaction_at = not_before;
+    }
+
     /// The history on the disk is about to be replaced, and with it its high-water mark.
     pub(super) fn forget_high_water_mark(&mut self) {
-        self.recorded.0 = Zxid::ZERO;
+        self.marked_upto = Zxid::ZERO;
     }
 
     /// Makes the next high-water mark due now.
     pub(super) fn hasten_high_water_mark(&mut self) {
-        self.recorded = (Zxid::ZERO, Duration::ZERO);
+        self.marked_upto = Zxid::ZERO;
+        self.next_mark_at = Duration::ZERO;
     }
 
     /// When the next snapshot is due.
@@ -107,11 +120,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     pub(super) fn begin_maintenance(&mut self) -> Result<(), StorageError> {
         let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         let newest = snapshots.first().cloned();
-        (self.retention, self.disk_space) = Default::default();
         let start = newest.as_ref().map(|(start, _)| *start);
+        self.retention = Default::default();
+        self.disk_space = Default::default();
+
         // What was logged before the restart counts, too. Otherwise the log of a server that restarts often would
         // grow without bound.
-        let (records, bytes) = (self.log().replayed(), self.log().bytes_after(start.unwrap_or(Zxid::ZERO)));
+        let records = self.log().replayed();
+        let bytes = self.log().bytes_after(start.unwrap_or(Zxid::ZERO));
+
         let maintenance = &mut self.maintenance;
         maintenance.stop_timer(self.exchange.host.uptime());
         maintenance.newest = start;
@@ -119,14 +136,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         maintenance.schedule.restart();
         maintenance.schedule.logged(records, bytes);
         maintenance.counted = LogCounters::default();
-        maintenance.uncompacted = (0, Duration::ZERO);
+        maintenance.restart_compaction(Duration::ZERO);
         self.record_snapshot_size();
         Ok(())
     }
 
     /// Takes the size of the tree as that of the newest snapshot, which was just written or loaded.
     fn record_snapshot_size(&mut self) {
-        let bytes = self.maintenance.newest.map_or(0, |_| self.exchange.tree.read().snapshot_bytes());
+        let bytes = if self.maintenance.newest.is_some() { self.exchange.tree.read().snapshot_bytes() } else { 0 };
         self.maintenance.uncompressed_bytes = bytes;
         if self.options.snapshots_follow_size {
             self.maintenance.schedule.wait_for_log(bytes);
@@ -151,16 +168,19 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let bytes = counters.written_bytes - maintenance.counted.written_bytes;
         maintenance.schedule.logged(counters.records - maintenance.counted.records, bytes);
         maintenance.counted = counters;
+
         while let Some(event) = environment.next_job_event() {
             match event {
                 JobEvent::Scrub(event) => self.scrub_event(event, now.uptime),
                 JobEvent::Snapshot(outcome) => self.snapshot_ended(outcome, now.uptime),
                 JobEvent::Purged(purged) => self.purged(purged, now, environment),
-                JobEvent::CompactionLackedSpace => self.maintenance.uncompacted = (0, now.uptime + COMPACTION_RETRY),
+                JobEvent::CompactionLackedSpace => self.maintenance.restart_compaction(now.uptime + COMPACTION_RETRY),
             }
         }
+
         self.release_log(now.uptime);
         self.check_space(now.uptime, environment);
+
         if let Some(order) = self.scrub_order(now.uptime)
             && environment.begin(Job::Scrub(order))
         {
@@ -169,34 +189,46 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.repair() {
             self.maintenance.schedule.hasten(now.uptime);
         }
+
         let serves = self.replica.state().is_some();
         if serves
             && self.disk_space.is_idle()
             && !self.is_ahead_of_blocked_log()
             && self.maintenance.schedule.is_due(now.uptime)
         {
-            let (applied, damaged) = (self.exchange.tree.read().last_applied(), self.scrubbing.damaged_snapshots());
-            let dir = self.history.snapshots().clone();
-            if environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
-                self.maintenance.schedule.restart();
-                self.maintenance.active_since = Some(now.uptime);
-                self.scrubbing.snapshot_begins(applied);
-                self.disk_space.takes_snapshot = true;
-            }
+            self.begin_snapshot(now, environment);
         }
+
         self.record_high_water_mark(now.uptime, environment);
         self.compact(now.uptime, environment);
     }
 
+    fn begin_snapshot(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
+        let applied = self.exchange.tree.read().last_applied();
+        let damaged = self.scrubbing.damaged_snapshots();
+        let dir = self.history.snapshots().clone();
+        if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
+            return;
+        }
+
+        self.maintenance.schedule.restart();
+        self.maintenance.active_since = Some(now.uptime);
+        self.scrubbing.snapshot_begins(applied);
+        self.disk_space.takes_snapshot = true;
+    }
+
     /// Compacts the segments that the log has left behind.
     fn compact(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (from, not_before) = self.maintenance.uncompacted;
-        if environment.can_compact()
-            && now >= not_before
-            && let Some((segments, next)) = self.log().finished_segments(from)
-            && environment.begin(Job::Compact([segments, std::mem::take(&mut self.maintenance.superseded)].concat()))
-        {
-            self.maintenance.uncompacted.0 = next;
+        if !environment.can_compact() || now < self.maintenance.next_compaction_at {
+            return;
+        }
+        let Some((mut segments, next)) = self.log().finished_segments(self.maintenance.first_uncompacted) else {
+            return;
+        };
+
+        segments.extend(std::mem::take(&mut self.maintenance.superseded));
+        if environment.begin(Job::Compact(segments)) {
+            self.maintenance.first_uncompacted = next;
         }
     }
 
@@ -204,12 +236,15 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         self.disk_space.snapshot_ended(&outcome);
         let maintenance = &mut self.maintenance;
         maintenance.stop_timer(now);
+
         match outcome {
             SnapshotOutcome::Taken { start, took, bytes, release_log_upto } => {
                 maintenance.schedule.taken();
-                (maintenance.newest, maintenance.newest_bytes) = (Some(start), Some(bytes));
+                maintenance.newest = Some(start);
+                maintenance.newest_bytes = Some(bytes);
                 maintenance.snapshots.time(took);
                 maintenance.written_bytes += bytes;
+
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
                 self.record_snapshot_size();
@@ -236,18 +271,17 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
     /// with that setting.
     fn record_high_water_mark(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let (recorded, next) = self.maintenance.recorded;
         let durable = self.replica.durable_upto();
-        if now < next || durable <= recorded || self.options.log.mode.sync == LogSync::None {
+        let is_due = now >= self.maintenance.next_mark_at && durable > self.maintenance.marked_upto;
+        if !is_due || self.options.log.mode.sync == LogSync::None {
             return;
         }
-        let note = Job::RecordHighWaterMark(
-            self.history.snapshots().clone(),
-            self.history.high_water_mark(durable),
-            self.served,
-        );
-        if environment.begin(note) {
-            self.maintenance.recorded = (durable, now + HIGH_WATER_MARK_TICKS * self.options.tick);
+
+        let dir = self.history.snapshots().clone();
+        let mark = self.history.high_water_mark(durable);
+        if environment.begin(Job::RecordHighWaterMark(dir, mark, self.served)) {
+            self.maintenance.marked_upto = durable;
+            self.maintenance.next_mark_at = now + HIGH_WATER_MARK_TICKS * self.options.tick;
         }
     }
 
@@ -257,13 +291,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// The directory was replaced, or the disk refuses it. That does no harm.
     pub fn persist_log_end(&self) -> Result<(), StorageError> {
         let durable = self.replica.durable_upto();
-        match durable > Zxid::ZERO && self.options.log.mode.sync != LogSync::None {
-            true => {
-                let mark = self.history.high_water_mark(durable);
-                self.history.snapshots().store_progress(&*self.options.log.files, mark, self.served)
-            }
-            false => Ok(()),
+        if durable <= Zxid::ZERO || self.options.log.mode.sync == LogSync::None {
+            return Ok(());
         }
+
+        let mark = self.history.high_water_mark(durable);
+        self.history.snapshots().store_progress(&*self.options.log.files, mark, self.served)
     }
 
     /// The oldest zxid after which a learner can be sent the on-disk log instead of a snapshot. `None` if

@@ -45,7 +45,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Transactions applied while the tree's lock is held once, and their bytes. One transaction can change thousands of nodes.
-const APPLY: (usize, usize) = (256, 256 << 10);
+const APPLY_TXNS_MAX: usize = 256;
+const APPLY_BYTES_MAX: usize = 256 << 10;
 /// Batches of requests that are taken from other cores in one turn. Those that write nothing may take half of them.
 const INBOX_STEP: usize = 16;
 
@@ -106,8 +107,10 @@ pub struct Member<D: Disk, S> {
 /// Counters for [`Member::report`].
 #[derive(Default)]
 pub(super) struct Stats {
-    /// Learners that were sent transactions, and those that were sent a snapshot.
-    pub(super) synchronized: (u64, u64),
+    /// Learners that were sent transactions.
+    pub(super) diff_syncs: u64,
+    /// Learners that were sent a snapshot.
+    pub(super) snapshot_syncs: u64,
     /// Expired sessions.
     pub(super) expired: u64,
     pub(super) slow_syncs: u64,
@@ -133,6 +136,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         } else {
             replica.check_restored(&exchange.tree.read(), exchange.host.uptime());
         }
+
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
         let served = history.recorded_commit_point();
@@ -155,22 +159,25 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             no_expiry_before: Duration::ZERO,
             stats: Stats::default(),
         };
+
         member.begin_maintenance().map_err(|error| error.to_string())?;
         Ok(member)
     }
 
     /// Gives a member of an ensemble its stored credentials, or new ones. `random` must differ in every process.
     pub fn identify(&mut self, random: u64) {
-        if let Some(peers) = &self.peers {
-            let mut credentials = Credentials::load(random, &peers.epochs);
-            if let Some(from) = peers.epochs.standalone_from().filter(|from| *from < self.replica.epochs().last) {
-                credentials.fork(from.epoch());
-            }
-            self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
+        let Some(peers) = &self.peers else { return };
 
-            if self.history.initialize_files().next().is_some() {
-                self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());
-            }
+        let mut credentials = Credentials::load(random, &peers.epochs);
+        if let Some(from) = peers.epochs.standalone_from()
+            && from < self.replica.epochs().last
+        {
+            credentials.fork(from.epoch());
+        }
+        self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
+
+        if self.history.initialize_files().next().is_some() {
+            self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());
         }
     }
 
@@ -226,25 +233,35 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if !self.has_admissions() {
             return;
         }
+
         let Member { exchange, replica, log, timeline, admission, peers, .. } = self;
         let mut direct = DirectPort { replica, log: &mut log.as_mut().expect(OPEN).group, timeline, admission, now };
         let tree = exchange.tree.read();
-        let (mut at, mut batches) = (exchange.host.uptime(), 0);
-        let mut pop = |inbox: &ArrayQueue<RequestBatch>, most: usize| {
-            (batches < most).then(|| inbox.pop()).flatten().inspect(|_| batches += 1)
+        let mut at = exchange.host.uptime();
+
+        let mut batches = 0;
+        let mut pop = |inbox: &ArrayQueue<RequestBatch>, limit: usize| {
+            if batches >= limit {
+                return None;
+            }
+            let batch = inbox.pop()?;
+            batches += 1;
+            Some(batch)
         };
+
         while let Some(batch) = pop(&exchange.session_inbox, INBOX_STEP / 2) {
-            batch
-                .messages
-                .into_iter()
-                .for_each(|request| _ = direct.deliver(exchange, &tree, request, &mut &[][..], at));
+            for request in batch.messages {
+                direct.deliver(exchange, &tree, request, &mut &[][..], at);
+            }
         }
+
         loop {
             direct.admission.refill(|| pop(&exchange.inbox, INBOX_STEP));
-            let Admission { current, has_deferred, .. } = &*direct.admission;
-            if current.is_empty() && !has_deferred || !direct.is_open() {
+            let has_waiting_writes = !direct.admission.current.is_empty() || direct.admission.has_deferred;
+            if !has_waiting_writes || !direct.is_open() {
                 break;
             }
+
             if !direct.admission.is_learners_turn() {
                 let before = direct.admission.current.taken;
                 at = direct.admit_next(exchange, &tree, at);
@@ -257,6 +274,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 direct.admission.has_deferred = false;
             }
         }
+
         drop(tree);
         if batches > 0 {
             exchange.took_batches();
@@ -280,10 +298,14 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
 
     /// Returns true if [`Member::admit`] has something to do.
     fn has_admissions(&self) -> bool {
+        if !self.exchange.session_inbox.is_empty() {
+            return true;
+        }
+
         let Admission { local_writes, current, has_deferred, .. } = &self.admission;
-        !self.exchange.session_inbox.is_empty()
-            || current.is_empty() && !(local_writes.is_empty() && self.exchange.inbox.is_empty())
-            || (!current.is_empty() || *has_deferred) && self.admission.is_open(&self.replica, &self.log().group)
+        let can_refill = current.is_empty() && !(local_writes.is_empty() && self.exchange.inbox.is_empty());
+        let has_waiting_writes = !current.is_empty() || *has_deferred;
+        can_refill || (has_waiting_writes && self.admission.is_open(&self.replica, &self.log().group))
     }
 
     /// Bytes of the writes that wait for admission on `core-0` and on the links of learners.
@@ -301,6 +323,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             self.no_expiry_before = self.no_expiry_before.max(now.uptime + self.options.tick);
         }
         self.last_turn = now.uptime;
+
         if self.replica.next_expiry().is_some_and(|at| at.max(self.no_expiry_before) <= now.uptime) {
             let tree = self.exchange.tree.read();
             for session in self.replica.expire(&tree, &mut self.log.as_mut().expect(OPEN).group, now) {
@@ -332,27 +355,27 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Vec<Delivery> {
-        let mut own = Vec::new();
+        let mut local_deliveries = Vec::new();
         let exchange = self.exchange.clone();
         if let Some(upto) = self.replica.lags() {
             self.replica.catch_up(&mut exchange.tree.write(), upto, now.uptime);
         }
+
         loop {
-            let work = self.replica.has_committed() || self.replica.has_deliveries();
+            let has_work = self.replica.has_committed() || self.replica.has_deliveries();
             // One core with a full queue holds up all cores: queues are bounded, and a delivery must not be
             // lost.
-            if !work || !exchange.has_delivery_capacity() {
-                return own;
+            if !has_work || !exchange.has_delivery_capacity() {
+                return local_deliveries;
             }
+
             let mut tree = exchange.tree.write();
-            let watched = |core: usize| match core {
-                0 => own_watches,
-                _ => exchange.queues[core].watching.load(Ordering::Relaxed),
-            };
-            let anybody = (0..exchange.cores()).any(watched);
+            let wants_changes = (0..exchange.cores()).any(|core| self.is_watching(core, own_watches));
             let mut changes = Vec::new();
             let before = tree.last_applied();
-            self.replica.apply(&mut tree, APPLY, now.uptime, anybody.then_some(&mut changes));
+            let limits = (APPLY_TXNS_MAX, APPLY_BYTES_MAX);
+            self.replica.apply(&mut tree, limits, now.uptime, wants_changes.then_some(&mut changes));
+
             let applied = exchange.host.uptime();
             if tree.last_applied() > before {
                 self.served = tree.last_applied();
@@ -360,34 +383,65 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
                 self.replica.record_applied(self.served, Now { uptime: applied, ..now });
                 environment.observe(TurnEvent::Applied(&tree, self.leads()));
             }
+
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
-            let tree = (!mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold)).then_some(tree);
-            let (mut notified, mut matching) = (Vec::new(), None);
-            let mut passes_filter = |core: usize, changes: &[Change]| {
-                let Some(filter) = exchange.watch_filter.as_ref().filter(|_| core != 0) else { return true };
-                let passes = matching.get_or_insert_with(|| filter.matching_cores(changes)).contains(core)
-                    || exchange.queues[core].unfiltered.load(Ordering::Relaxed);
-                !Probe::ChangesFilteredOut.hit_if(!passes)
-            };
-            for core in 0..exchange.cores() {
-                let slowest = self.timeline.take_slowest(core);
-                let changes = changes.as_ref().filter(|changes| watched(core) && passes_filter(core, changes));
-                if changes.is_none() && !self.replica.has_delivery(core) {
-                    continue;
-                }
-                let delivery = Delivery { slowest, ..self.replica.take_delivery(core, changes, applied) };
-                if core == 0 {
-                    own.push(delivery);
-                } else {
-                    let pushed = exchange.queues[core].deliveries.push(delivery);
-                    pushed.expect("only core-0 pushes deliveries, and it has checked for room");
-                    notified.push(core);
-                }
+            let mut tree = Some(tree);
+            if mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold) {
+                drop(tree.take());
             }
+            let cores_to_wake = self.queue_deliveries(changes.as_ref(), own_watches, applied, &mut local_deliveries);
+
             // A woken core reads the tree, so release the lock first.
             drop(tree);
-            notified.into_iter().for_each(|core| exchange.host.wake(core));
+            for core in cores_to_wake {
+                exchange.host.wake(core);
+            }
         }
+    }
+
+    /// Returns true if the worker of `core` wants the changes of the tree. `own_watches` is the answer for `core-0`.
+    fn is_watching(&self, core: usize, own_watches: bool) -> bool {
+        if core == 0 { own_watches } else { self.exchange.queues[core].watching.load(Ordering::Relaxed) }
+    }
+
+    /// Queues each core's results of the transactions that were just applied. Those of `core-0` are appended to
+    /// `local_deliveries`. Returns the cores that must be woken.
+    fn queue_deliveries(
+        &mut self,
+        changes: Option<&Arc<[Change]>>,
+        own_watches: bool,
+        applied_at: Duration,
+        local_deliveries: &mut Vec<Delivery>,
+    ) -> Vec<usize> {
+        let exchange = &self.exchange;
+        let mut matching_cores = None;
+        let mut passes_filter = |core: usize, changes: &[Change]| match &exchange.watch_filter {
+            Some(filter) if core != 0 => {
+                let matching_cores = matching_cores.get_or_insert_with(|| filter.matching_cores(changes));
+                let passes = matching_cores.contains(core) || exchange.queues[core].unfiltered.load(Ordering::Relaxed);
+                !Probe::ChangesFilteredOut.hit_if(!passes)
+            }
+            _ => true,
+        };
+
+        let mut cores_to_wake = Vec::new();
+        for core in 0..exchange.cores() {
+            let slowest = self.timeline.take_slowest(core);
+            let changes = changes.filter(|changes| self.is_watching(core, own_watches) && passes_filter(core, changes));
+            if changes.is_none() && !self.replica.has_delivery(core) {
+                continue;
+            }
+
+            let delivery = Delivery { slowest, ..self.replica.take_delivery(core, changes, applied_at) };
+            if core == 0 {
+                local_deliveries.push(delivery);
+            } else {
+                let pushed = exchange.queues[core].deliveries.push(delivery);
+                pushed.expect("only core-0 pushes deliveries, and it has checked for room");
+                cores_to_wake.push(core);
+            }
+        }
+        cores_to_wake
     }
 
     /// Returns true if another turn would find work at once. The end of a turn can make new work possible.
@@ -407,10 +461,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// The time of the next turn that this member needs if no event comes first.
     pub(super) fn deadline(&self) -> Option<Duration> {
         let expiry = self.replica.next_expiry().map(|at| at.max(self.no_expiry_before));
-        let (role, reaping) = (self.replica.deadline(), self.replica.next_reaping());
+        let role = self.replica.deadline();
+        let reaping = self.replica.next_reaping();
         // A snapshot that was due in the last turn but was not started waits for something else, usually for
         // this member to serve.
         let snapshot = self.maintenance.deadline().filter(|at| *at > self.last_turn);
+
         let deadlines =
             [expiry, reaping, role, self.log().deadline(), snapshot, self.alarm.deadline(), self.scrubbing.deadline()];
         deadlines.into_iter().flatten().min()

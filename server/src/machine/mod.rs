@@ -1,8 +1,10 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
 //! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
-//! The replica is the pure ZAB state machine, and only emits actions. The member feeds it messages from other servers and requests
-//! from other cores, submits log batches to the disk (`durability`), applies committed transactions, and carries out those actions.
+//! The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
+//! ([`corral_zab::Peer`]), performs no I/O, and only emits actions. The member feeds it messages from other servers and
+//! requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
+//! carries out those actions.
 //! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
 //! The caller passes in what arrived, runs a turn ([`Machine::run_turn`]), and sleeps until the next event or
@@ -17,9 +19,9 @@
 //!
 //! **Not here**: threads, sockets, clocks.
 
+mod actions;
 mod admission;
 // Warns when the log disk runs out of space.
-mod actions;
 mod alarm;
 mod clients;
 // The leader's queue of requests that a learner has forwarded and that wait for admission.
@@ -241,52 +243,78 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         if is_activity_due {
             self.next_activity_report = now.uptime + self.activity_interval;
         }
-        let Machine { clients, member, .. } = self;
-        if let Some(member) = member {
-            // A session that was active during this turn must not expire in it, however long the previous turn took.
-            let is_due = is_activity_due || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
-            member.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
-            member.admit(now);
-            member.expire(now);
-            member.reap_expired_nodes(now);
-            member.receive_from_peers(now, environment)?;
-            // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
-            member.shed_forwarded_writes(now);
-            // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
-            member.submit(now, environment)?;
-            if member.has_actions() {
-                member.send(now, environment)?;
-            }
-            let later = environment.now();
-            member.complete(later, environment)?;
-            if !mutation::is_on(Mutation::ChangesAreAppliedBeforeTheyAreActive) {
-                member.store_membership(later, environment)?;
-            }
-            // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
-            // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
-            let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
-            member.publish_lease();
-            clients.deliver(member.direct_port(later), &local_deliveries, later);
-            // A few replies leave before the learners hear of the commit. Many replies would delay the
-            // learners' clients. Without replies, the system call in which this core goes to sleep also
-            // submits the batch.
-            if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.has_blocking_log_write() {
-                member.start_queued_writes();
-                environment.flush(&mut clients.worker, later);
-            }
-            // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk may
-            // be free now.
-            member.submit(later, environment)?;
-            member.send(later, environment)?;
-            member.maintain(later, environment);
-        } else {
-            clients.hand_over_activity(is_activity_due);
+
+        match &mut self.member {
+            Some(member) => Self::drive_replica(member, &mut self.clients, is_activity_due, now, environment)?,
+            None => self.clients.hand_over_activity(is_activity_due),
         }
+        self.serve_clients(now, environment);
+        self.continue_shutdown(now, environment);
+        Ok(())
+    }
+
+    /// The part of a turn that only `core-0` runs: it admits, logs, replicates and applies writes.
+    fn drive_replica(
+        member: &mut Member<D, S>,
+        clients: &mut Clients,
+        is_activity_due: bool,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
+        // A session that was active during this turn must not expire in it, however long the previous turn took.
+        let is_due = is_activity_due || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
+        member.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
+
+        member.admit(now);
+        member.expire(now);
+        member.reap_expired_nodes(now);
+        member.receive_from_peers(now, environment)?;
+        // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
+        member.shed_forwarded_writes(now);
+
+        // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
+        member.submit(now, environment)?;
+        if member.has_actions() {
+            member.send(now, environment)?;
+        }
+
+        let later = environment.now();
+        member.complete(later, environment)?;
+        if !mutation::is_on(Mutation::ChangesAreAppliedBeforeTheyAreActive) {
+            member.store_membership(later, environment)?;
+        }
+
+        // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
+        // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
+        let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
+        member.publish_lease();
+        clients.deliver(member.direct_port(later), &local_deliveries, later);
+
+        // A few replies leave before the learners hear of the commit. Many replies would delay the
+        // learners' clients. Without replies, the system call in which this core goes to sleep also
+        // submits the batch.
+        if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.has_blocking_log_write() {
+            member.start_queued_writes();
+            environment.flush(&mut clients.worker, later);
+        }
+
+        // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk may
+        // be free now.
+        member.submit(later, environment)?;
+        member.send(later, environment)?;
+
+        member.maintain(later, environment);
+        Ok(())
+    }
+
+    /// The part of a turn that every core runs: it retries stalled requests, sends replies and continues long work.
+    fn serve_clients(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         // Retry the requests that had to wait, for example under backpressure, and process the deliveries queued by `core-0`.
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
         self.clients.worker.review_large_reads(now.uptime);
+
         // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long work*, such as
         // a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
@@ -296,13 +324,12 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
             member.start_queued_writes();
         }
         environment.flush(&mut self.clients.worker, now);
+
         if has_long_work {
             self.with_tree(now, |worker, tree, _| worker.run_long_work_slice(tree, now.uptime));
             self.clients.worker.finish_long_read(now.uptime);
             environment.flush(&mut self.clients.worker, now);
         }
-        self.continue_shutdown(now, environment);
-        Ok(())
     }
 
     /// Like [`Machine::run_turn`].

@@ -45,10 +45,12 @@ impl DirectPort<'_> {
         if left > 1 && (current.taken == 0 || left.is_multiple_of(BATCH)) {
             prefetch::requests(tree, current.writes().take((left - 1) % BATCH + 1));
         }
+
         let Some(request) = current.messages.pop_front() else { return now };
-        let (bytes, taken) = (std::mem::take(&mut current.bytes), current.taken);
-        let mut rest = &bytes[taken..];
+        let bytes = std::mem::take(&mut current.bytes);
+        let mut rest = &bytes[current.taken..];
         let done = self.deliver(exchange, tree, request, &mut rest, now);
+
         let current = &mut self.admission.current;
         current.taken = bytes.len() - rest.len();
         if !current.is_empty() {
@@ -67,12 +69,12 @@ impl DirectPort<'_> {
         now: Duration,
     ) -> Duration {
         match request {
-            ReplicaRequest::Write { conn, session, who, xid, op, since, body, reads, handed } => {
+            ReplicaRequest::Write { conn, session, identities, xid, op, received_at, body, reads, handed } => {
                 let waited = handed.waited + now.saturating_sub(handed.at);
                 let body = bytes.split_off(..body).expect("the batch holds the body of each write");
                 let reads = bytes.split_off(..reads).expect("the batch holds the reads of each write");
                 let request =
-                    WriteRequest { conn, session, identities: &who, xid, op, body, received_at: since, reads };
+                    WriteRequest { conn, session, identities: &identities, xid, op, body, received_at, reads };
                 return self.write(exchange, tree, &request, HandOverTiming { at: now, waited, ..handed });
             }
             ReplicaRequest::Open { conn, timeout_ms } => {
@@ -98,6 +100,7 @@ impl DirectPort<'_> {
         let before = self.log.last();
         self.replica.request(tree, self.log, self.now, request);
         let done = exchange.host.uptime();
+
         if self.log.last() > before {
             let sequence = done.saturating_sub(handed.at);
             let [log, quorum, apply, reply] = [Duration::ZERO; 4];
@@ -197,19 +200,22 @@ impl Port for ReplicaPort<'_> {
         // The decode time is known only for the first frame after the mark. Before a later frame, reads were
         // answered, which can take long, or they go along with this write.
         let frames = std::mem::take(&mut self.frames);
-        let (is_first, were_held) = (frames == 1, frames > 1 && !request.reads.is_empty());
+        let is_first = frames == 1;
+        let were_held = frames > 1 && !request.reads.is_empty();
         self.writes += 1;
         let is_timed = !(is_first || were_held) || self.writes <= DECODES_TIMED;
+
         let at = if is_timed { self.exchange.host.uptime() } else { self.mark };
         let decode = (is_first && is_timed).then(|| at.saturating_sub(self.mark));
         let decoded = decode.unwrap_or_default();
         let waited = at.saturating_sub(request.received_at).saturating_sub(decoded);
         let handed = HandOverTiming { at, decode: decoded, waited };
+
         self.mark = match &mut self.route {
             Route::Direct(direct) if direct.is_clear() => direct.write(self.exchange, tree, request, handed),
-            Route::Direct(DirectPort { admission: Admission { local_writes: writes, .. }, .. }) => {
+            Route::Direct(direct) => {
                 Probe::WriteWaitsForAdmission.hit();
-                writes.write(request, handed);
+                direct.admission.local_writes.write(request, handed);
                 self.exchange.host.uptime()
             }
             Route::Queue { writes, .. } => {
@@ -217,6 +223,7 @@ impl Port for ReplicaPort<'_> {
                 self.exchange.host.uptime()
             }
         };
+
         if let Some(decode) = decode {
             self.stages.record(Stage::Decode, decode, 1);
         }
@@ -226,6 +233,7 @@ impl Port for ReplicaPort<'_> {
         if seen.counter() == 0 || !self.exchange.is_durable(seen) || !self.has_capacity_to_renew() {
             return false;
         }
+
         match &mut self.route {
             Route::Direct(direct) => direct.replica.await_txn(tree, conn, seen),
             Route::Queue { sessions, .. } => sessions.put(ReplicaRequest::AwaitTxn(conn, seen)),

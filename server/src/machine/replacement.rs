@@ -34,7 +34,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The pauses before work is tried again for which the disk had no room. Each is twice as long as the one before.
-const DISK_FULL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
+const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// Does slow work on the history outside of this core's thread.
 fn off_thread<D: Disk, S, R: Send>(
@@ -54,12 +55,12 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut(&mut dyn CoreEnvironment<D, S>) -> Result<Result<R, StorageError>, TurnError>,
 ) -> Result<R, TurnError> {
-    let (mut pause, longest) = DISK_FULL_BACKOFF;
+    let mut pause = DISK_FULL_BACKOFF_MIN;
     loop {
         match work(environment)? {
             Err(error @ StorageError::Full { .. }) if environment.wait_for_space(&error, pause) => {
                 Probe::HistoryWaitsForSpace.hit();
-                pause = longest.min(2 * pause);
+                pause = DISK_FULL_BACKOFF_MAX.min(2 * pause);
             }
             done => return done.map_err(TurnError::Storage),
         }
@@ -103,6 +104,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             cut => cut.map(Ok),
         })?;
         let end = self.restore_tree(environment)?;
+
         match cut {
             Ok(cut) => {
                 tracing::info!(
@@ -123,6 +125,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Builds the tree from the history on the disk, and opens the log again. Returns the end of the log.
     fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, TurnError> {
         self.free_tree(environment)?;
+
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
         let mut observer = environment.restore_observer(&log.dir);
         let restored = off_thread(environment, || {
@@ -130,10 +133,11 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             sync_dir(&*snapshots.files, &snapshots.dir)?;
             restore(&snapshots.dir, &log.dir, *seed, &mut observer)
         })?;
-        let damage = restored.damage();
+
+        let corruptions = restored.damage();
         *self.exchange.tree.write() = restored.tree;
         self.open_log(&restored.recovered, environment)?;
-        self.found_damage(damage);
+        self.found_damage(corruptions);
         Ok(restored.recovered.last)
     }
 
@@ -142,6 +146,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if mutation::is_on(Mutation::RecoveryKeepsTheOldTree) {
             return Ok(());
         }
+
         let mut old = Some(std::mem::replace(&mut *self.exchange.tree.write(), Tree::new(self.options.seed)));
         environment
             .run_blocking(&mut || {
@@ -161,6 +166,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
         let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
         let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
+
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
@@ -177,10 +183,12 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if self.peers().arrival.take_if(|arrival| arrival.link == link).is_none() {
             return Ok(());
         }
+
         Probe::TreeReloaded.hit();
         tracing::warn!(
             "the leader's snapshot was not received completely, so this server reloads its own tree from disk"
         );
+
         self.close_log(environment)?;
         let end = self.restore_tree(environment)?;
         let last = self.replica.epochs().last;
@@ -212,6 +220,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let tree = decoder.finish();
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
+
         let is_unrecognized = match replaced {
             Some(sample) => !sample.is_continued_by(&tree),
             None => !self.replica.peer().shares_cluster_id_with_leader(),
@@ -235,17 +244,22 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
+
         let log = self.options.log.dir.clone();
-        let (snapshots, tree) = (&self.options.snapshots, &self.exchange.tree);
+        let snapshots = &self.options.snapshots;
+        let tree = &self.exchange.tree;
         let recovered = off_thread(environment, || {
             let adopted = adoption::adopt(snapshots, &log, tree, now.wall_ms);
-            if let (Err(StorageError::Full { .. }), Some(order)) = (&adopted, &order)
+            if let Err(StorageError::Full { .. }) = &adopted
+                && let Some(order) = &order
                 && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
             {
                 collapse(snapshots, &log, now.wall_ms)?;
             }
-            adopted.and_then(|()| recover_after(&log, zxid, |_| ()))
+            adopted?;
+            recover_after(&log, zxid, |_| ())
         })?;
+
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
         environment.observe(TurnEvent::Loaded(link, zxid));

@@ -5,24 +5,33 @@
 use super::Member;
 use crate::admin::report::{LearnerReport, ReplicaReport, SessionLists};
 use corral_engine::disk::{Disk, LogIo};
+use corral_proto::Zxid;
 use std::io::{Read, Write};
+
+/// The number of proposals of the current epoch that a learner has not acknowledged.
+fn replication_lag(proposed: Zxid, acknowledged: Zxid) -> u32 {
+    if acknowledged.epoch() == proposed.epoch() {
+        proposed.counter().saturating_sub(acknowledged.counter())
+    } else {
+        proposed.counter()
+    }
+}
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// From a leader or an observer master: its learners.
-    fn learners(&self) -> impl Iterator<Item = LearnerReport> {
-        self.replica.peer().learner_master().zip(self.peers.as_ref()).into_iter().flat_map(|(leadership, peers)| {
-            leadership.learners().filter_map(|(link, sid, is_observer, is_synchronized)| {
-                let remote = peers.links.remote(link)?;
-                let queued_bytes = peers.links.queued(link) as u64;
-                let proposed = leadership.proposed();
-                let lag =
-                    leadership.acknowledged(link).map(|acknowledged| match acknowledged.epoch() == proposed.epoch() {
-                        true => proposed.counter().saturating_sub(acknowledged.counter()).into(),
-                        false => proposed.counter().into(),
-                    });
-                Some(LearnerReport { sid, remote, is_observer, is_synchronized, queued_bytes, lag })
-            })
-        })
+    fn learners(&self) -> Vec<LearnerReport> {
+        let Some(leadership) = self.replica.peer().learner_master() else { return Vec::new() };
+        let Some(peers) = &self.peers else { return Vec::new() };
+
+        let mut learners = Vec::new();
+        for (link, sid, is_observer, is_synchronized) in leadership.learners() {
+            let Some(remote) = peers.links.remote(link) else { continue };
+            let queued_bytes = peers.links.queued(link) as u64;
+            let proposed = leadership.proposed();
+            let lag = leadership.acknowledged(link).map(|acknowledged| replication_lag(proposed, acknowledged).into());
+            learners.push(LearnerReport { sid, remote, is_observer, is_synchronized, queued_bytes, lag });
+        }
+        learners
     }
 
     /// All sessions, with their expiry times, and without their ephemeral nodes.
@@ -38,14 +47,16 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Statistics for operators. Nothing in them grows with the clients.
     pub fn report(&self) -> ReplicaReport {
         let tree = self.exchange.tree.read();
-        let (log, stats) = (self.log(), &self.stats);
+        let log = self.log();
+        let stats = &self.stats;
         let now = self.exchange.host.uptime();
+
         ReplicaReport {
-            state: self.replica.state().filter(|_| !self.replica.peer().is_stale()),
+            state: if self.replica.peer().is_stale() { None } else { self.replica.state() },
             leader: self.replica.peer().leader(),
             phase: self.replica.phase(),
             elections: self.replica.elections().clone(),
-            learners: self.learners().collect(),
+            learners: self.learners(),
             is_standalone: self.peers.is_none(),
             is_read_only: self.replica.is_read_only(),
             takes_clients: self.replica.takes_clients(),
@@ -63,7 +74,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             proposals: self.replica.outstanding(),
             proposal_bytes: self.replica.proposal_bytes(),
             proposed: self.replica.proposed(),
-            synchronized: stats.synchronized,
+            synchronized: (stats.diff_syncs, stats.snapshot_syncs),
             pending_syncs: self.replica.pending_syncs(),
             duplicate_ids: self.replica.peer().duplicates(),
             foreign_servers: self.replica.peer().foreign_servers(),

@@ -35,8 +35,11 @@ pub(super) struct Retention {
 impl Retention {
     /// After a purge, all retained snapshots hold everything up to `covered`.
     pub(super) fn purged(&mut self, covered: Option<Zxid>) {
-        if let Some(covered) = covered.filter(|covered| *covered > self.covered) {
-            (self.covered, self.is_unchecked) = (covered, true);
+        if let Some(covered) = covered
+            && covered > self.covered
+        {
+            self.covered = covered;
+            self.is_unchecked = true;
         }
     }
 
@@ -52,12 +55,14 @@ impl Retention {
 }
 
 /// Why learners may not hold back `held` bytes of the log. `None` if they may.
-fn objection(held: u64, most: u64, free: u64) -> Option<String> {
+fn exceeded_limit(held: u64, limit: u64, free: u64) -> Option<String> {
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    match held {
-        held if held > most => Some(format!("{} MiB, and the limit is {} MiB", mib(held), mib(most))),
-        held if held > free / 2 => Some(format!("{} MiB, and only {} MiB are free", mib(held), mib(free))),
-        _ => None,
+    if held > limit {
+        Some(format!("{} MiB, and the limit is {} MiB", mib(held), mib(limit)))
+    } else if held > free / 2 {
+        Some(format!("{} MiB, and only {} MiB are free", mib(held), mib(free)))
+    } else {
+        None
     }
 }
 
@@ -68,47 +73,51 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         if retention.released >= retention.covered || !self.scrubbing.damaged_snapshots().is_empty() {
             return;
         }
+
         let covered = retention.covered;
         let is_full = std::mem::take(&mut retention.is_short_of_space) || self.log().shortage().is_some();
-        if let Some(why) = self.objection_to_learners(is_full) {
+        if let Some(why) = self.check_learner_limits(is_full) {
             Probe::LearnerLogLimit.hit();
             let why = format!(
                 "it is too slow to catch up: the log retained only for it takes {why}. It needs a faster link or disk"
             );
             self.replica.tell(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
         }
-        let upto = self
-            .replica
-            .peer()
-            .learner_master()
-            .and_then(Leadership::needed_from)
-            .map_or(covered, |needed| needed.min(covered));
-        if Probe::LogKeptForLearner.hit_if(upto < covered) && upto <= self.retention.released || upto == Zxid::ZERO {
+
+        let upto = self.needed_by_learners().map_or(covered, |needed| needed.min(covered));
+        let is_held_back = Probe::LogKeptForLearner.hit_if(upto < covered);
+        if (is_held_back && upto <= self.retention.released) || upto == Zxid::ZERO {
             return;
         }
+
         Probe::LogReleasedAtStartup.hit_if(self.log().counters().records == 0);
         self.retention.released = upto;
         // Files that are kept for reuse would take the space that a snapshot lacks.
         self.open_log_mut().release(upto, if is_full { Released::Deleted } else { Released::Reused });
     }
 
-    /// Bytes of the log that are kept only for learners.
-    pub(super) fn learner_log_bytes(&self) -> u64 {
-        let needed = self
-            .replica
-            .peer()
-            .learner_master()
-            .and_then(Leadership::needed_from)
-            .filter(|needed| *needed < self.retention.covered);
-        needed.map_or(0, |needed| self.log().bytes_after(needed) - self.log().bytes_after(self.retention.covered))
+    /// The zxid after which the learners that are being synchronized need the log.
+    fn needed_by_learners(&self) -> Option<Zxid> {
+        self.replica.peer().learner_master().and_then(Leadership::needed_from)
     }
 
-    fn objection_to_learners(&mut self, is_full: bool) -> Option<String> {
+    /// Bytes of the log that are kept only for learners.
+    pub(super) fn learner_log_bytes(&self) -> u64 {
+        let covered = self.retention.covered;
+        match self.needed_by_learners() {
+            Some(needed) if needed < covered => self.log().bytes_after(needed) - self.log().bytes_after(covered),
+            _ => 0,
+        }
+    }
+
+    fn check_learner_limits(&mut self, is_full: bool) -> Option<String> {
         let is_due = std::mem::take(&mut self.retention.is_unchecked) || is_full;
         if !is_due || mutation::is_on(Mutation::SlowLearnersPinTheLog) {
             return None;
         }
-        let (log, needed) = (&self.options.log, self.replica.peer().learner_master()?.needed_from()?);
+
+        let log = &self.options.log;
+        let needed = self.needed_by_learners()?;
         // A segment keeps its size on the disk even if a large batch has left its end unused.
         let segments = self
             .log()
@@ -116,8 +125,10 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             .into_iter()
             .filter(|(last, _)| *last > needed && *last <= self.retention.covered);
         let held = segments.map(|(_, bytes)| bytes.max(log.segment_bytes)).sum();
+
         let free = if is_full { 0 } else { log.files.room(&log.dir).unwrap_or(0) };
-        objection(held, self.options.bounds.learner_log(self.maintenance.newest_bytes.unwrap_or(0)), free)
+        let limit = self.options.bounds.learner_log(self.maintenance.newest_bytes.unwrap_or(0));
+        exceeded_limit(held, limit, free)
     }
 }
 
@@ -128,8 +139,8 @@ mod tests {
     #[test]
     fn learners_keep_the_log_within_a_limit_and_within_half_of_the_free_space() {
         let mib = 1 << 20;
-        assert_eq!(objection(40 * mib, 40 * mib, 80 * mib), None);
-        assert_eq!(objection(41 * mib, 40 * mib, u64::MAX).as_deref(), Some("41 MiB, and the limit is 40 MiB"));
-        assert_eq!(objection(40 * mib, 4096 * mib, 79 * mib).as_deref(), Some("40 MiB, and only 79 MiB are free"));
+        assert_eq!(exceeded_limit(40 * mib, 40 * mib, 80 * mib), None);
+        assert_eq!(exceeded_limit(41 * mib, 40 * mib, u64::MAX).as_deref(), Some("41 MiB, and the limit is 40 MiB"));
+        assert_eq!(exceeded_limit(40 * mib, 4096 * mib, 79 * mib).as_deref(), Some("40 MiB, and only 79 MiB are free"));
     }
 }

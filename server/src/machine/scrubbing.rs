@@ -108,9 +108,9 @@ impl Scrubbing {
         match event {
             ScrubEvent::Read(bytes) => self.stats.read_bytes += bytes,
             ScrubEvent::Damaged(_) if mutation::is_on(Mutation::DamagedFilesStay) => {}
-            ScrubEvent::Damaged(damage) => {
-                tracing::error!("{damage}. No data is lost: a new snapshot replaces this file");
-                return self.replace(damage.file);
+            ScrubEvent::Damaged(corruption) => {
+                tracing::error!("{corruption}. No data is lost: a new snapshot replaces this file");
+                return self.replace(corruption.file);
             }
             ScrubEvent::Ended => {
                 self.is_running = false;
@@ -127,6 +127,7 @@ impl Scrubbing {
         self.stats.damaged += 1;
         self.damaged.push(file);
         self.is_replaced = false;
+
         self.repair = match self.repair {
             // A running check reads only what was durable when it began, so before the new segment.
             Repair::Renewing | Repair::Covering(Some(_)) => return false,
@@ -177,15 +178,16 @@ impl Scrubbing {
         }
         match self.repair {
             Repair::Covering(Some(upto)) => self.repair = Repair::Deleting(upto),
-            _ => self.is_repaired(),
+            _ => self.finish_repair(),
         }
     }
 
-    fn is_repaired(&mut self) {
+    fn finish_repair(&mut self) {
         Probe::CorruptFileRepaired.hit();
         let damaged = std::mem::take(&mut self.damaged);
         let what = if self.options.deletes { "deleted" } else { "left in place" };
         tracing::info!("repaired: a new snapshot replaces {} corrupt files, which are {what}", damaged.len());
+
         self.stats.repaired += damaged.len() as u64;
         self.repair = Repair::None;
         if !self.options.deletes {
@@ -199,7 +201,10 @@ impl Scrubbing {
         if self.is_running || self.is_repairing() {
             self.next = Duration::ZERO;
         }
-        (self.is_running, self.repair, self.is_replaced) = (false, Repair::None, false);
+
+        self.is_running = false;
+        self.repair = Repair::None;
+        self.is_replaced = false;
         self.damaged.clear();
         self.left.clear();
     }
@@ -207,9 +212,9 @@ impl Scrubbing {
 
 impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Takes damage that was found at the start.
-    pub fn found_damage(&mut self, damage: Vec<Corruption>) {
-        for damage in damage {
-            self.scrub_event(ScrubEvent::Damaged(damage), Duration::ZERO);
+    pub fn found_damage(&mut self, corruptions: Vec<Corruption>) {
+        for corruption in corruptions {
+            self.scrub_event(ScrubEvent::Damaged(corruption), Duration::ZERO);
         }
     }
 
@@ -221,27 +226,31 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
     /// Returns true if a restart does not need this damaged file, and it would stay after a repair.
     fn is_left(&self, file: &Path) -> bool {
         // Snapshots are checked before the log, the newest one first. If it is damaged, a repair is in progress.
-        let newest =
-            self.maintenance.newest.filter(|_| !self.scrubbing.options.deletes && !self.scrubbing.is_repairing());
-        newest.is_some_and(|newest| match snapshot::start(file) {
+        if self.scrubbing.options.deletes || self.scrubbing.is_repairing() {
+            return false;
+        }
+
+        let Some(newest) = self.maintenance.newest else { return false };
+        match snapshot::start(file) {
             Some(start) => start < newest,
             None => self.log().is_covered(file, newest),
-        })
+        }
     }
 
     pub(super) fn scrub_event(&mut self, event: ScrubEvent, now: Duration) {
-        if let ScrubEvent::Damaged(damage) = &event
-            && self.is_left(&damage.file)
+        if let ScrubEvent::Damaged(corruption) = &event
+            && self.is_left(&corruption.file)
         {
-            self.open_log_mut().leave(&damage.file);
-            if self.scrubbing.left.insert(damage.file.clone()) {
+            self.open_log_mut().leave(&corruption.file);
+            if self.scrubbing.left.insert(corruption.file.clone()) {
                 tracing::warn!(
-                    "{damage}. Recovery does not need this file: a newer snapshot covers its contents. It is not \
+                    "{corruption}. Recovery does not need this file: a newer snapshot covers its contents. It is not \
                      deleted, because autopurge.purgeInterval=0 keeps all files"
                 );
             }
             return;
         }
+
         if self.scrubbing.found(event, now) {
             self.open_log_mut().renew();
         }
@@ -252,33 +261,42 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         match self.scrubbing.repair {
             Repair::None => return false,
             Repair::Renewing => {
-                let after = self.log().renewed_after();
-                after.into_iter().for_each(|after| self.scrubbing.renewed(after));
+                if let Some(after) = self.log().renewed_after() {
+                    self.scrubbing.renewed(after);
+                }
             }
             Repair::Deleting(upto) => {
                 let files = if self.scrubbing.options.deletes { Released::Deleted } else { Released::Kept };
                 self.open_log_mut().release(upto, files);
-                self.scrubbing.is_repaired();
+                self.scrubbing.finish_repair();
             }
             Repair::Covering(_) => {}
         }
+
         self.scrubbing.wants_snapshot(self.exchange.tree.read().last_applied())
     }
 
     /// Looks for files that another program has deleted, and begins to replace those that a restart would need. With
     /// `has_snapshots` false, the directory of the snapshots is not in place, and only the log is examined.
     pub fn replace_deleted_files(&mut self, now: Now, has_snapshots: bool) {
-        if let Some(peers) = self.peers.as_ref().filter(|_| has_snapshots) {
+        if has_snapshots && let Some(peers) = &self.peers {
             peers.epochs.keep();
         }
         if self.scrubbing.is_repairing() {
             return;
         }
+
         // The log before the newest snapshot may be gone. Without older snapshots, a restart needs this one.
-        let newest = self.maintenance.newest.filter(|_| has_snapshots);
-        let newest = newest.map(|start| self.options.snapshots.dir.join(snapshot::file_name(start)));
-        let newest = newest.filter(|path| matches!(path.try_exists(), Ok(false)));
-        for file in newest.into_iter().chain(self.open_log_mut().find_missing(now.uptime)) {
+        let mut missing = Vec::new();
+        if has_snapshots && let Some(start) = self.maintenance.newest {
+            let path = self.options.snapshots.dir.join(snapshot::file_name(start));
+            if matches!(path.try_exists(), Ok(false)) {
+                missing.push(path);
+            }
+        }
+        missing.extend(self.open_log_mut().find_missing(now.uptime));
+
+        for file in missing {
             tracing::error!(
                 "{} was deleted by another program. No data is lost: a new snapshot replaces it",
                 file.display()
@@ -303,7 +321,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(9);
     const OPTIONS: ScrubOptions = ScrubOptions { every: Some(Duration::from_secs(60)), deletes: true };
 
-    fn damage(file: &str) -> ScrubEvent {
+    fn corruption(file: &str) -> ScrubEvent {
         ScrubEvent::Damaged(Corruption { file: file.into(), offset: 5, why: "wrong".to_owned() })
     }
 
@@ -317,7 +335,7 @@ mod tests {
         scrubbing.begins(NOW);
         assert_eq!(scrubbing.deadline(), None);
         scrubbing.found(ScrubEvent::Read(100), NOW);
-        scrubbing.found(damage(SNAPSHOT), NOW);
+        scrubbing.found(corruption(SNAPSHOT), NOW);
         scrubbing.found(ScrubEvent::Ended, 2 * NOW);
         assert_eq!(scrubbing.deadline(), None);
         scrubbing.snapshot_begins(Zxid(1));
@@ -332,8 +350,8 @@ mod tests {
     #[test]
     fn a_damaged_segment_is_deleted_after_a_snapshot_of_everything_before_the_new_segment() {
         let mut scrubbing = Scrubbing::new(OPTIONS, 1);
-        assert!(scrubbing.found(damage(SEGMENT), NOW));
-        assert!(!scrubbing.found(damage(SEGMENT), NOW), "the log continues in a new segment already");
+        assert!(scrubbing.found(corruption(SEGMENT), NOW));
+        assert!(!scrubbing.found(corruption(SEGMENT), NOW), "the log continues in a new segment already");
         assert!(!scrubbing.wants_snapshot(Zxid(9)));
         scrubbing.renewed(Zxid(9));
         assert!(!scrubbing.wants_snapshot(Zxid(8)) && scrubbing.wants_snapshot(Zxid(9)));
@@ -348,17 +366,17 @@ mod tests {
         scrubbing.snapshot_taken();
         assert_eq!(scrubbing.repair, Repair::Deleting(Zxid(9)));
         assert_eq!(scrubbing.stats.repaired, 0);
-        scrubbing.is_repaired();
+        scrubbing.finish_repair();
         assert_eq!((scrubbing.stats.repaired, scrubbing.repair), (2, Repair::None));
     }
 
     #[test]
     fn damage_that_is_found_during_a_snapshot_needs_another_one() {
         let mut scrubbing = Scrubbing::new(OPTIONS, 1);
-        assert!(!scrubbing.found(damage(SNAPSHOT), NOW));
+        assert!(!scrubbing.found(corruption(SNAPSHOT), NOW));
         assert_eq!(scrubbing.damaged_snapshots(), [PathBuf::from(SNAPSHOT)]);
         scrubbing.snapshot_begins(Zxid(9));
-        assert!(scrubbing.found(damage(SEGMENT), NOW));
+        assert!(scrubbing.found(corruption(SEGMENT), NOW));
         scrubbing.snapshot_taken();
         assert_eq!((scrubbing.repair, scrubbing.stats.repaired), (Repair::Renewing, 0));
     }
@@ -366,7 +384,7 @@ mod tests {
     #[test]
     fn files_that_must_stay_are_not_checked_again() {
         let mut scrubbing = Scrubbing::new(ScrubOptions { deletes: false, ..OPTIONS }, 1);
-        scrubbing.found(damage(SNAPSHOT), NOW);
+        scrubbing.found(corruption(SNAPSHOT), NOW);
         scrubbing.snapshot_begins(Zxid(9));
         scrubbing.snapshot_taken();
         assert_eq!((scrubbing.repair, scrubbing.left.len()), (Repair::None, 1));

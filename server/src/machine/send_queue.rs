@@ -86,6 +86,7 @@ impl SendQueue {
         write(&mut self.own);
         let len = self.own.len() - before;
         self.held.hold(len);
+
         match self.parts.back_mut() {
             Some(Part::Own(last)) => *last += len,
             _ => self.parts.push_back(Part::Own(len)),
@@ -103,7 +104,7 @@ impl SendQueue {
     }
 
     /// Returns true once if a stream failed before its first chunk. Everything queued after it is dropped.
-    pub(super) fn begins_anew(&mut self) -> bool {
+    pub(super) fn take_start_failure(&mut self) -> bool {
         let has_failed = self.failed_before_start;
         if has_failed {
             *self = SendQueue { sent: self.sent, ..SendQueue::new(self.held.max()) };
@@ -154,7 +155,8 @@ impl SendQueue {
                         self.parts.push_front(Part::Shared(chunk, held));
                     }
                     Ok(StreamChunk::End) => {
-                        (self.begun, self.has_streamed) = (false, true);
+                        self.begun = false;
+                        self.has_streamed = true;
                         self.parts.pop_front();
                         continue;
                     }
@@ -165,28 +167,13 @@ impl SendQueue {
                             SendQueue { failed_before_start: true, sent: self.sent, ..SendQueue::new(self.held.max()) };
                         return Ok(());
                     }
-                    Ok(StreamChunk::Broken(why)) => return Err(self.breaks_off(why)),
-                    Err(TryRecvError::Disconnected) => return Err(self.breaks_off("its thread is gone".to_owned())),
+                    Ok(StreamChunk::Broken(why)) => return Err(self.abort_stream(why)),
+                    Err(TryRecvError::Disconnected) => return Err(self.abort_stream("its thread is gone".to_owned())),
                 }
             }
+
             let mut slices = [IoSlice::new(&[]); SLICES];
-            let (mut count, mut own) = (0, &self.own[..]);
-            for part in &self.parts {
-                let slice = match part {
-                    Part::Shared(bytes, _) => &bytes[..],
-                    Part::Own(len) => {
-                        let (now, rest) = own.split_at(*len);
-                        own = rest;
-                        now
-                    }
-                    Part::Stream(..) => break,
-                };
-                slices[count] = IoSlice::new(slice);
-                count += 1;
-                if count == SLICES {
-                    break;
-                }
-            }
+            let count = self.gather(&mut slices);
             match stream.write_vectored(&slices[..count]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(written) => self.wrote(written),
@@ -198,15 +185,35 @@ impl SendQueue {
         Ok(())
     }
 
+    /// Fills `slices` with the parts before the first stream. Returns how many it has filled.
+    fn gather<'a>(&'a self, slices: &mut [IoSlice<'a>; SLICES]) -> usize {
+        let mut count = 0;
+        let mut own = &self.own[..];
+        for part in self.parts.iter().take(SLICES) {
+            let slice = match part {
+                Part::Shared(bytes, _) => &bytes[..],
+                Part::Own(len) => {
+                    let (front, rest) = own.split_at(*len);
+                    own = rest;
+                    front
+                }
+                Part::Stream(..) => break,
+            };
+            slices[count] = IoSlice::new(slice);
+            count += 1;
+        }
+        count
+    }
+
     /// Records why the stream ended early. Nothing can be sent after the gap.
-    fn breaks_off(&mut self, why: String) -> io::Error {
+    fn abort_stream(&mut self, why: String) -> io::Error {
         io::Error::other(self.broken.get_or_insert(why).clone())
     }
 
     fn wrote(&mut self, mut written: usize) {
         self.sent += written as u64;
         while let Some(part) = self.parts.front_mut() {
-            let taken = match part {
+            let (taken, is_sent) = match part {
                 Part::Shared(bytes, held) => {
                     let taken = written.min(bytes.len());
                     bytes.advance(taken);
@@ -223,8 +230,9 @@ impl SendQueue {
                 }
                 Part::Stream(..) => return,
             };
-            written -= taken.0;
-            if !taken.1 {
+
+            written -= taken;
+            if !is_sent {
                 return;
             }
             self.parts.pop_front();
@@ -342,7 +350,7 @@ mod tests {
         outbound.write(&mut sent).unwrap();
         outbound.packet(Message::with(PacketKind::Inform, Zxid(7), &b"seven"[..]));
         outbound.write(&mut sent).unwrap();
-        assert!(sent.is_empty() && outbound.begins_anew() && !outbound.begins_anew());
+        assert!(sent.is_empty() && outbound.take_start_failure() && !outbound.take_start_failure());
         outbound.packet(Message::about(PacketKind::Snap, Zxid(9)));
         outbound.write(&mut sent).unwrap();
         assert_eq!(sent, Packet { kind: PacketKind::Snap, zxid: Zxid(9), data: None, auth: None }.to_vec());

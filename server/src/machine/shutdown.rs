@@ -35,6 +35,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         if self.shutdown.is_some() {
             return;
         }
+
         self.shutdown = Some(Shutdown { deadline: now.uptime + TIMEOUT, barrier: None });
         self.clients.worker.begin_shutdown();
         // The next turn reports the last activity of this core's clients, which a follower passes on to its leader.
@@ -64,11 +65,14 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     pub fn may_exit(&mut self, now: Now, are_others_done: bool) -> bool {
         let is_drained = are_others_done && self.is_drained();
         let Some(Shutdown { deadline, barrier }) = &mut self.shutdown else { return false };
-        let has_completed =
-            |member: &Member<D, S>| member.has_completed(*barrier.get_or_insert(member.replica.epochs().last));
-        if is_drained && self.member.as_ref().is_none_or(has_completed) {
-            return true;
+        if is_drained {
+            let Some(member) = &self.member else { return true };
+            let barrier = *barrier.get_or_insert(member.replica.epochs().last);
+            if member.has_completed(barrier) {
+                return true;
+            }
         }
+
         let is_late = now.uptime >= *deadline;
         if is_late && self.member.is_some() {
             tracing::warn!("the shutdown timed out after {} s; the remaining requests get no reply", TIMEOUT.as_secs());

@@ -9,9 +9,9 @@ use std::time::Duration;
 /// How long attempts fail before there is a warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 /// After this time the warning is repeated.
-const AGAIN: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// After so long without an attempt, the next failure has nothing to do with the earlier ones.
-const PAUSE: Duration = Duration::from_secs(15);
+const RESET_AFTER: Duration = Duration::from_secs(15);
 
 /// The targets that could not be reached, such as a member and its port.
 #[derive(Debug)]
@@ -32,13 +32,14 @@ impl<P: Ord> Unreached<P> {
     pub(super) fn failed(&mut self, now: Duration, target: P) -> bool {
         let first = || Failures { last: now, warn_at: now + WARN_AFTER };
         let failures = self.0.entry(target).or_insert_with(first);
-        if now > failures.last + PAUSE {
+        if now > failures.last + RESET_AFTER {
             *failures = first();
         }
         failures.last = now;
+
         let is_due = now >= failures.warn_at;
         if is_due {
-            failures.warn_at = now + AGAIN;
+            failures.warn_at = now + REPEAT_INTERVAL;
         }
         is_due
     }

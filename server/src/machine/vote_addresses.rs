@@ -34,6 +34,7 @@ impl Addresses {
                 listed.extend(spec.addresses.iter().cloned());
             }
         }
+
         before.retain(|id, old| {
             if mutation::is_on(Mutation::FormerMembersAreDialed) {
                 self.listed.entry(*id).or_insert_with(|| old.clone());
@@ -41,6 +42,7 @@ impl Addresses {
             let new = self.listed(*id, PeerPort::Election);
             old.iter().any(|address| !new.contains(&address.election))
         });
+
         self.announced.retain(|id, _| !before.contains_key(id));
         before.into_keys().collect()
     }
@@ -51,7 +53,10 @@ impl Addresses {
 
     /// The election addresses of a member, or else its quorum addresses.
     pub(super) fn listed(&self, id: ServerId, port: PeerPort) -> Vec<Endpoint> {
-        let endpoint = |it: &PeerAddress| if port == PeerPort::Election { &it.election } else { &it.quorum }.clone();
+        let endpoint = |address: &PeerAddress| match port {
+            PeerPort::Election => address.election.clone(),
+            PeerPort::Quorum | PeerPort::Observer => address.quorum.clone(),
+        };
         let mut all: Vec<_> = self.listed.get(&id).into_iter().flatten().map(endpoint).collect();
         all.sort();
         all.dedup();
@@ -69,6 +74,7 @@ impl Addresses {
         let known = self.listed(id, PeerPort::Election);
         addresses.retain(|address| !address.is_wildcard() && !known.contains(address));
         addresses.truncate(ServerSpec::ADDRESSES_MAX);
+
         if Probe::AddressAnnounced.hit_if(!addresses.is_empty()) {
             if self.announced.len() == ANNOUNCED_MAX {
                 self.announced.pop_first();

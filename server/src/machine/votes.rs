@@ -42,7 +42,7 @@ use std::time::Duration;
 
 /// The first pause between two attempts after a connection has broken. It doubles each time. The sockets of a process that
 /// ends are closed one after the other, so the first attempt may come too early.
-const PAUSE: Duration = Duration::from_millis(2);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 
 /// A duplicate that keeps asking for a connection is reported again after this many connect timeouts.
 const REPORT_TIMEOUTS: u32 = 12;
@@ -132,6 +132,14 @@ struct Callbacks {
     is_reported: bool,
 }
 
+/// The next attempt to connect after a connection has broken.
+#[derive(Clone, Copy)]
+struct Redial {
+    at: Duration,
+    /// The pause after that attempt.
+    backoff: Duration,
+}
+
 /// All connections for votes.
 pub struct VoteConns<S> {
     options: VoteOptions,
@@ -154,8 +162,7 @@ pub struct VoteConns<S> {
     is_looking: bool,
     /// The members that had a connection for votes. One of these that refuses another connection has ended.
     known: BTreeSet<ServerId>,
-    /// When to try the next time after a connection has broken, and the pause after that.
-    again: Option<(Duration, Duration)>,
+    redial: Option<Redial>,
     next_check: Duration,
     unreached: Unreached<(ServerId, PeerPort)>,
     events: Vec<PeerEvent<S>>,
@@ -177,7 +184,7 @@ impl<S: PeerStream> VoteConns<S> {
             last: BTreeMap::new(),
             is_looking: false,
             known: BTreeSet::new(),
-            again: None,
+            redial: None,
             next_check: Duration::ZERO,
             unreached: Unreached::new(),
             events: Vec::new(),
@@ -191,13 +198,17 @@ impl<S: PeerStream> VoteConns<S> {
         self.hello = hello(self.options.me, own);
         self.annex.set_membership(membership);
         let committed = Configuration::clone(membership.committed());
-        self.config_text = match self.options.is_reconfigurable {
-            true => committed.to_string(),
+        self.config_text = if self.options.is_reconfigurable {
+            committed.to_string()
+        } else {
             // Apache's servers restart their election for ever if they see a newer version that they may not adopt.
-            false => committed.without_secure_ports().with_version(Zxid::ZERO).to_string(),
+            committed.without_secure_ports().with_version(Zxid::ZERO).to_string()
         };
+
         for id in self.addresses.set_membership(membership) {
-            self.open.remove(&id).into_iter().flatten().for_each(|conn| _ = self.conns.remove(conn));
+            for conn in self.open.remove(&id).unwrap_or_default() {
+                self.conns.remove(conn);
+            }
             self.known.remove(&id);
             self.callbacks.remove(&id);
             if !self.addresses.is_member(id) {
@@ -228,16 +239,19 @@ impl<S: PeerStream> VoteConns<S> {
 
     /// When [`VoteConns::tick`] has something to do.
     pub fn deadline(&self) -> Duration {
-        self.again.map_or(self.next_check, |(at, _)| at.min(self.next_check))
+        self.redial.map_or(self.next_check, |redial| redial.at.min(self.next_check))
     }
 
     /// Does what is due. Returns true if an interval has passed: the caller then accepts members that it could not accept
     /// before.
     pub fn tick(&mut self, now: Duration, environment: &mut dyn VoteEnvironment<S>) -> bool {
-        if let Some((_, pause)) = self.again.take_if(|(at, _)| *at <= now) {
-            self.again = Some((now + pause, pause * 2)).filter(|_| pause < self.options.retry);
+        if let Some(Redial { backoff, .. }) = self.redial.take_if(|redial| redial.at <= now) {
+            if backoff < self.options.retry {
+                self.redial = Some(Redial { at: now + backoff, backoff: backoff * 2 });
+            }
             self.dial_missing(now, environment);
         }
+
         if now < self.next_check {
             return false;
         }
@@ -261,6 +275,7 @@ impl<S: PeerStream> VoteConns<S> {
         self.is_looking = notification.state == PeerState::Looking;
         let is_open = self.open.contains_key(&to);
         self.queue(now, to, notification);
+
         // A server that is no member connects again and repeats its vote.
         if self.addresses.is_member(to) {
             self.last.insert(to, notification);
@@ -279,22 +294,34 @@ impl<S: PeerStream> VoteConns<S> {
 
     /// Sends the newest vote again. That also ends a connection whose other side is gone.
     fn repeat(&mut self, now: Duration, to: ServerId) {
-        self.last.get(&to).copied().into_iter().for_each(|last| self.queue(now, to, last));
+        if let Some(&last) = self.last.get(&to) {
+            self.queue(now, to, last);
+        }
     }
 
     /// Opens the connections that are missing, as long as this member looks for a leader.
     fn dial_missing(&mut self, now: Duration, environment: &mut dyn VoteEnvironment<S>) {
-        for to in Vec::from_iter(self.last.keys().copied().filter(|_| self.is_looking)) {
-            let is_outsider = |conn: &Conn<S>| {
-                let is_excluded = |(_, it)| it != Incarnation::NONE && self.roster.excludes(to, it);
-                conn.sender.is_some_and(is_excluded) && now > conn.since + self.options.connect_timeout
-            };
+        if !self.is_looking {
+            return;
+        }
+
+        let members: Vec<ServerId> = self.last.keys().copied().collect();
+        for to in members {
             if !self.open.contains_key(&to) {
                 self.dial(now, to, PeerPort::Election, environment);
-            } else if self.conns_of(to).all(is_outsider) {
-                self.dial_at(now, (to, PeerPort::Election), self.addresses.listed(to, PeerPort::Election), environment);
+            } else if self.conns_of(to).all(|conn| self.is_outsider(now, to, conn)) {
+                let addresses = self.addresses.listed(to, PeerPort::Election);
+                self.dial_at(now, to, PeerPort::Election, addresses, environment);
             }
         }
+    }
+
+    /// Returns true if a connection is older than the connect timeout, and its process is known not to hold `id`.
+    fn is_outsider(&self, now: Duration, id: ServerId, conn: &Conn<S>) -> bool {
+        let Some((_, incarnation)) = conn.sender else { return false };
+        incarnation != Incarnation::NONE
+            && self.roster.excludes(id, incarnation)
+            && now > conn.since + self.options.connect_timeout
     }
 
     /// Starts to open a connection.
@@ -302,18 +329,24 @@ impl<S: PeerStream> VoteConns<S> {
         let mut addresses = self.addresses.listed(to, port);
         match (port, self.options.observer_master_port) {
             (PeerPort::Election, _) => addresses.extend(self.addresses.announced(to)),
-            (PeerPort::Observer, Some(number)) => addresses.iter_mut().for_each(|address| address.port = number),
+            (PeerPort::Observer, Some(number)) => {
+                for address in &mut addresses {
+                    address.port = number;
+                }
+            }
             _ => {}
         }
         addresses.dedup();
-        self.dial_at(now, (to, port), addresses, environment);
+
+        self.dial_at(now, to, port, addresses, environment);
     }
 
     /// For votes, each attempt gets a little time before the next one begins.
     fn dial_at(
         &mut self,
         now: Duration,
-        (to, port): (ServerId, PeerPort),
+        to: ServerId,
+        port: PeerPort,
         addresses: Vec<Endpoint>,
         environment: &mut dyn VoteEnvironment<S>,
     ) {
@@ -322,9 +355,11 @@ impl<S: PeerStream> VoteConns<S> {
         if port == PeerPort::Election && self.conns.iter().any(|(_, conn)| is_new(conn)) {
             return;
         }
-        let attempt = match addresses.is_empty() {
-            true => Attempt::Failed(io::Error::other("it is not in the configuration")),
-            false => environment.dial(to, port, addresses),
+
+        let attempt = if addresses.is_empty() {
+            Attempt::Failed(io::Error::other("it is not in the configuration"))
+        } else {
+            environment.dial(to, port, addresses)
         };
         self.looked_up(now, to, port, attempt, environment);
     }
@@ -362,10 +397,18 @@ impl<S: PeerStream> VoteConns<S> {
         let entry = self.conns.vacant_entry();
         match environment.watch(&mut stream, entry.key()) {
             Ok(()) => {
-                let (inbound, outbound) = (BytesMut::new(), Vec::new());
-                entry.insert(Conn { stream, remote, stage, since: now, inbound, outbound, next: None, sender: None });
+                entry.insert(Conn {
+                    stream,
+                    remote,
+                    stage,
+                    since: now,
+                    inbound: BytesMut::new(),
+                    outbound: Vec::new(),
+                    next: None,
+                    sender: None,
+                });
             }
-            Err(error) => self.not_dialed(now, stage, &error.to_string()),
+            Err(error) => self.dial_failed(now, stage, &error.to_string()),
         }
     }
 
@@ -378,10 +421,10 @@ impl<S: PeerStream> VoteConns<S> {
         {
             self.events.push(PeerEvent::Gone(to));
         }
-        self.not_dialed(now, stage, &error.to_string());
+        self.dial_failed(now, stage, &error.to_string());
     }
 
-    fn not_dialed(&mut self, now: Duration, stage: Stage, why: &str) {
+    fn dial_failed(&mut self, now: Duration, stage: Stage, why: &str) {
         let Stage::Dialing(to, port) = stage else { return };
         let name = match port {
             PeerPort::Election => "election",
@@ -393,6 +436,7 @@ impl<S: PeerStream> VoteConns<S> {
         } else {
             tracing::debug!("server {to} cannot be reached on its {name} port for now: {why}");
         }
+
         if port != PeerPort::Election {
             self.events.push(PeerEvent::Dialed(to, None));
         }
@@ -407,24 +451,28 @@ impl<S: PeerStream> VoteConns<S> {
             if !open.is_empty() {
                 return;
             }
+
             self.open.remove(&sid);
             self.callbacks.remove(&sid);
             if !self.addresses.is_member(sid) {
                 self.known.remove(&sid);
             }
             if now > since + self.options.retry {
-                self.again = Some((now, PAUSE));
+                self.redial = Some(Redial { at: now, backoff: INITIAL_BACKOFF });
             }
         }
-        self.not_dialed(now, stage, &format!("{remote}: {why}"));
+
+        self.dial_failed(now, stage, &format!("{remote}: {why}"));
     }
 
     /// Closes connections that took too long to open, or whose other side has not said in time who it is.
     fn close_late(&mut self, now: Duration) {
         let connect_timeout = self.options.connect_timeout;
-        let late = |conn: &Conn<S>| !matches!(conn.stage, Stage::Open(_)) && now > conn.since + connect_timeout;
-        let late: Vec<usize> = self.conns.iter().filter(|(_, conn)| late(conn)).map(|(conn, _)| conn).collect();
-        late.into_iter().for_each(|conn| self.close(now, conn, "no answer"));
+        let is_late = |conn: &Conn<S>| !matches!(conn.stage, Stage::Open(_)) && now > conn.since + connect_timeout;
+        let late: Vec<usize> = self.conns.iter().filter(|(_, conn)| is_late(conn)).map(|(slot, _)| slot).collect();
+        for slot in late {
+            self.close(now, slot, "no answer");
+        }
     }
 
     /// A stream is readable or writable, or its end has come.
@@ -441,6 +489,7 @@ impl<S: PeerStream> VoteConns<S> {
                 }
             }
         }
+
         self.flush(now, conn);
         self.read(now, conn, environment);
     }
@@ -450,8 +499,10 @@ impl<S: PeerStream> VoteConns<S> {
         if port != PeerPort::Election {
             let Conn { stream, remote, .. } = self.conns.remove(conn);
             self.unreached.reached(&(to, port));
-            return self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
+            self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
+            return;
         }
+
         if self.conns[conn].stream.introduce(&self.hello).is_err() {
             return self.close(now, conn, "it closed the connection");
         }
@@ -462,6 +513,7 @@ impl<S: PeerStream> VoteConns<S> {
                 "it connects back to this server; if it reaches another one, one of the two has a wrong myid",
             );
         }
+
         self.opened(now, conn, to);
     }
 
@@ -470,14 +522,20 @@ impl<S: PeerStream> VoteConns<S> {
         self.conns[conn].stage = Stage::Open(sid);
         self.known.insert(sid);
         self.unreached.reached(&(sid, PeerPort::Election));
+
         // A process closes its older connection when it has dialled a new one. So one that stays open belongs to another process.
         let older = self.open.remove(&sid).unwrap_or_default();
         let others = older
             .iter()
             .copied()
-            .filter(|it| sid > self.options.me || self.conns[*it].remote != self.conns[conn].remote);
-        let kept = others.max_by_key(|it| self.is_holder(sid, &self.conns[*it]));
-        older.into_iter().filter(|it| Some(*it) != kept).for_each(|it| _ = self.conns.remove(it));
+            .filter(|slot| sid > self.options.me || self.conns[*slot].remote != self.conns[conn].remote);
+        let kept = others.max_by_key(|slot| self.is_holder(sid, &self.conns[*slot]));
+        for slot in older {
+            if Some(slot) != kept {
+                self.conns.remove(slot);
+            }
+        }
+
         self.open.insert(sid, kept.into_iter().chain([conn]).collect());
         self.repeat(now, sid);
     }
@@ -486,28 +544,35 @@ impl<S: PeerStream> VoteConns<S> {
     fn call_back(
         &mut self,
         now: Duration,
-        (sid, remote): (ServerId, SocketAddr),
+        sid: ServerId,
+        remote: SocketAddr,
         environment: &mut dyn VoteEnvironment<S>,
     ) {
         self.repeat(now, sid);
-        let newest = self.conns_of(sid).last().filter(|_| self.last.contains_key(&sid));
+        let newest = if self.last.contains_key(&sid) { self.conns_of(sid).last() } else { None };
         let Some(&Conn { remote: connected, since, sender, .. }) = newest else {
             return self.dial(now, sid, PeerPort::Election, environment);
         };
+
         let VoteOptions { retry, connect_timeout, .. } = self.options;
-        let series = self.callbacks.remove(&sid).filter(|series| now < series.last + 4 * retry);
-        let mut series =
-            series.unwrap_or(Callbacks { last: now, report_at: now + connect_timeout, is_reported: false });
+        let mut series = match self.callbacks.remove(&sid) {
+            Some(series) if now < series.last + 4 * retry => series,
+            _ => Callbacks { last: now, report_at: now + connect_timeout, is_reported: false },
+        };
+
         // A member that has a leader asks for no connection.
         let has_leader = sender.is_some_and(|(state, _)| state != PeerState::Looking);
         if now >= series.report_at && has_leader && (series.is_reported || since >= series.last) {
-            (series.report_at, series.is_reported) = (now + connect_timeout * REPORT_TIMEOUTS, true);
+            series.report_at = now + connect_timeout * REPORT_TIMEOUTS;
+            series.is_reported = true;
             self.events.push(PeerEvent::Duplicate(sid, connected, remote));
         }
-        match self.addresses.announced(sid) {
-            announced if !announced.is_empty() => self.dial_at(now, (sid, PeerPort::Election), announced, environment),
-            _ if series.is_reported => {}
-            _ => self.dial(now, sid, PeerPort::Election, environment),
+
+        let announced = self.addresses.announced(sid);
+        if !announced.is_empty() {
+            self.dial_at(now, sid, PeerPort::Election, announced, environment);
+        } else if !series.is_reported {
+            self.dial(now, sid, PeerPort::Election, environment);
         }
         self.callbacks.insert(sid, Callbacks { last: now, ..series });
     }
@@ -517,11 +582,13 @@ impl<S: PeerStream> VoteConns<S> {
         loop {
             if conn.outbound.is_empty() {
                 let Some(next) = conn.next.take() else { return };
-                let (body, annex) = (Notification { config: Some(&self.config_text), ..next }, self.annex.to_string());
+                let body = Notification { config: Some(&self.config_text), ..next };
+                let annex = self.annex.to_string();
                 conn.outbound.put_u32((body.encoded_len() + annex.len()) as u32);
                 body.encode(&mut conn.outbound);
                 conn.outbound.put_slice(annex.as_bytes());
             }
+
             match conn.stream.write(&conn.outbound) {
                 Ok(n) => drop(conn.outbound.drain(..n)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
@@ -539,7 +606,7 @@ impl<S: PeerStream> VoteConns<S> {
                 Ok(0) => return self.close(now, slot, "closed by the peer"),
                 Ok(n) => {
                     conn.inbound.extend_from_slice(&scratch[..n]);
-                    if let Err(why) = self.take_in(now, slot, environment) {
+                    if let Err(why) = self.process_inbound(now, slot, environment) {
                         return self.close(now, slot, &why);
                     }
                 }
@@ -551,71 +618,92 @@ impl<S: PeerStream> VoteConns<S> {
     }
 
     /// Handles the bytes received so far.
-    fn take_in(&mut self, now: Duration, slot: usize, environment: &mut dyn VoteEnvironment<S>) -> Result<(), String> {
-        let conn = &mut self.conns[slot];
-        if conn.stage == Stage::Called {
-            let (sid, addresses) = match Hello::parse(&conn.inbound).map_err(|error| error.to_string())? {
-                Parsed::Incomplete => return Ok(()),
-                Parsed::Complete(hello, used) => {
-                    let announced = (hello.sid, hello.addresses.into_iter().filter_map(Endpoint::parse).collect());
-                    conn.inbound.advance(used);
-                    announced
-                }
-            };
-            if sid == self.options.me {
-                tracing::warn!(
-                    "{} says that it is server {sid}, like this server; one of the two has a wrong myid",
-                    conn.remote
-                );
-                return Err("it has this server's own id".to_owned());
-            }
-            if sid < self.options.me {
-                let remote = conn.remote;
-                if self.options.is_reconfigurable {
-                    self.addresses.announce(sid, addresses);
-                }
-                self.call_back(now, (sid, remote), environment);
-                return Err("this server connects back to it".to_owned());
-            }
-            self.opened(now, slot, sid);
+    fn process_inbound(
+        &mut self,
+        now: Duration,
+        slot: usize,
+        environment: &mut dyn VoteEnvironment<S>,
+    ) -> Result<(), String> {
+        if self.conns[slot].stage == Stage::Called {
+            self.receive_hello(now, slot, environment)?;
         }
+
         loop {
             let Some(conn) = self.conns.get_mut(slot) else { return Ok(()) };
             let Stage::Open(sid) = conn.stage else { return Ok(()) };
-            let Some(len) = conn.inbound.first_chunk::<4>().map(|len| i32::from_be_bytes(*len)) else { return Ok(()) };
-            let len = usize::try_from(len).ok().filter(|len| (1..=FRAME_MAX).contains(len));
-            let len = len.ok_or("it sent a frame of invalid length")?;
+            let Some(prefix) = conn.inbound.first_chunk::<4>() else { return Ok(()) };
+            let Ok(len @ 1..=FRAME_MAX) = usize::try_from(i32::from_be_bytes(*prefix)) else {
+                return Err("it sent a frame of invalid length".to_owned());
+            };
             if conn.inbound.len() < 4 + len {
                 return Ok(());
             }
+
             let frame = conn.inbound.split_to(4 + len);
-            match Notification::decode(&frame[4..]) {
-                Ok(notification) => {
-                    let annex = VoteAnnex::parse(frame.get(4 + notification.encoded_len()..).unwrap_or_default());
-                    let incarnation = annex.credentials.as_ref().map_or(Incarnation::NONE, Credentials::incarnation);
-                    conn.sender = Some((notification.state, incarnation));
-                    let from = (sid, conn.remote);
-                    if let Some(theirs) = &annex.credentials
-                        && self.addresses.is_member(sid)
-                        && !self.annex.credentials.as_ref().is_some_and(|own| own.is_foreign_to(theirs))
-                    {
-                        self.roster.merge(theirs.roster());
-                    }
-                    let is_outranked =
-                        self.roster.excludes(sid, incarnation) && self.conns_of(sid).any(|it| self.is_holder(sid, it));
-                    if !(self.is_looking && is_outranked) {
-                        let config = notification.config.filter(|_| self.options.is_reconfigurable).map(str::to_owned);
-                        self.events.push(PeerEvent::Vote(
-                            from,
-                            Notification { config: None, ..notification },
-                            config,
-                            annex,
-                        ));
-                    }
-                }
-                Err(error) => tracing::debug!("server {sid} sent an invalid vote: {error}"),
-            }
+            self.receive_vote(slot, sid, &frame[4..]);
         }
+    }
+
+    /// Handles the first message of an accepted connection, if it is complete. An error is the reason to close it.
+    fn receive_hello(
+        &mut self,
+        now: Duration,
+        slot: usize,
+        environment: &mut dyn VoteEnvironment<S>,
+    ) -> Result<(), String> {
+        let conn = &mut self.conns[slot];
+        let parsed = Hello::parse(&conn.inbound).map_err(|error| error.to_string())?;
+        let Parsed::Complete(hello, used) = parsed else { return Ok(()) };
+        let sid = hello.sid;
+        let addresses = hello.addresses.into_iter().filter_map(Endpoint::parse).collect();
+        conn.inbound.advance(used);
+
+        let remote = conn.remote;
+        if sid == self.options.me {
+            tracing::warn!("{remote} says that it is server {sid}, like this server; one of the two has a wrong myid");
+            return Err("it has this server's own id".to_owned());
+        }
+        if sid < self.options.me {
+            if self.options.is_reconfigurable {
+                self.addresses.announce(sid, addresses);
+            }
+            self.call_back(now, sid, remote, environment);
+            return Err("this server connects back to it".to_owned());
+        }
+
+        self.opened(now, slot, sid);
+        Ok(())
+    }
+
+    /// Decodes a vote of server `sid`, and queues it for `core-0`.
+    fn receive_vote(&mut self, slot: usize, sid: ServerId, body: &[u8]) {
+        let notification = match Notification::decode(body) {
+            Ok(notification) => notification,
+            Err(error) => {
+                tracing::debug!("server {sid} sent an invalid vote: {error}");
+                return;
+            }
+        };
+        let annex = VoteAnnex::parse(body.get(notification.encoded_len()..).unwrap_or_default());
+        let incarnation = annex.credentials.as_ref().map_or(Incarnation::NONE, Credentials::incarnation);
+        self.conns[slot].sender = Some((notification.state, incarnation));
+
+        if let Some(theirs) = &annex.credentials
+            && self.addresses.is_member(sid)
+            && !self.annex.credentials.as_ref().is_some_and(|own| own.is_foreign_to(theirs))
+        {
+            self.roster.merge(theirs.roster());
+        }
+
+        let is_outranked =
+            self.roster.excludes(sid, incarnation) && self.conns_of(sid).any(|conn| self.is_holder(sid, conn));
+        if self.is_looking && is_outranked {
+            return;
+        }
+
+        let from = (sid, self.conns[slot].remote);
+        let config = if self.options.is_reconfigurable { notification.config.map(str::to_owned) } else { None };
+        self.events.push(PeerEvent::Vote(from, Notification { config: None, ..notification }, config, annex));
     }
 }
 
