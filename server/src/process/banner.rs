@@ -22,38 +22,41 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
     let mut line = |what: &str, value: String| {
         let _ = writeln!(out, "  {what:<9} {value}");
     };
+
     let what = match &config.members {
         None => "standalone".to_owned(),
         Some(members) if !members.all.contains_key(&members.me) => format!("server.{}, not a member", members.me),
         Some(members) => format!("server.{} of {}", members.me, members.all.len()),
     };
     line("serving", format!("{}, {what}, {} core threads", server.address(), config.host.core_threads));
+
     if let Some((address, certificate)) = server.secure_address().zip(server.certificate()) {
         line("tls", format!("{address}, {certificate}"));
     }
-    server.logins().into_iter().for_each(|logins| line("sasl", logins));
+    if let Some(logins) = server.logins() {
+        line("sasl", logins);
+    }
     if let Some((tls, certificate)) =
         config.peer_tls.as_ref().and_then(|tls| tls.members).zip(server.peer_certificate())
     {
         let plain = if tls.takes_plain { "TLS or plaintext" } else { "TLS" };
         line("members", format!("{plain}, {certificate}"));
     }
-    let scheme = if config.http.https == Https::Only { "https" } else { "http" };
-    server.admin_address().into_iter().for_each(|address| line("admin", format!("{scheme}://{address}/")));
+    if let Some(address) = server.admin_address() {
+        let scheme = if config.http.https == Https::Only { "https" } else { "http" };
+        line("admin", format!("{scheme}://{address}/"));
+    }
     line("access", security::access(config, Some(is_root_open(config, server))));
+
     line("data", store.data.clone());
     line("log", store.log.clone());
     line("log mode", store.mode.clone());
-    let HostConfig { processors, busy_poll, locks_memory, .. } = &config.host;
-    let dedicated = [
-        (!processors.is_empty()).then(|| format!("core threads pinned to CPUs {}", listed(processors.iter().copied()))),
-        (!busy_poll.is_zero()).then(|| format!("busy polling for {} us", busy_poll.as_micros())),
-        locks_memory.then(|| "memory locked".to_owned()),
-    ];
-    let dedicated: Vec<String> = dedicated.into_iter().flatten().collect();
-    if !dedicated.is_empty() {
-        line("host", dedicated.join(", "));
+
+    let tuning = host_tuning(&config.host);
+    if !tuning.is_empty() {
+        line("host", tuning.join(", "));
     }
+
     let depth = config.log.pipeline_depth;
     let plural = if depth == 1 { "" } else { "s" };
     line("segments", format!("{} MiB each, {depth} write{plural} in flight", store.segment_bytes >> 20));
@@ -65,6 +68,21 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
         ),
     );
     out.trim_end().to_owned()
+}
+
+/// Describes the settings for a dedicated host that are in effect.
+fn host_tuning(host: &HostConfig) -> Vec<String> {
+    let mut tuning = Vec::new();
+    if !host.processors.is_empty() {
+        tuning.push(format!("core threads pinned to CPUs {}", listed(host.processors.iter().copied())));
+    }
+    if !host.busy_poll.is_zero() {
+        tuning.push(format!("busy polling for {} us", host.busy_poll.as_micros()));
+    }
+    if host.locks_memory {
+        tuning.push("memory locked".to_owned());
+    }
+    tuning
 }
 
 /// Returns true if the ACL of `/` gives all permissions to whoever connects.

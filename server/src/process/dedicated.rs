@@ -16,7 +16,9 @@ use std::time::Duration;
 
 /// Asks the host for what is configured, and returns what it grants. The first core writes to the disk of `log_dir`.
 pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
-    let (mut granted, threads) = (wanted.clone(), wanted.core_threads);
+    let mut granted = wanted.clone();
+    let threads = wanted.core_threads;
+
     // Isolated processors (`isolcpus`) are not in the affinity of a process, but it may use them.
     let mut allowed = sched_getaffinity(None).unwrap_or_default();
     let is_refused = |processor: &usize| running_on(&set_of([*processor]), || ()).is_err();
@@ -28,23 +30,27 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
         );
         granted.processors.clear();
     }
-    granted.processors.iter().for_each(|processor| allowed.set(*processor));
+    for processor in &granted.processors {
+        allowed.set(*processor);
+    }
+
     // This also takes the CPU quota of the control group into account.
-    let pinned = granted.processors.first().and_then(|_| running_on(&allowed, available_parallelism).ok());
-    let at_a_time = pinned.unwrap_or_else(available_parallelism).map_or(1, usize::from);
-    if at_a_time < granted.processors.len() {
+    let pinned = if granted.processors.is_empty() { None } else { running_on(&allowed, available_parallelism).ok() };
+    let parallelism = pinned.unwrap_or_else(available_parallelism).map_or(1, usize::from);
+    if parallelism < granted.processors.len() {
         tracing::warn!(
-            "cpu.pin: the CPU quota (CPUQuota, --cpus) is {at_a_time} CPUs, and {threads} threads can exhaust it; \
+            "cpu.pin: the CPU quota (CPUQuota, --cpus) is {parallelism} CPUs, and {threads} threads can exhaust it; \
              they are then all throttled until the next period"
         );
     }
-    if !wanted.busy_poll.is_zero() && at_a_time < threads.max(2) {
+    if !wanted.busy_poll.is_zero() && parallelism < threads.max(2) {
         tracing::warn!(
             "cpu.busyPollUs has no effect: it needs one CPU for each of the {threads} core threads, and at least 2, \
-             but this process may use {at_a_time}"
+             but this process may use {parallelism}"
         );
         granted.busy_poll = Duration::ZERO;
     }
+
     if wanted.locks_memory
         && let Err(error) = lock_memory()
     {
@@ -54,6 +60,7 @@ pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
         );
         granted.locks_memory = false;
     }
+
     if let Some((disk, node)) = BlockDevice::of(log_dir).as_ref().and_then(BlockDevice::attached_disk) {
         let near = std::fs::read_to_string(format!("/sys/devices/system/node/node{node}/cpulist")).unwrap_or_default();
         let writer = granted.processors.first().map_or(allowed, |first| set_of([*first]));
@@ -108,13 +115,17 @@ fn lock_memory() -> rustix::io::Result<()> {
 /// are the processors of the disk's node.
 fn numa_advice(disk: &str, node: u64, near: &str, writer: &CpuSet) -> Option<String> {
     let mut elsewhere = *writer;
-    processors::parse(near)?.into_iter().for_each(|processor| elsewhere.unset(processor));
-    (elsewhere.count() > 0).then(|| {
-        format!(
-            "the log's disk {disk} belongs to NUMA node {node}, and core-0 may run on another one: choose its CPU in \
-             cpu.pin from {near}"
-        )
-    })
+    for processor in processors::parse(near)? {
+        elsewhere.unset(processor);
+    }
+    if elsewhere.count() == 0 {
+        return None;
+    }
+
+    Some(format!(
+        "the log's disk {disk} belongs to NUMA node {node}, and core-0 may run on another one: choose its CPU in \
+         cpu.pin from {near}"
+    ))
 }
 
 #[cfg(test)]

@@ -25,9 +25,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// A directory that has not answered for this long is reported.
-const LATE: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 /// Interval at which the report is repeated.
-const AGAIN: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The sizes of the directories are read again after so many times as long as that has taken.
 const SIZES_PAUSE: u32 = 100;
@@ -66,7 +66,8 @@ impl DirectoryMonitor {
             shared: shared.clone(),
             history: history.clone(),
             locks: Vec::new(),
-            changed: Default::default(),
+            segment_dir_modified: None,
+            snapshot_dir_modified: None,
             has_changed: false,
             lacks_segments: false,
             next_sizes: Duration::ZERO,
@@ -78,7 +79,8 @@ impl DirectoryMonitor {
 
     /// Starts a check of the directories of `history`, or reports the one for which the last check still waits.
     pub(crate) fn start_check(&mut self, history: &History, segments: Vec<u32>, now: Duration) {
-        let (log, snapshots) = (history.log_dir().clone(), history.snapshots().clone());
+        let log = history.log_dir().clone();
+        let snapshots = history.snapshots().clone();
         if !self.thread.begin(CheckRequest { log, snapshots, segments }) {
             self.report(now);
         }
@@ -87,9 +89,10 @@ impl DirectoryMonitor {
     fn report(&mut self, now: Duration) {
         let Some((dir, since)) = self.shared.storage.lock().reading.clone() else { return };
         let waits = now.saturating_sub(since);
-        if waits < LATE || self.reported.as_ref().is_some_and(|(_, last)| now < *last + AGAIN) {
+        if waits < UNRESPONSIVE_AFTER || self.reported.as_ref().is_some_and(|(_, last)| now < *last + REPEAT_INTERVAL) {
             return;
         }
+
         tracing::error!(
             "{} has not responded for {} s; check whether its disk or network file system is hung. Writes continue as \
              long as the log's disk accepts them, but no snapshots are taken, so the log grows",
@@ -120,8 +123,10 @@ impl DirectoryMonitor {
 
     /// The directory that does not answer, if there is one.
     pub(crate) fn hanging(&mut self) -> Option<PathBuf> {
-        let reading = || self.shared.storage.lock().reading.as_ref().map(|(dir, _)| dir.clone());
-        if self.thread.ends() { None } else { reading() }
+        if self.thread.try_finish() {
+            return None;
+        }
+        self.shared.storage.lock().reading.as_ref().map(|(dir, _)| dir.clone())
     }
 }
 
@@ -132,7 +137,8 @@ struct DirectoryChecker {
     /// Lock files that were made again. They are held as long as the server runs.
     locks: Vec<DirectoryLock>,
     /// When the directories of segments and snapshots were last changed.
-    changed: [Option<SystemTime>; 2],
+    segment_dir_modified: Option<SystemTime>,
+    snapshot_dir_modified: Option<SystemTime>,
     /// Whether one of them had changed at the last check.
     has_changed: bool,
     /// Whether segments were missing at the last check.
@@ -152,9 +158,15 @@ fn forecasts(shared: &ServerState, history: &History) -> Vec<Forecast> {
 
 /// Returns true if one of `segments` is not in `dir`. False if that cannot be read.
 fn lacks_any(dir: &Path, segments: &[u32]) -> bool {
-    let Ok(there) = segment::list(dir) else { return false };
-    let there: BTreeSet<u32> = there.into_iter().map(|(number, _)| number).collect();
-    segments.iter().any(|number| !there.contains(number))
+    let Ok(present) = segment::list(dir) else { return false };
+    let present: BTreeSet<u32> = present.into_iter().map(|(number, _)| number).collect();
+    segments.iter().any(|number| !present.contains(number))
+}
+
+/// Reads the modification time of `dir` into `last`. Returns true if it has changed.
+fn update_modified(last: &mut Option<SystemTime>, dir: &Path) -> bool {
+    let modified = dir.metadata().and_then(|metadata| metadata.modified()).ok();
+    std::mem::replace(last, modified) != modified
 }
 
 impl DirectoryChecker {
@@ -162,14 +174,16 @@ impl DirectoryChecker {
         let CheckRequest { log, mut snapshots, segments } = request;
         let shared = self.shared.clone();
         let info = &shared.info();
-        self.reads(&info.log_dir);
+
+        self.begin_reading(&info.log_dir);
         let log = log.check();
-        let mut has_changed = self.is_changed(0, &info.segment_dir);
+        let mut has_changed = update_modified(&mut self.segment_dir_modified, &info.segment_dir);
         // Without a change, there is what was there before.
         if has_changed || self.has_changed || self.lacks_segments {
             self.lacks_segments = lacks_any(&info.segment_dir, &segments);
         }
-        let mut lacks = self.lacks_segments;
+        let mut lacks_files = self.lacks_segments;
+
         let known = shared.storage.lock().clone();
         let begin = shared.uptime();
         let is_due = begin >= self.next_sizes;
@@ -178,25 +192,30 @@ impl DirectoryChecker {
         shared.storage.lock().log = stats;
         let mut took = shared.uptime() - begin;
 
-        self.reads(&info.data_dir);
+        self.begin_reading(&info.data_dir);
         let has_snapshots = snapshots.monitor(&RealFiles);
         // Nothing is written to a disk that covers the log.
         if has_snapshots && log.is_ok() {
-            self.keep_marks();
-            lacks |= shared.config.members.is_some() && matches!(Epochs::are_in(&info.data_dir), Ok(false));
+            self.restore_metadata_files();
+            lacks_files |= shared.config.members.is_some() && matches!(Epochs::are_in(&info.data_dir), Ok(false));
         }
-        has_changed |= self.is_changed(1, &info.snapshot_dir);
+        has_changed |= update_modified(&mut self.snapshot_dir_modified, &info.snapshot_dir);
+
         let begin = shared.uptime();
         let stats = DirectoryStats::read(&info.data_dir, known_size(known.data));
         took += shared.uptime() - begin;
         if is_due {
             self.next_sizes = begin + took * SIZES_PAUSE;
         }
+
         let newest = newest_snapshot(&info.snapshot_dir);
         let mut storage = shared.storage.lock();
-        (storage.data, storage.newest_snapshot, storage.reading) = (stats, newest, None);
+        storage.data = stats;
+        storage.newest_snapshot = newest;
+        storage.reading = None;
         let free = [(&info.log_dir, storage.log.free), (&info.data_dir, storage.data.free)];
         drop(storage);
+
         for (forecast, (dir, free)) in self.forecasts.iter_mut().zip(free) {
             if let Some(left) = forecast.observe(shared.uptime(), free) {
                 tracing::warn!(
@@ -215,23 +234,18 @@ impl DirectoryChecker {
         DirectoryStatus {
             has_snapshots: log.map(|()| has_snapshots),
             snapshots,
-            has_changed: has_changed || had_changed || lacks,
+            has_changed: has_changed || had_changed || lacks_files,
         }
     }
 
     /// Records which directory is read from now on.
-    fn reads(&self, dir: &Path) {
+    fn begin_reading(&self, dir: &Path) {
         self.shared.storage.lock().reading = Some((dir.to_owned(), self.shared.uptime()));
-    }
-
-    fn is_changed(&mut self, which: usize, dir: &Path) -> bool {
-        let changed = dir.metadata().and_then(|data| data.modified()).ok();
-        std::mem::replace(&mut self.changed[which], changed) != changed
     }
 
     /// Writes the files again that say to whom the directories belong, if another program has deleted them. Jobs
     /// that delete old files find these first, because they never change.
-    fn keep_marks(&mut self) {
+    fn restore_metadata_files(&mut self) {
         self.history.keep_identity();
         let [data_dir, log_home] = self.history.layout().homes();
         for dir in [data_dir, log_home] {

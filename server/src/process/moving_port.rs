@@ -8,13 +8,14 @@
 
 use crate::os::{is_local, spawn};
 use corral_zab::server_spec::Endpoint;
-use crossbeam::channel::{RecvTimeoutError, Sender, TryRecvError, bounded};
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The first and the longest pause between two attempts. Each is twice as long as the one before.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(30));
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Failures are logged from this pause on.
 const WARN_FROM: Duration = Duration::from_millis(300);
 
@@ -43,36 +44,46 @@ impl MovingPort {
         if wanted == self.wanted {
             return;
         }
+
         let (attempts, cancelled) = bounded::<()>(0);
-        (self.wanted, self.attempts) = (wanted.clone(), Some(attempts));
-        let (bound, superseded) = (self.bound.clone(), cancelled.clone());
+        self.wanted = wanted.clone();
+        self.attempts = Some(attempts);
+
+        let bound = self.bound.clone();
+        let superseded = cancelled.clone();
         let attempt = move || {
             let mut bound = bound.lock();
             if *bound == wanted || superseded.try_recv() == Err(TryRecvError::Disconnected) {
                 return Ok(());
             }
+
             let shares_port = wanted.iter().any(|new| bound.iter().any(|old| old.port == new.port));
             if shares_port && wanted.iter().any(|new| is_local(&new.host)) {
                 rebind(&[])?;
                 bound.clear();
             }
-            rebind(&wanted).map(|()| *bound = wanted.clone())
+            rebind(&wanted)?;
+            *bound = wanted.clone();
+            Ok(())
         };
-        let body = move || {
-            let (mut pause, longest) = PAUSE;
-            while let Err(error) = attempt() {
-                if pause >= WARN_FROM {
-                    tracing::error!("{error}; trying again in {} ms", pause.as_millis());
-                }
-                if cancelled.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
-                    return;
-                }
-                pause = longest.min(2 * pause);
-            }
-        };
-        if let Err(error) = spawn("rebind", body) {
+
+        if let Err(error) = spawn("rebind", move || retry_with_backoff(attempt, &cancelled)) {
             tracing::error!("{error}; restart this server, so that it listens on its new address");
         }
+    }
+}
+
+/// Repeats `attempt` until it succeeds, or until the sender of `cancelled` is dropped.
+fn retry_with_backoff(attempt: impl Fn() -> Result<(), String>, cancelled: &Receiver<()>) {
+    let mut pause = BACKOFF_MIN;
+    while let Err(error) = attempt() {
+        if pause >= WARN_FROM {
+            tracing::error!("{error}; trying again in {} ms", pause.as_millis());
+        }
+        if cancelled.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+        pause = BACKOFF_MAX.min(2 * pause);
     }
 }
 

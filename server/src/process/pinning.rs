@@ -20,7 +20,9 @@ impl Pinning {
     /// `allowed` are the processors that this process may use.
     pub(crate) fn new(cores: &[usize], allowed: CpuSet) -> Pinning {
         let mut others = allowed;
-        cores.iter().for_each(|core| others.unset(*core));
+        for core in cores {
+            others.unset(*core);
+        }
         Pinning { cores: cores.to_vec(), others: if others.count() == 0 { allowed } else { others } }
     }
 
@@ -36,6 +38,7 @@ impl Pinning {
         if self.cores.is_empty() {
             return start();
         }
+
         let before = sched_getaffinity(None);
         pin(&self.others);
         let started = start();
@@ -60,7 +63,9 @@ pub(crate) fn running_on<R>(processors: &CpuSet, body: impl FnOnce() -> R) -> ru
 
 pub(crate) fn set_of(processors: impl IntoIterator<Item = usize>) -> CpuSet {
     let mut set = CpuSet::new();
-    processors.into_iter().for_each(|processor| set.set(processor));
+    for processor in processors {
+        set.set(processor);
+    }
     set
 }
 

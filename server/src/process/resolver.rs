@@ -18,7 +18,7 @@ pub(crate) type Found<T> = Result<T, String>;
 /// Lookups in progress. Each caller has its own key.
 pub(crate) struct Resolver<K, T> {
     wake: Arc<dyn Fn() + Send + Sync>,
-    under_way: BTreeSet<K>,
+    in_progress: BTreeSet<K>,
     outbox: Sender<(K, Found<T>)>,
     found: Receiver<(K, Found<T>)>,
 }
@@ -28,15 +28,22 @@ impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
     pub(crate) fn new(wake: Arc<dyn Fn() + Send + Sync>) -> Resolver<K, T> {
         // The number of keys bounds this queue, because each key has at most one lookup.
         let (outbox, found) = unbounded();
-        Resolver { wake, under_way: BTreeSet::new(), outbox, found }
+        Resolver { wake, in_progress: BTreeSet::new(), outbox, found }
     }
 
     /// Starts a `lookup` of `host`, unless this key already has one.
-    pub(crate) fn ask(&mut self, key: K, host: &str, lookup: impl FnOnce() -> io::Result<Option<T>> + Send + 'static) {
-        if !self.under_way.insert(key) {
+    pub(crate) fn resolve(
+        &mut self,
+        key: K,
+        host: &str,
+        lookup: impl FnOnce() -> io::Result<Option<T>> + Send + 'static,
+    ) {
+        if !self.in_progress.insert(key) {
             return;
         }
-        let (host, outbox) = (host.to_owned(), self.outbox.clone());
+
+        let host = host.to_owned();
+        let outbox = self.outbox.clone();
         let wake = self.wake.clone();
         let body = move || {
             let found = match lookup() {
@@ -48,6 +55,7 @@ impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
                 wake();
             }
         };
+
         if let Err(error) = std::thread::Builder::new().name("resolve".to_owned()).spawn(body) {
             let _ = self.outbox.send((key, Err(format!("cannot start a thread: {error}"))));
         }
@@ -61,7 +69,7 @@ impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
     /// The next result.
     pub(crate) fn next(&mut self) -> Option<(K, Found<T>)> {
         let (key, found) = self.found.try_recv().ok()?;
-        self.under_way.remove(&key);
+        self.in_progress.remove(&key);
         Some((key, found))
     }
 }
@@ -87,16 +95,16 @@ mod tests {
             }
         };
         let mut resolver = Resolver::new(Arc::new(move || woken.send(()).unwrap_or(())));
-        resolver.ask(1, "hangs", lookup(1));
-        resolver.ask(1, "hangs", lookup(1));
-        resolver.ask(2, "answers", lookup(2));
+        resolver.resolve(1, "hangs", lookup(1));
+        resolver.resolve(1, "hangs", lookup(1));
+        resolver.resolve(2, "answers", lookup(2));
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((2, 2)));
         assert!(resolver.next().is_none());
         drop(go);
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, _)| key), Some(1));
-        resolver.ask(1, "nobody", lookup(3));
+        resolver.resolve(1, "nobody", lookup(3));
         wakes.recv().unwrap();
         assert_eq!(resolver.next().map(|(key, found)| (key, found.unwrap().port())), Some((1, 3)));
     }

@@ -25,22 +25,36 @@ pub struct Summary {
 /// # Errors
 /// One line: why a server would not start.
 pub fn check(config: &Config) -> Result<Summary, String> {
-    let of_clients = certificates::for_clients(config).map_err(|error| error.to_string())?;
-    let of_peers = certificates::for_peers(config).map_err(|error| error.to_string())?;
-    let mut warnings: Vec<String> = of_clients.iter().flat_map(|it| it.warnings()).collect();
-    warnings.extend(of_peers.iter().flat_map(|it| it.warnings()));
+    let client_certificates = certificates::for_clients(config).map_err(|error| error.to_string())?;
+    let peer_certificates = certificates::for_peers(config).map_err(|error| error.to_string())?;
+
+    let mut warnings: Vec<String> =
+        client_certificates.iter().flat_map(|certificates| certificates.warnings()).collect();
+    warnings.extend(peer_certificates.iter().flat_map(|certificates| certificates.warnings()));
     let logins = logins::load(config, &mut warnings)?;
     warnings.extend(open_snapshots(config));
+
     let settings = config.security_settings();
     let mut lines: Vec<String> = settings
         .iter()
-        .map(|it| format!("security: {}={} ({})", it.key, it.shown().escape_debug(), it.origin))
+        .map(|setting| format!("security: {}={} ({})", setting.key, setting.shown().escape_debug(), setting.origin))
         .collect();
-    lines.extend(settings.first().map(|_| format!("access: {}", access(config, None))));
-    lines.extend(of_clients.map(|it| format!("certificate: {}", it.describe())));
-    lines.extend(of_peers.map(|it| format!("certificate for other servers: {}", it.describe())));
-    lines.extend(logins.map(|it| format!("sasl: {}", it.acceptors)));
-    lines.extend(sasl::describe(config)?.map(|it| format!("sasl for other members: {it}")));
+    if !settings.is_empty() {
+        lines.push(format!("access: {}", access(config, None)));
+    }
+
+    if let Some(certificates) = client_certificates {
+        lines.push(format!("certificate: {}", certificates.describe()));
+    }
+    if let Some(certificates) = peer_certificates {
+        lines.push(format!("certificate for other servers: {}", certificates.describe()));
+    }
+    if let Some(logins) = logins {
+        lines.push(format!("sasl: {}", logins.acceptors));
+    }
+    if let Some(acceptors) = sasl::describe(config)? {
+        lines.push(format!("sasl for other members: {acceptors}"));
+    }
     Ok(Summary { lines, warnings })
 }
 
@@ -48,21 +62,33 @@ pub fn check(config: &Config) -> Result<Summary, String> {
 /// permissions, if that is known.
 pub(super) fn access(config: &Config, is_root_open: Option<bool>) -> String {
     let clients = clients(config).unwrap_or_else(|| "anyone".to_owned());
-    let members = config.members.as_ref().map_or(String::new(), |_| format!("; members: {}", members(config)));
+    let members = if config.members.is_some() { format!("; members: {}", members(config)) } else { String::new() };
+
     let operators = if needs_operator_certificate(config) { "any trusted certificate" } else { "anyone" };
-    let snapshots = match (config.http.admin.as_ref().zip(config.http.snapshot_interval), is_root_open) {
+    let snapshots = match (snapshot_host(config), is_root_open) {
         (None, _) => "nobody".to_owned(),
         (Some(_), Some(false)) => "identities with all permissions on /".to_owned(),
-        (Some(((host, _), _)), Some(true)) => format!("{operators} that reaches {host}"),
-        (Some(((host, _), _)), None) => format!("{operators} that reaches {host}, unless the ACL of / is restricted"),
+        (Some(host), Some(true)) => format!("{operators} that reaches {host}"),
+        (Some(host), None) => format!("{operators} that reaches {host}, unless the ACL of / is restricted"),
     };
     format!("clients: {clients}{members}; snapshots: {snapshots}")
 }
 
+/// The address of the admin server, if it serves snapshots.
+fn snapshot_host(config: &Config) -> Option<&str> {
+    match &config.http.admin {
+        Some((host, _)) if config.http.snapshot_interval.is_some() => Some(host),
+        _ => None,
+    }
+}
+
 /// A warning if clients must authenticate, but a snapshot needs nothing except an open ACL on `/`.
 pub(super) fn open_snapshots(config: &Config) -> Option<String> {
-    let ((host, _), _) = config.http.admin.as_ref().zip(config.http.snapshot_interval)?;
-    clients(config).filter(|_| !needs_operator_certificate(config))?;
+    let host = snapshot_host(config)?;
+    if clients(config).is_none() || needs_operator_certificate(config) {
+        return None;
+    }
+
     Some(format!(
         "clients must authenticate, but while the ACL of / is open, anyone who reaches the admin server on {host} can download all \
          nodes; restrict that ACL, or set admin.snapshot.enabled=false"
@@ -77,6 +103,7 @@ fn clients(config: &Config) -> Option<String> {
     // Every client has an address, and can send some password.
     let needs_login =
         !enforced.is_empty() && enforced.iter().all(|scheme| matches!(scheme, Scheme::Sasl | Scheme::X509));
+
     let name = |scheme: &Scheme| if *scheme == Scheme::Sasl { "a SASL login" } else { "a trusted certificate" };
     match (needs_certificate, needs_login) {
         (true, _) if *enforced == [Scheme::Sasl] => Some("with a trusted certificate and a SASL login".to_owned()),

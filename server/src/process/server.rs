@@ -31,6 +31,7 @@ use crate::storage::store::Store;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::Restored;
 use corral_net::WakeUp;
+use corral_net::listener::Listener;
 use corral_net::tls::{PeerOptions, ServerOptions};
 use crossbeam::channel::{Receiver, Sender, bounded};
 use crossbeam::queue::{ArrayQueue, SegQueue};
@@ -71,7 +72,7 @@ pub struct Server {
     /// End the watch over the certificates when they are dropped.
     _watches: [Option<Sender<()>>; 2],
     /// The last request for reports by [`Server::is_alive`].
-    asked: Option<Wanted>,
+    liveness_request: Option<Wanted>,
 }
 
 /// What a server has opened and read before its threads start.
@@ -89,6 +90,67 @@ pub(super) struct Opened {
     pub(super) logins: Option<LoginOptions>,
 }
 
+/// Creates the epoll instance of each core, and the handle through which other threads reach it.
+fn open_polls(cores: usize) -> Result<(Vec<Poll>, Vec<CoreHandle>), String> {
+    let mut polls = Vec::new();
+    let mut handles = Vec::new();
+    for _ in 0..cores {
+        let poll = Poll::new().map_err(|error| format!("cannot create an epoll instance: {error}"))?;
+        let wake_up =
+            WakeUp::new(poll.registry(), WAKE_UP).map_err(|error| format!("cannot create a waker: {error}"))?;
+        handles.push(CoreHandle {
+            wake_up: Arc::new(wake_up),
+            handed_over: ArrayQueue::new(HANDED_OVER),
+            new_listener: SegQueue::new(),
+            conns: AtomicUsize::new(0),
+            utilization: AtomicUsize::new(0),
+            logins: SegQueue::new(),
+            shedding: ArrayQueue::new(1),
+        });
+        polls.push(poll);
+    }
+    Ok((polls, handles))
+}
+
+fn large_requests(config: &Config) -> LargeRequests {
+    match config.large_request_threshold {
+        Some(threshold) => LargeRequests::new(threshold as usize, config.large_request_bytes_max as usize),
+        None => LargeRequests::none(),
+    }
+}
+
+fn read_storage_stats(info: &ServerInfo) -> StorageStats {
+    StorageStats {
+        data: DirectoryStats::read(&info.data_dir, None),
+        log: DirectoryStats::read(&info.log_dir, None),
+        newest_snapshot: newest_snapshot(&info.snapshot_dir),
+        reading: None,
+    }
+}
+
+/// Reports on `ready` whether a core could be created, and runs it until it exits. A failure stops the server.
+fn run_core(core: Result<Core, String>, shared: &ServerState, ready: Sender<Result<(), String>>) -> Result<(), String> {
+    let outcome = match core {
+        Ok(mut core) => {
+            let _ = ready.send(Ok(()));
+            drop(ready);
+            core.run()
+        }
+        Err(error) => {
+            let _ = ready.send(Err(error.clone()));
+            Err(error)
+        }
+    };
+
+    if outcome.is_err() {
+        shared.has_failed.store(true, Ordering::SeqCst);
+        // `core-0` waits for the others, but not for one that failed or was never started.
+        shared.finished.fetch_add(1, Ordering::SeqCst);
+        shared.stop();
+    }
+    outcome
+}
+
 impl Server {
     /// Starts the threads of a server.
     ///
@@ -102,7 +164,7 @@ impl Server {
         seed: u64,
     ) -> Result<Server, String> {
         let Opened { store, restored, listeners, own, certificates, peer_certificates, logins } = opened;
-        let damage = restored.damage();
+        let corruptions = restored.damage();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
         let membership = membership.map(|(members, (epochs, ports, handshake))| MemberStartup {
@@ -112,8 +174,7 @@ impl Server {
             ports,
             handshake,
         });
-        let cores = config.host.core_threads;
-        let listening = usize::from(config.host.replica_own_core);
+
         let Listeners { plain_address, secure_address, cores: sockets, for_tls } = listeners;
         info.client_address = plain_address.or(secure_address);
         let max_pending = config.tls.as_ref().map_or(0, |tls| tls.handshakes_max.div_ceil(for_tls.len()));
@@ -124,34 +185,14 @@ impl Server {
             peer_certificates.as_ref().map(Certificates::watch).transpose()?,
         ];
         let http = Http::open(&config.http).map_err(|error| format!("cannot start the admin server: {error}"))?;
-        let mut polls = Vec::new();
-        let mut handles = Vec::new();
-        for _ in 0..cores {
-            let poll = Poll::new().map_err(|error| format!("cannot create an epoll instance: {error}"))?;
-            let wake_up =
-                WakeUp::new(poll.registry(), WAKE_UP).map_err(|error| format!("cannot create a waker: {error}"))?;
-            handles.push(CoreHandle {
-                wake_up: Arc::new(wake_up),
-                handed_over: ArrayQueue::new(HANDED_OVER),
-                new_listener: SegQueue::new(),
-                conns: AtomicUsize::new(0),
-                utilization: AtomicUsize::new(0),
-                logins: SegQueue::new(),
-                shedding: ArrayQueue::new(1),
-            });
-            polls.push(poll);
-        }
+
+        let cores = config.host.core_threads;
+        let (polls, handles) = open_polls(cores)?;
         let wake_ups =
             WakeUps { started: Instant::now(), wake_ups: handles.iter().map(|core| core.wake_up.clone()).collect() };
-        let large_requests = config.large_request_threshold.map_or_else(LargeRequests::none, |threshold| {
-            LargeRequests::new(threshold as usize, config.large_request_bytes_max as usize)
-        });
-        let storage = StorageStats {
-            data: DirectoryStats::read(&info.data_dir, None),
-            log: DirectoryStats::read(&info.log_dir, None),
-            newest_snapshot: newest_snapshot(&info.snapshot_dir),
-            reading: None,
-        };
+
+        let large_requests = large_requests(&config);
+        let storage = read_storage_stats(&info);
         let shared = Arc::new(ServerState {
             unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
@@ -183,6 +224,7 @@ impl Server {
             info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
+
         let (result, ended) = bounded(cores);
         let admin_address = http.as_ref().and_then(Http::admin_address);
         let mut server = Server {
@@ -192,47 +234,19 @@ impl Server {
             secure_address,
             admin_address,
             _watches: watches,
-            asked: None,
+            liveness_request: None,
         };
-        let mut begin = Some(StartupState { store, recovered, damage, membership });
-        let mut sockets = sockets.into_iter();
+
+        let startup = StartupState { store, recovered, corruptions, membership };
         let (ready, started) = bounded(cores);
-        for (index, poll) in polls.into_iter().enumerate() {
-            let listener = if index < listening { None } else { sockets.next() };
-            let (shared, result, ready) = (server.shared.clone(), result.clone(), ready.clone());
-            let begin = begin.take();
-            let body = move || {
-                let made = Core::new(index, shared.clone(), poll, listener, begin, seed);
-                let outcome = match made {
-                    Ok(mut core) => {
-                        let _ = ready.send(Ok(()));
-                        drop(ready);
-                        core.run()
-                    }
-                    Err(error) => {
-                        let _ = ready.send(Err(error.clone()));
-                        Err(error)
-                    }
-                };
-                if outcome.is_err() {
-                    shared.has_failed.store(true, Ordering::SeqCst);
-                    // `core-0` waits for the others, but not for one that failed or was never started.
-                    shared.finished.fetch_add(1, Ordering::SeqCst);
-                    shared.stop();
-                }
-                let _ = result.send(outcome);
-            };
-            let thread = spawn(&format!("core-{index}"), body).inspect_err(|_| {
-                server.shared.finished.fetch_add(cores - index, Ordering::SeqCst);
-            });
-            server.threads.push(thread?);
-        }
+        server.spawn_cores(polls, sockets, startup, seed, &ready, &result)?;
         for _ in 0..cores {
             if let Err(error) = started.recv().expect("every core reports its start") {
                 let _ = server.stop();
                 return Err(error);
             }
         }
+
         for lane in Lane::ALL {
             server.threads.push(lane.start_thread(server.shared.clone())?);
         }
@@ -242,8 +256,47 @@ impl Server {
         for (index, acceptor) in acceptors.into_iter().enumerate() {
             server.threads.push(acceptor.start(index, server.shared.clone())?);
         }
+
         server.shared.count_descriptors();
         Ok(server)
+    }
+
+    /// Starts the core threads. Each reports its start on `ready`, and its end on `result`.
+    fn spawn_cores(
+        &mut self,
+        polls: Vec<Poll>,
+        listeners: Vec<Listener>,
+        startup: StartupState,
+        seed: u64,
+        ready: &Sender<Result<(), String>>,
+        result: &Sender<Result<(), String>>,
+    ) -> Result<(), String> {
+        let cores = polls.len();
+        let first_client_core = usize::from(self.shared.config.host.replica_own_core);
+        let mut startup = Some(startup);
+        let mut listeners = listeners.into_iter();
+
+        for (index, poll) in polls.into_iter().enumerate() {
+            let listener = if index < first_client_core { None } else { listeners.next() };
+            let shared = self.shared.clone();
+            let result = result.clone();
+            let ready = ready.clone();
+            let startup = startup.take();
+            let body = move || {
+                let core = Core::new(index, shared.clone(), poll, listener, startup, seed);
+                let outcome = run_core(core, &shared, ready);
+                let _ = result.send(outcome);
+            };
+
+            match spawn(&format!("core-{index}"), body) {
+                Ok(thread) => self.threads.push(thread),
+                Err(error) => {
+                    self.shared.finished.fetch_add(cores - index, Ordering::SeqCst);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The address on which clients are served: those without TLS, unless all need it.
@@ -278,9 +331,10 @@ impl Server {
 
     /// Returns true if all cores have gone on since the last call. The first call returns false.
     pub fn is_alive(&mut self) -> bool {
-        let is_alive = self.asked.as_ref().is_some_and(|asked| self.shared.reported(asked));
-        if is_alive || self.asked.is_none() {
-            self.asked = Some(self.shared.want_reports(&[]));
+        let is_alive =
+            self.liveness_request.as_ref().is_some_and(|liveness_request| self.shared.reported(liveness_request));
+        if is_alive || self.liveness_request.is_none() {
+            self.liveness_request = Some(self.shared.want_reports(&[]));
         }
         is_alive
     }
@@ -316,6 +370,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.shared.stop();
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
+        }
     }
 }

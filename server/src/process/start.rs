@@ -83,6 +83,7 @@ pub fn start_with(mut config: Config, dropped_voters: DroppedVoters) -> Result<(
         *user = user_name().into();
     }
     let user = config.access.audited_by.clone();
+
     let started = start_threads(config, dropped_voters);
     let result = if started.is_ok() { "success" } else { "failure" };
     if let Some(user) = user {
@@ -119,8 +120,8 @@ impl Credentials {
         let certificates = certificates::for_clients(config)?;
         let peer_certificates = certificates::for_peers(config)?;
 
-        let mut warnings: Vec<String> = certificates.iter().flat_map(|it| it.warnings()).collect();
-        warnings.extend(peer_certificates.iter().flat_map(|it| it.warnings()));
+        let mut warnings: Vec<String> = certificates.iter().flat_map(|certificates| certificates.warnings()).collect();
+        warnings.extend(peer_certificates.iter().flat_map(|certificates| certificates.warnings()));
         let logins = logins::load(config, &mut warnings).map_err(StartError::Sasl)?;
         logging::warn_of_settings(&warnings);
 
@@ -269,13 +270,14 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
     let unlimited = |limit: Option<u32>| limit.unwrap_or(0).to_string();
     let port = |port: Option<u16>| port.map_or("-1".to_owned(), |port| port.to_string());
     let secure_port = config.tls.as_ref().and_then(|tls| tls.port.as_ref()).map(|(_, port)| *port);
-    let mode = |dir: &PathBuf| dir.display().to_string();
+    let path = |dir: &PathBuf| dir.display().to_string();
     let host = &config.host;
+
     let mut conf = vec![
         ("clientPort", port(config.client_port)),
         ("secureClientPort", port(secure_port)),
-        ("dataDir", mode(&config.data_dir)),
-        ("dataLogDir", mode(&config.log_dir)),
+        ("dataDir", path(&config.data_dir)),
+        ("dataLogDir", path(&config.log_dir)),
         ("tickTime", config.tick_ms.to_string()),
         ("maxClientCnxns", unlimited(config.max_client_cnxns)),
         ("minSessionTimeout", config.min_session_timeout_ms.to_string()),
@@ -283,6 +285,7 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
         ("clientPortListenBacklog", config.client_backlog.map_or("-1".to_owned(), |backlog| backlog.to_string())),
         ("serverId", config.server_id.to_string()),
     ];
+
     if let Some(members) = &config.members {
         let me = members.own_address();
         conf.extend([
@@ -294,6 +297,7 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
             ("peerType", u8::from(me.is_observer).to_string()),
         ]);
     }
+
     conf.extend([
         ("coreThreads", host.core_threads.to_string()),
         ("replica.ownCore", host.replica_own_core.to_string()),
@@ -308,6 +312,7 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
         ("log.pipelineDepth", config.log.pipeline_depth.to_string()),
         ("log.groupCommitDelayUs", config.log.group_commit_delay_us.to_string()),
     ]);
+
     let write_mode = format!("{}/{}", store.mode.io, store.mode.sync);
     ServerInfo {
         conf,

@@ -32,20 +32,24 @@ pub(crate) struct HistoryThreads {
 impl HistoryThreads {
     /// Starts the threads.
     pub(crate) fn start(shared: &Arc<ServerState>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
-        let (rate_limit, dir) = (shared.config.scrub.rate_limit, options.dir.clone());
-        let (taker, activity) = (shared.clone(), shared.background_activity.clone());
         let keeps_everything = shared.config.snapshots.retain.is_none();
-        Ok(HistoryThreads {
-            compactor: keeps_everything.then(|| Background::start(shared, "compact", compact_all)).transpose()?,
-            snapshots: Background::start(shared, "snapshot", move |job, run| snapshot(&taker, &options, job, run))?,
-            scrubber: Background::start(shared, "scrub", move |order, run| {
-                // On Linux this concerns only the calling thread.
-                let _ = setpriority_process(None, NICE);
-                let series = Series::new(rate_limit, run.cancel.clone());
-                activity.track(BackgroundWork::Scrub, || check_all(order, &dir, series, run));
-                ScrubEvent::Ended
-            })?,
-        })
+        let compactor = if keeps_everything { Some(Background::start(shared, "compact", compact_all)?) } else { None };
+
+        let dir = options.dir.clone();
+        let state = shared.clone();
+        let snapshots = Background::start(shared, "snapshot", move |job, run| snapshot(&state, &options, job, run))?;
+
+        let rate_limit = shared.config.scrub.rate_limit;
+        let activity = shared.background_activity.clone();
+        let scrubber = Background::start(shared, "scrub", move |order, run| {
+            // On Linux this concerns only the calling thread.
+            let _ = setpriority_process(None, NICE);
+            let series = Series::new(rate_limit, run.cancel.clone());
+            activity.track(BackgroundWork::Scrub, || check_all(order, &dir, series, run));
+            ScrubEvent::Ended
+        })?;
+
+        Ok(HistoryThreads { snapshots, scrubber, compactor })
     }
 
     /// Begins a job. False if another one of its kind still runs.
@@ -69,6 +73,7 @@ impl HistoryThreads {
                 return ended;
             }
         }
+
         let compacted = self.compactor.as_mut().and_then(Background::result).flatten();
         compacted.or_else(|| self.scrubber.result().map(JobEvent::Scrub))
     }
@@ -81,7 +86,9 @@ impl HistoryThreads {
     pub(crate) fn interrupt(&mut self) {
         self.snapshots.interrupt();
         self.scrubber.interrupt();
-        self.compactor.iter_mut().for_each(Background::interrupt);
+        if let Some(compactor) = &mut self.compactor {
+            compactor.interrupt();
+        }
     }
 }
 
@@ -92,7 +99,8 @@ fn snapshot(
     job: Job,
     run: &Run<'_, Option<JobEvent>>,
 ) -> Option<JobEvent> {
-    let (exchange, keep) = (&shared.exchange, shared.config.snapshots.retain);
+    let exchange = &shared.exchange;
+    let keep = shared.config.snapshots.retain;
     match job {
         Job::Snapshot { dir, wall_ms, damaged } => {
             let is_durable = |upto| exchange.is_durable(upto);
@@ -103,8 +111,8 @@ fn snapshot(
             Some(JobEvent::Snapshot(taken))
         }
         Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
-        Job::RecordHighWaterMark(dir, note, committed) => {
-            if let Err(error) = dir.store_progress(&RealFiles, note, committed) {
+        Job::RecordHighWaterMark(dir, mark, committed) => {
+            if let Err(error) = dir.store_progress(&RealFiles, mark, committed) {
                 tracing::warn!(
                     "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
                 );
@@ -132,18 +140,24 @@ fn compact_all(segments: Vec<PathBuf>, run: &Run<'_, Option<JobEvent>>) -> Optio
 
 /// Checks all files of an order, and tells each result.
 fn check_all(order: ScrubOrder, snapshots: &Path, mut series: Series, run: &Run<'_, ScrubEvent>) {
-    let files = order.files(snapshots).unwrap_or_else(|error| {
-        tracing::warn!("cannot check the snapshots: {error}");
-        Vec::new()
-    });
+    let files = match order.files(snapshots) {
+        Ok(files) => files,
+        Err(error) => {
+            tracing::warn!("cannot check the snapshots: {error}");
+            return;
+        }
+    };
+
     for file in files {
         let before = series.bytes();
         let found = check(&RealFiles, &file, &mut series);
         if series.is_cancelled() {
             return;
         }
+
         match found {
-            Ok(damage) => damage.into_iter().for_each(|damage| run.report(ScrubEvent::Damaged(damage))),
+            Ok(Some(corruption)) => run.report(ScrubEvent::Damaged(corruption)),
+            Ok(None) => {}
             Err(error) => tracing::warn!("a file could not be checked: {error}"),
         }
         run.report(ScrubEvent::Read(series.bytes() - before));

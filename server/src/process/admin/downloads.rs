@@ -29,9 +29,10 @@ use std::time::Duration;
 /// Upper bound in bytes for the transactions that are applied while the tree is read.
 const CHANGES_MAX: usize = 256 << 20;
 /// Nodes and bytes that are read while the tree's lock is held once.
-const STEP: (usize, usize) = (64, 256 << 10);
+const STEP_NODES: usize = 64;
+const STEP_BYTES: usize = 256 << 10;
 /// Pause between two looks at something that another thread does.
-const WAIT: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The snapshots of this server's operators.
 #[derive(Default)]
@@ -43,13 +44,13 @@ pub(crate) struct Downloads {
 
 /// A snapshot that is being made. Dropping it cancels that.
 pub(crate) struct Download {
-    made: Receiver<Result<Made, Failed>>,
+    result: Receiver<Result<FinishedSnapshot, DownloadError>>,
     /// Present until the snapshot has been sent. Until then there is no other one.
     pub(crate) hold: Arc<()>,
 }
 
 /// A complete snapshot.
-pub(crate) struct Made {
+pub(crate) struct FinishedSnapshot {
     pub(crate) zxid: Zxid,
     pub(crate) bytes: u64,
     /// The contents, if they are to be sent.
@@ -57,7 +58,7 @@ pub(crate) struct Made {
 }
 
 /// Why there is no snapshot.
-pub(crate) enum Failed {
+pub(crate) enum DownloadError {
     /// The server does not serve clients.
     NotServing,
     /// One line for the operator.
@@ -66,9 +67,9 @@ pub(crate) enum Failed {
     Cancelled,
 }
 
-impl From<String> for Failed {
-    fn from(why: String) -> Failed {
-        Failed::Error(why)
+impl From<String> for DownloadError {
+    fn from(why: String) -> DownloadError {
+        DownloadError::Error(why)
     }
 }
 
@@ -84,29 +85,33 @@ impl Downloads {
         if self.current.strong_count() > 0 || self.last.is_some_and(|last| now < last + interval) {
             return None;
         }
+
         let hold = Arc::new(());
-        (self.current, self.last) = (Arc::downgrade(&hold), Some(now));
-        let (outbox, made) = bounded(1);
-        let (shared, wanted) = (shared.clone(), self.current.clone());
+        self.current = Arc::downgrade(&hold);
+        self.last = Some(now);
+
+        let (outbox, result) = bounded(1);
+        let shared = shared.clone();
+        let wanted = self.current.clone();
         let thread = spawn("download", move || {
             let job = Job { shared: &shared, wanted };
             let make = |served| if is_sent { job.exact(served) } else { job.ordinary() };
             let _ = outbox.send(job.serves().and_then(make));
-            shared.http.iter().for_each(|http| http.wake());
+            shared.wake_admin();
         });
-        Some(thread.map(|_| Download { made, hold }))
+        Some(thread.map(|_| Download { result, hold }))
     }
 }
 
 impl Download {
     /// True if the result is there.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.made.is_empty()
+        !self.result.is_empty()
     }
 
     /// The result, once.
-    pub(crate) fn take(&self) -> Option<Result<Made, Failed>> {
-        self.made.try_recv().ok()
+    pub(crate) fn take(&self) -> Option<Result<FinishedSnapshot, DownloadError>> {
+        self.result.try_recv().ok()
     }
 }
 
@@ -117,35 +122,39 @@ struct Job<'a> {
 
 impl Job<'_> {
     /// Waits until `is_done`.
-    fn wait(&self, is_done: impl Fn() -> bool) -> Result<(), Failed> {
+    fn wait(&self, is_done: impl Fn() -> bool) -> Result<(), DownloadError> {
         while !is_done() {
             self.check_cancelled()?;
-            std::thread::sleep(WAIT);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    fn check_cancelled(&self) -> Result<(), Failed> {
-        match self.shared.stopping() || self.wanted.strong_count() == 0 {
-            true => Err(Failed::Cancelled),
-            false => Ok(()),
+    fn check_cancelled(&self) -> Result<(), DownloadError> {
+        if self.shared.stopping() || self.wanted.strong_count() == 0 {
+            return Err(DownloadError::Cancelled);
         }
+        Ok(())
     }
 
     /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so far,
     /// and the mode: a read-only server may find a leader without another election.
-    fn serves(&self) -> Result<(u64, &'static str), Failed> {
-        let asked = self.shared.want_reports(&[]);
-        self.wait(|| self.shared.reported(&asked))?;
-        let report = self.shared.report(&asked);
+    fn serves(&self) -> Result<(u64, &'static str), DownloadError> {
+        let request = self.shared.want_reports(&[]);
+        self.wait(|| self.shared.reported(&request))?;
+
+        let report = self.shared.report(&request);
         let replica = report.replica();
-        replica.mode().map(|mode| (replica.elections.count, mode)).ok_or(Failed::NotServing)
+        let mode = replica.mode().ok_or(DownloadError::NotServing)?;
+        Ok((replica.elections.count, mode))
     }
 
     /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
-    fn exact(&self, served: (u64, &'static str)) -> Result<Made, Failed> {
-        let (shared, dir) = (self.shared, &self.shared.info().snapshot_dir);
-        let mut image = Paced::create(dir, shared.config.snapshots.rate_limit)?;
+    fn exact(&self, served: (u64, &'static str)) -> Result<FinishedSnapshot, DownloadError> {
+        let shared = self.shared;
+        let dir = &shared.info().snapshot_dir;
+        let mut image = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
+
         let mut bytes = Vec::new();
         let (start, mut walk) = {
             let tree = shared.exchange.tree.read();
@@ -155,52 +164,58 @@ impl Job<'_> {
         let (end, digest) = loop {
             self.check_cancelled()?;
             let tree = shared.exchange.tree.read();
-            let has_more = walk.step(&tree, STEP.0, STEP.1, &mut bytes);
+            let has_more = walk.step(&tree, STEP_NODES, STEP_BYTES, &mut bytes);
             let end = (tree.last_applied(), tree.digest());
             drop(tree);
             image.yielder.yield_if_due();
 
-            if bytes.len() >= STEP.1 || !has_more {
-                image.write_all(&bytes).map_err(|error| unwritten(dir, &error))?;
+            if bytes.len() >= STEP_BYTES || !has_more {
+                image.write_all(&bytes).map_err(|error| write_error(dir, &error))?;
                 bytes.clear();
             }
             if !has_more {
                 break end;
             }
         };
+
         // Another leader may have had the tree replaced meanwhile.
         if self.serves()? != served {
             return Err("the leader has changed while the tree was read; try again".to_owned().into());
         }
+
         // A leader's tree may be ahead of its log.
         self.wait(|| shared.exchange.is_durable(end))?;
         let changes = changes(&shared.info().segment_dir, start, end)?;
-        let mut out = Paced::create(dir, shared.config.snapshots.rate_limit)?;
-        image.file.rewind().map_err(|error| unwritten(dir, &error))?;
+
+        let mut out = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
+        image.file.rewind().map_err(|error| write_error(dir, &error))?;
         write_exact(&mut image.file, Walk { start, end, digest }, &changes, &mut out)?;
-        out.file.rewind().map_err(|error| unwritten(dir, &error))?;
-        Ok(Made { zxid: end, bytes: out.pace.bytes(), file: Some(out.file) })
+        out.file.rewind().map_err(|error| write_error(dir, &error))?;
+        Ok(FinishedSnapshot { zxid: end, bytes: out.pace.bytes(), file: Some(out.file) })
     }
 
     /// Lets the server take one of its own snapshots, unless the newest one has everything.
-    fn ordinary(&self) -> Result<Made, Failed> {
+    fn ordinary(&self) -> Result<FinishedSnapshot, DownloadError> {
         let shared = self.shared;
         let upto = shared.exchange.tree.read().last_applied();
-        let (mut extra, mut failures) = (&[Extra::Snapshot][..], None);
+        let mut extra = &[Extra::Snapshot][..];
+        let mut initial_failures = None;
+
         loop {
             let newest = newest_snapshot(&shared.info().snapshot_dir).filter(|newest| newest.zxid >= upto);
             if let Some(newest) = newest {
-                return Ok(Made { zxid: newest.zxid, bytes: newest.bytes, file: None });
+                return Ok(FinishedSnapshot { zxid: newest.zxid, bytes: newest.bytes, file: None });
             }
-            let asked = shared.want_reports(std::mem::take(&mut extra));
-            self.wait(|| shared.reported(&asked))?;
-            let now = shared.report(&asked).replica().snapshot_failures;
-            if now > *failures.get_or_insert(now) {
-                return Err(Failed::Error(
+
+            let request = shared.want_reports(std::mem::take(&mut extra));
+            self.wait(|| shared.reported(&request))?;
+            let failures = shared.report(&request).replica().snapshot_failures;
+            if failures > *initial_failures.get_or_insert(failures) {
+                return Err(DownloadError::Error(
                     "no snapshot was taken; see the server's log messages for the cause".to_owned(),
                 ));
             }
-            std::thread::sleep(WAIT);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -210,9 +225,11 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
     if start == end {
         return Ok(Vec::new());
     }
-    let unread = |error| format!("cannot read the log: {error}");
-    let mut log = LiveLogReader::open(dir, start).map_err(unread)?;
-    let (mut txns, mut bytes) = (Vec::new(), 0);
+    let read_error = |error| format!("cannot read the log: {error}");
+    let mut log = LiveLogReader::open(dir, start).map_err(read_error)?;
+
+    let mut txns = Vec::new();
+    let mut bytes = 0;
     let mut keep = |zxid: Zxid, txn: &[u8]| {
         if (start.0 + 1..=end.0).contains(&zxid.0) && bytes <= CHANGES_MAX {
             bytes += txn.len();
@@ -220,12 +237,15 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
         }
     };
     while log.last() < end {
-        if let Break(stop) = log.next_batch(|record| keep(record.entry.header.zxid, record.bytes)).map_err(unread)? {
+        if let Break(stop) =
+            log.next_batch(|record| keep(record.entry.header.zxid, record.bytes)).map_err(read_error)?
+        {
             return Err(format!(
                 "cannot read the log up to transaction {end}: {stop}; try again after the next snapshot"
             ));
         }
     }
+
     if bytes > CHANGES_MAX {
         let limit = CHANGES_MAX >> 20;
         return Err(format!(
@@ -235,29 +255,29 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
     Ok(txns)
 }
 
-fn unwritten(dir: &Path, error: &io::Error) -> Failed {
-    Failed::Error(format!("cannot write a snapshot in {}: {error}", dir.display()))
+fn write_error(dir: &Path, error: &io::Error) -> DownloadError {
+    DownloadError::Error(format!("cannot write a snapshot in {}: {error}", dir.display()))
 }
 
 /// A file without a name that is written slowly, so that clients' writes to the same disk are not held up.
-struct Paced {
+struct PacedFile {
     file: File,
     pace: Pace,
     yielder: Yielder,
 }
 
-impl Paced {
-    fn create(dir: &Path, limit: u64) -> Result<Paced, Failed> {
+impl PacedFile {
+    fn create(dir: &Path, limit: u64) -> Result<PacedFile, DownloadError> {
         // If the server is killed before it removes the name, the next start does.
         let path = dir.join("download.new");
         let created = File::options().read(true).write(true).create(true).truncate(true).open(&path);
-        let file = created.and_then(|file| std::fs::remove_file(&path).map(|()| file));
-        let file = file.map_err(|error| unwritten(dir, &error))?;
-        Ok(Paced { file, pace: Pace::new(limit), yielder: Yielder::default() })
+        let file = created.map_err(|error| write_error(dir, &error))?;
+        std::fs::remove_file(&path).map_err(|error| write_error(dir, &error))?;
+        Ok(PacedFile { file, pace: Pace::new(limit), yielder: Yielder::default() })
     }
 }
 
-impl Write for Paced {
+impl Write for PacedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.file.write(bytes)?;
         self.pace.after(len as u64);

@@ -11,7 +11,7 @@
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
 
-use super::downloads::{Download, Downloads, Failed, Made};
+use super::downloads::{Download, DownloadError, Downloads, FinishedSnapshot};
 use crate::admin::http::{Method, Request, Response};
 use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
@@ -79,7 +79,7 @@ struct Conn {
     remote: IpAddr,
     only_metrics: bool,
     /// When bytes were last received or sent.
-    moved: Duration,
+    last_activity: Duration,
     state: State,
 }
 
@@ -102,12 +102,12 @@ enum State {
     /// Client connections are being closed.
     Shedding(Shedding),
     /// The next bytes of the response, and how many of them are sent. The file follows.
-    Sending(Vec<u8>, usize, Option<Rest>),
+    Sending(Vec<u8>, usize, Option<FileBody>),
     Draining,
 }
 
 /// A snapshot that is being sent.
-struct Rest {
+struct FileBody {
     file: File,
     /// There is no other snapshot until this one is sent.
     _hold: Arc<()>,
@@ -142,11 +142,20 @@ impl Http {
         if listeners.is_empty() {
             return Ok(None);
         }
+
         let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP)?);
-        let (conns, readings, downloads) = Default::default();
         let has_page = listeners.iter().any(|listener| !listener.only_metrics);
         let sampling = if has_page { Sampling::Due(SAMPLE_EVERY) } else { Sampling::Off };
-        Ok(Some(Http { config: config.clone(), poll, wake_up, listeners, conns, readings, sampling, downloads }))
+        Ok(Some(Http {
+            config: config.clone(),
+            poll,
+            wake_up,
+            listeners,
+            conns: Vec::new(),
+            readings: Readings::default(),
+            sampling,
+            downloads: Downloads::default(),
+        }))
     }
 
     pub(crate) fn wake_up(&self) -> Arc<WakeUp> {
@@ -172,23 +181,36 @@ impl Http {
         let mut events = Events::with_capacity(4 * CONNS_MAX);
         while !shared.stopping() {
             self.wake_up.about_to_sleep();
-            let sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
-            let next = self.conns.iter().map(|conn| conn.deadline(&self.config)).chain(sample).min();
-            let is_sampled = matches!(&self.sampling, Sampling::Wanted(wanted) if shared.reported(wanted));
-            let has_work = shared.stopping() || is_sampled || self.conns.iter().any(|conn| conn.is_ready(shared));
-            let timeout = next.map(|at| at.saturating_sub(shared.uptime()));
-            let polled = self.poll.poll(&mut events, if has_work { Some(Duration::ZERO) } else { timeout });
+            let timeout = self.poll_timeout(shared);
+            let polled = self.poll.poll(&mut events, timeout);
             self.wake_up.awake();
-            polled.or_else(|error| if error.kind() == ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
+            if let Err(error) = polled
+                && error.kind() != ErrorKind::Interrupted
+            {
+                return Err(error);
+            }
+
             let now = shared.uptime();
             self.sample(now, shared);
             self.accept(now);
             self.detect_protocol(shared);
-            let (config, readings, downloads) = (&self.config, &mut self.readings, &mut self.downloads);
-            self.conns.retain_mut(|conn| conn.proceed(now, shared, config, readings, downloads));
+            self.conns
+                .retain_mut(|conn| conn.proceed(now, shared, &self.config, &mut self.readings, &mut self.downloads));
             self.limit_memory();
         }
         Ok(())
+    }
+
+    /// How long the thread may sleep. `None` if it has no deadline.
+    fn poll_timeout(&self, shared: &ServerState) -> Option<Duration> {
+        let is_sampled = matches!(&self.sampling, Sampling::Wanted(wanted) if shared.reported(wanted));
+        if shared.stopping() || is_sampled || self.conns.iter().any(|conn| conn.is_ready(shared)) {
+            return Some(Duration::ZERO);
+        }
+
+        let next_sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
+        let deadline = self.conns.iter().map(|conn| conn.deadline(&self.config)).chain(next_sample).min()?;
+        Some(deadline.saturating_sub(shared.uptime()))
     }
 
     /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what happened
@@ -209,22 +231,18 @@ impl Http {
             loop {
                 let accepted = listener.socket.accept().and_then(|(mut stream, remote)| {
                     let both = Interest::READABLE | Interest::WRITABLE;
-                    self.poll.registry().register(&mut stream, Token(0), both).map(|()| (stream, remote))
+                    self.poll.registry().register(&mut stream, Token(0), both)?;
+                    Ok((stream, remote))
                 });
                 match accepted {
                     Ok((stream, remote)) => {
                         let only_metrics = listener.only_metrics;
-                        if self.conns.iter().filter(|conn| conn.only_metrics == only_metrics).count() == CONNS_MAX {
-                            let oldest = self
-                                .conns
-                                .iter()
-                                .position(|conn| conn.only_metrics == only_metrics && !conn.is_download());
-                            self.conns.remove(oldest.expect("there is only one download"));
-                        }
+                        evict_if_full(&mut self.conns, only_metrics);
+
                         let is_plain = only_metrics || self.config.https == Https::Off;
                         let state = if is_plain { State::Receiving(Vec::new()) } else { State::Arriving };
-                        let (stream, remote) = (Stream::Plain(stream), remote.ip());
-                        self.conns.push(Conn { stream, remote, only_metrics, moved: now, state });
+                        let stream = Stream::Plain(stream);
+                        self.conns.push(Conn { stream, remote: remote.ip(), only_metrics, last_activity: now, state });
                     }
                     Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                     Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
@@ -241,7 +259,7 @@ impl Http {
     fn detect_protocol(&mut self, shared: &ServerState) {
         if self.conns.iter().any(|conn| matches!(conn.state, State::Arriving)) {
             let conns = std::mem::take(&mut self.conns).into_iter();
-            self.conns = conns.filter_map(|conn| conn.arrived(shared, self.config.https)).collect();
+            self.conns = conns.filter_map(|conn| conn.detect_tls(shared, self.config.https)).collect();
         }
     }
 
@@ -249,10 +267,23 @@ impl Http {
     fn limit_memory(&mut self) {
         while self.conns.iter().map(Conn::unsent).sum::<usize>() > UNSENT_MAX {
             let mut sending = (0..self.conns.len()).filter(|nth| self.conns[*nth].unsent() > 0);
-            let (Some(oldest), Some(_)) = (sending.next(), sending.next()) else { return };
+            let Some(oldest) = sending.next() else { return };
+            if sending.next().is_none() {
+                return;
+            }
+
             let of_metrics = self.conns.iter().position(|conn| conn.only_metrics && conn.unsent() > 0);
             self.conns.remove(of_metrics.unwrap_or(oldest));
         }
+    }
+}
+
+/// Closes the oldest connection of a port that has reached its limit. A download is never evicted.
+fn evict_if_full(conns: &mut Vec<Conn>, only_metrics: bool) {
+    let is_same_port = |conn: &Conn| conn.only_metrics == only_metrics;
+    if conns.iter().filter(|conn| is_same_port(conn)).count() == CONNS_MAX {
+        let oldest = conns.iter().position(|conn| is_same_port(conn) && !conn.is_download());
+        conns.remove(oldest.expect("there is only one download"));
     }
 }
 
@@ -262,8 +293,10 @@ fn listen(host: &str, port: u16) -> io::Result<listener::Listener> {
 
 impl Conn {
     /// Begins to receive the request, if it is clear whether the connection uses TLS. `None` if it is to be closed.
-    fn arrived(mut self, shared: &ServerState, https: Https) -> Option<Conn> {
-        let (State::Arriving, Stream::Plain(socket)) = (&self.state, &self.stream) else { return Some(self) };
+    fn detect_tls(mut self, shared: &ServerState, https: Https) -> Option<Conn> {
+        let State::Arriving = self.state else { return Some(self) };
+        let Stream::Plain(socket) = &self.stream else { return Some(self) };
+
         let mut start = [0; 5];
         let is_tls = match socket.peek(&mut start) {
             Ok(0) => return None,
@@ -272,21 +305,21 @@ impl Conn {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => None,
             Err(_) => return None,
         };
-        if is_tls.is_some() {
-            self.state = State::Receiving(Vec::new());
-        }
-        match (is_tls, self.stream) {
-            (Some(true), Stream::Plain(socket)) => {
+        let Some(is_tls) = is_tls else { return Some(self) };
+
+        self.state = State::Receiving(Vec::new());
+        match self.stream {
+            Stream::Plain(socket) if is_tls => {
                 let certificates = shared.peer_certificates.as_ref().expect("HTTPS needs them");
-                let stream = Stream::server(socket, certificates.config().operators);
-                let stream = stream
-                    .inspect_err(|error| {
-                        tracing::warn!("cannot start an HTTPS connection with {}: {error}", self.remote)
-                    })
-                    .ok()?;
-                Some(Conn { stream, ..self })
+                match Stream::server(socket, certificates.config().operators) {
+                    Ok(stream) => Some(Conn { stream, ..self }),
+                    Err(error) => {
+                        tracing::warn!("cannot start an HTTPS connection with {}: {error}", self.remote);
+                        None
+                    }
+                }
             }
-            (_, stream) => Some(Conn { stream, ..self }),
+            _ => Some(self),
         }
     }
 
@@ -301,16 +334,16 @@ impl Conn {
 
     /// When the connection is closed if nothing moves.
     fn deadline(&self, config: &HttpConfig) -> Duration {
-        self.moved
-            + match self.state {
-                State::Arriving | State::Receiving(_) | State::Sending(..) => config.idle_timeout,
-                State::Waiting { .. } => REPORTS_WITHIN,
-                // A large snapshot takes as long as it takes.
-                State::Making { .. } => Duration::from_secs(u32::MAX.into()),
-                // So do many connections, unless a core is stuck.
-                State::Shedding(_) => Duration::from_secs(u32::MAX.into()),
-                State::Draining => DRAIN,
-            }
+        let timeout = match self.state {
+            State::Arriving | State::Receiving(_) | State::Sending(..) => config.idle_timeout,
+            State::Waiting { .. } => REPORTS_WITHIN,
+            // A large snapshot takes as long as it takes.
+            State::Making { .. } => Duration::from_secs(u32::MAX.into()),
+            // So do many connections, unless a core is stuck.
+            State::Shedding(_) => Duration::from_secs(u32::MAX.into()),
+            State::Draining => DRAIN,
+        };
+        self.last_activity + timeout
     }
 
     /// Returns true if what it waits for is there.
@@ -335,53 +368,44 @@ impl Conn {
     ) -> bool {
         loop {
             let is_late = now >= self.deadline(config);
-            let mut next = None;
-            let moved = match &mut self.state {
+            let transferred = match &mut self.state {
                 State::Arriving => return !is_late,
                 State::Receiving(bytes) => {
                     let mut chunk = [0; 4096];
                     let read = self.stream.read(&mut chunk);
-                    read.inspect(|&n| {
-                        bytes.extend_from_slice(&chunk[..n]);
+                    if let Ok(len) = read {
+                        bytes.extend_from_slice(&chunk[..len]);
                         match Request::parse(bytes) {
                             Ok(None) => {}
-                            Ok(Some(request)) => {
-                                let is_head = request.method == Method::Head;
-                                let begun = begin(
-                                    &request,
-                                    (self.remote, self.stream.certificate()),
-                                    shared,
-                                    config,
-                                    self.only_metrics,
-                                    downloads,
-                                );
-                                next = Some(begun.unwrap_or_else(|response| sending(response, is_head, config)));
-                            }
-                            Err(response) => next = Some(sending(response, false, config)),
+                            Ok(Some(request)) => self.on_request(&request, shared, config, downloads),
+                            Err(response) => self.state = sending(response, false, config),
                         }
-                    })
+                    }
+                    read
                 }
                 State::Waiting { page, is_head, wanted } => {
-                    let response = match shared.reported(wanted) {
-                        true => page.response(&shared.info(), &shared.report(wanted), readings),
-                        false if is_late => Response::text("503 Service Unavailable", STUCK),
-                        false => return true,
+                    let response = if shared.reported(wanted) {
+                        page.response(&shared.info(), &shared.report(wanted), readings)
+                    } else if is_late {
+                        Response::text("503 Service Unavailable", STUCK)
+                    } else {
+                        return true;
                     };
                     self.state = sending(response, *is_head, config);
                     continue;
                 }
                 State::Making { command, is_head, download } => {
-                    let Some(made) = download.take() else { return !has_left(&mut self.stream) };
-                    let next = made_known(shared, made, *command, *is_head, &download.hold, config);
+                    let Some(result) = download.take() else { return !has_disconnected(&mut self.stream) };
+                    let next = send_download(shared, result, *command, *is_head, &download.hold, config);
                     let Some(next) = next else { return false };
-                    self.moved = now;
+                    self.last_activity = now;
                     self.state = next;
                     continue;
                 }
                 State::Shedding(shedding) => {
-                    let Some(outcome) = shedding.proceed(shared) else { return !has_left(&mut self.stream) };
+                    let Some(outcome) = shedding.proceed(shared) else { return !has_disconnected(&mut self.stream) };
                     let response = Protected::ShedConnections.shed(outcome, shedding.percentage());
-                    self.moved = now;
+                    self.last_activity = now;
                     self.state = sending(response, false, config);
                     continue;
                 }
@@ -393,23 +417,25 @@ impl Conn {
                         }
                         *sent = 0;
                     }
-                    let written = self.stream.write(&bytes[*sent..]).inspect(|&n| *sent += n);
+
+                    let written = self.stream.write(&bytes[*sent..]);
+                    if let Ok(len) = written {
+                        *sent += len;
+                    }
                     if *sent == bytes.len() && rest.is_some() {
                         // The other connections take turns with the parts of a file.
-                        self.moved = now;
+                        self.last_activity = now;
                         return true;
                     }
                     written
                 }
                 // One read is enough: the connection is closed soon in any case.
-                State::Draining => return !is_late && !has_left(&mut self.stream),
+                State::Draining => return !is_late && !has_disconnected(&mut self.stream),
             };
-            if let Some(next) = next {
-                self.state = next;
-            }
-            match moved {
+
+            match transferred {
                 Ok(0) => return false,
-                Ok(_) => self.moved = now,
+                Ok(_) => self.last_activity = now,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // The client may read why its certificate is refused.
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -419,6 +445,70 @@ impl Conn {
                 Err(error) => return error.kind() == ErrorKind::WouldBlock && !is_late,
             }
         }
+    }
+
+    /// Begins to answer a request.
+    fn on_request(
+        &mut self,
+        request: &Request,
+        shared: &Arc<ServerState>,
+        config: &HttpConfig,
+        downloads: &mut Downloads,
+    ) {
+        self.state = match self.route(request, shared, config, downloads) {
+            Ok(state) => state,
+            Err(response) => sending(response, request.method == Method::Head, config),
+        };
+    }
+
+    /// Starts the work that a request needs, and returns the state in which the connection waits for it.
+    ///
+    /// # Errors
+    /// The response, if there is nothing to wait for.
+    fn route(
+        &self,
+        request: &Request,
+        shared: &Arc<ServerState>,
+        config: &HttpConfig,
+        downloads: &mut Downloads,
+    ) -> Result<State, Response> {
+        if !self.only_metrics
+            && let Some(command) = Protected::find(request, &config.command_path)
+        {
+            self.authorize(command, request, shared)?;
+            return begin_command(command, request, shared, config, downloads);
+        }
+        if request.method == Method::Post {
+            return Err(Response::not_allowed());
+        }
+
+        let page = match Page::find(&request.path, &config.command_path) {
+            Some(page) if !self.only_metrics || page == Page::Metrics => page,
+            _ => return Err(Response::text("404 Not Found", "there is no such page\n")),
+        };
+        let wanted = shared.want_reports(page.extras());
+        Ok(State::Waiting { page, is_head: request.method == Method::Head, wanted })
+    }
+
+    /// Checks that the client may run a protected command, and logs a refusal.
+    fn authorize(&self, command: Protected, request: &Request, shared: &ServerState) -> Result<(), Response> {
+        let remote = self.remote;
+        let access = &shared.config.access;
+        let subject = self.stream.certificate().and_then(Certificate::parse).map(|certificate| certificate.subject);
+        let sender = Identities::from_address(remote);
+        let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
+
+        let authorization = request.authorization.as_deref();
+        if let Err(response) = command.check_sender(authorization, &sender, access, &shared.exchange.tree.read()) {
+            let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
+            tracing::warn!(
+                "the admin command {} from {remote}{subject} is refused: {}",
+                command.name(),
+                response.status
+            );
+            return Err(response);
+        }
+        Ok(())
     }
 
     /// Ends the stream to the client.
@@ -436,7 +526,7 @@ const NO_RESTORE: &str = "the data of a running server cannot be replaced; `corr
 const STUCK: &str = "a core thread of this server has not responded for 5 s\n";
 
 /// Returns true if the client has closed the connection. What it sends is ignored.
-fn has_left(stream: &mut Stream<TcpStream>) -> bool {
+fn has_disconnected(stream: &mut Stream<TcpStream>) -> bool {
     match stream.socket_mut().read(&mut [0; 4096]) {
         Ok(len) => len == 0,
         Err(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted),
@@ -444,7 +534,7 @@ fn has_left(stream: &mut Stream<TcpStream>) -> bool {
 }
 
 /// Browsers that have seen this use HTTPS for a day, also for other ports of the host.
-const ONLY_HTTPS: (&str, &str) = ("Strict-Transport-Security", "max-age=86400; includeSubDomains");
+const HSTS_POLICY: &str = "max-age=86400; includeSubDomains";
 
 fn sending(response: Response, is_head: bool, config: &HttpConfig) -> State {
     State::Sending(encoded(response, is_head, config), 0, None)
@@ -452,98 +542,86 @@ fn sending(response: Response, is_head: bool, config: &HttpConfig) -> State {
 
 fn encoded(mut response: Response, is_head: bool, config: &HttpConfig) -> Vec<u8> {
     if config.https == Https::Only {
-        response.headers.push((ONLY_HTTPS.0, ONLY_HTTPS.1.to_owned()));
+        response.headers.push(("Strict-Transport-Security", HSTS_POLICY.to_owned()));
     }
     response.encode(is_head)
 }
 
 /// Reads the next part of a file that is sent. Returns false after its end.
-fn refill(bytes: &mut Vec<u8>, rest: &mut Option<Rest>) -> bool {
-    let Some(Rest { file, .. }) = rest else { return false };
+fn refill(bytes: &mut Vec<u8>, rest: &mut Option<FileBody>) -> bool {
+    let Some(FileBody { file, .. }) = rest else { return false };
     bytes.clear();
     // After an error the client gets less than the announced length, and so knows that something is missing.
-    let read = file.take(FILE_PART).read_to_end(bytes);
-    read.inspect_err(|error| tracing::warn!("cannot read a snapshot that is being sent: {error}")).is_ok_and(|n| n > 0)
+    match file.take(FILE_PART).read_to_end(bytes) {
+        Ok(len) => len > 0,
+        Err(error) => {
+            tracing::warn!("cannot read a snapshot that is being sent: {error}");
+            false
+        }
+    }
 }
 
-/// Begins to answer a request.
+/// Begins a protected command that has been authorized.
 ///
 /// # Errors
 /// The response, if there is nothing to wait for.
-fn begin(
+fn begin_command(
+    command: Protected,
     request: &Request,
-    (remote, certificate): (IpAddr, Option<&[u8]>),
     shared: &Arc<ServerState>,
     config: &HttpConfig,
-    only_metrics: bool,
     downloads: &mut Downloads,
 ) -> Result<State, Response> {
+    let is_sent = match command {
+        Protected::Snapshot { is_sent } => is_sent,
+        Protected::ShedConnections => {
+            let percentage = command.percentage(request)?;
+            return Ok(State::Shedding(Shedding::new(shared, percentage)));
+        }
+        Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
+    };
+    let Some(interval) = config.snapshot_interval else {
+        return Err(command.failed("503 Service Unavailable", "admin.snapshot.enabled is false"));
+    };
+
     let is_head = request.method == Method::Head;
-    if let Some(command) = Protected::find(request, &config.command_path).filter(|_| !only_metrics) {
-        let authorization = request.authorization.as_deref();
-        let (access, subject) = (&shared.config.access, certificate.and_then(Certificate::parse).map(|it| it.subject));
-        let sender = Identities::from_address(remote);
-        let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
-        command.check_sender(authorization, &sender, access, &shared.exchange.tree.read()).inspect_err(|response| {
-            let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
-            tracing::warn!(
-                "the admin command {} from {remote}{subject} is refused: {}",
-                command.name(),
-                response.status
-            );
-        })?;
-        let is_sent = match command {
-            Protected::Snapshot { is_sent } => is_sent,
-            Protected::ShedConnections => {
-                return command.percentage(request).map(|share| State::Shedding(Shedding::new(shared, share)));
-            }
-            Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
-        };
-        let Some(interval) = config.snapshot_interval else {
-            return Err(command.failed("503 Service Unavailable", "admin.snapshot.enabled is false"));
-        };
-        return match downloads.start(shared, interval, is_sent) {
-            Some(Ok(download)) => Ok(State::Making { command, is_head, download }),
-            Some(Err(why)) => Err(has_failed(shared, command, &why)),
-            None => {
-                shared.downloads_failed[1].fetch_add(1, Ordering::Relaxed);
-                Err(command.failed("429 Too Many Requests", "it is too early for another snapshot"))
-            }
-        };
+    match downloads.start(shared, interval, is_sent) {
+        Some(Ok(download)) => Ok(State::Making { command, is_head, download }),
+        Some(Err(why)) => Err(report_failure(shared, command, &why)),
+        None => {
+            shared.downloads_failed[1].fetch_add(1, Ordering::Relaxed);
+            Err(command.failed("429 Too Many Requests", "it is too early for another snapshot"))
+        }
     }
-    if request.method == Method::Post {
-        return Err(Response::not_allowed());
-    }
-    let page = Page::find(&request.path, &config.command_path).filter(|page| !only_metrics || *page == Page::Metrics);
-    let page = page.ok_or_else(|| Response::text("404 Not Found", "there is no such page\n"))?;
-    let wanted = shared.want_reports(page.extras());
-    Ok(State::Waiting { page, is_head, wanted })
 }
 
 /// Begins to send the result of a download. `None` if nobody waits for it.
-fn made_known(
+fn send_download(
     shared: &ServerState,
-    made: Result<Made, Failed>,
+    result: Result<FinishedSnapshot, DownloadError>,
     command: Protected,
     is_head: bool,
     hold: &Arc<()>,
     config: &HttpConfig,
 ) -> Option<State> {
-    let response = match made {
-        Ok(Made { zxid, bytes, file }) => {
+    let response = match result {
+        Ok(FinishedSnapshot { zxid, bytes, file }) => {
             let response = Protected::snapshot(zxid, bytes, file.is_some());
-            let rest = file.filter(|_| !is_head).map(|file| Rest { file, _hold: hold.clone() });
+            let rest = match file {
+                Some(file) if !is_head => Some(FileBody { file, _hold: hold.clone() }),
+                _ => None,
+            };
             return Some(State::Sending(encoded(response, is_head, config), 0, rest));
         }
-        Err(Failed::NotServing) => command.not_serving(),
-        Err(Failed::Error(why)) => has_failed(shared, command, &why),
-        Err(Failed::Cancelled) => return None,
+        Err(DownloadError::NotServing) => command.not_serving(),
+        Err(DownloadError::Error(why)) => report_failure(shared, command, &why),
+        Err(DownloadError::Cancelled) => return None,
     };
     Some(sending(response, is_head, config))
 }
 
 /// Logs and counts a failed request for a snapshot. Returns the response.
-fn has_failed(shared: &ServerState, command: Protected, why: &str) -> Response {
+fn report_failure(shared: &ServerState, command: Protected, why: &str) -> Response {
     shared.downloads_failed[0].fetch_add(1, Ordering::Relaxed);
     tracing::warn!("a request for a snapshot over HTTP has failed: {why}");
     command.failed("500 Internal Server Error", why)

@@ -7,7 +7,7 @@
 //! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what frames
 //! mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
-use super::sockets::{Got, SCRATCH, Socket, State};
+use super::sockets::{ReadOutcome, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
 use crate::admin::words;
 use crate::clients::worker::{Worker, is_multi_read};
@@ -51,7 +51,7 @@ pub(crate) struct Conns {
     registry: Registry,
     sockets: Vec<Option<Socket>>,
     /// Sockets to read again without an event. They were still readable when the worker wanted no more.
-    again: Vec<u32>,
+    pending_reads: Vec<u32>,
     /// The ring in which the core slept last.
     ring: Option<RingId>,
     /// Closed sockets that the ring still watches.
@@ -103,7 +103,7 @@ impl Conns {
             shared,
             registry,
             sockets: Vec::new(),
-            again: Vec::new(),
+            pending_reads: Vec::new(),
             ring: None,
             unwatched: Vec::new(),
             replies: Vec::new(),
@@ -122,17 +122,19 @@ impl Conns {
 
     /// Takes over a new connection, unless its address already has too many.
     pub(crate) fn adopt(&mut self, machine: &mut CoreMachine, arrival: Arrival, now: Now) {
-        let Arrival { stream, remote, who, is_counted } = arrival;
+        let Arrival { stream, remote, identities, is_counted } = arrival;
         if !is_counted && !self.shared.count(remote.ip()) {
             self.refused += 1;
             return;
         }
+
         let config = &self.shared.config;
         let _ = stream.socket().set_nodelay(true);
         if config.client_keep_alive {
             let _ = socket2::SockRef::from(stream.socket()).set_keepalive(true);
         }
-        let slot = machine.clients.worker.open_as(who).slot;
+
+        let slot = machine.clients.worker.open_as(identities).slot;
         let frame_max = config.frame_bytes_max as usize;
         let index = slot as usize;
         if self.sockets.len() <= index {
@@ -140,6 +142,7 @@ impl Conns {
         }
         let socket = self.sockets[index].insert(Socket::new(stream, remote, frame_max, now.uptime, now.wall_ms));
         self.shared.cores[self.core].conns.fetch_add(1, Ordering::Relaxed);
+
         match watch(socket, slot, ring_of(machine), &self.registry) {
             Ok(()) => self.read(machine, slot, now),
             Err(error) => self.close_unwatched(&mut machine.clients.worker, slot, &error),
@@ -150,13 +153,19 @@ impl Conns {
     /// anew, with another ring.
     pub(crate) fn register_sockets(&mut self, machine: &mut CoreMachine) {
         let ended = std::mem::take(&mut self.unwatched);
-        let id = ring_of(machine).map(|ring| {
-            ended.into_iter().for_each(|watch| ring.unwatch(watch));
-            ring.id()
-        });
-        if std::mem::replace(&mut self.ring, id) == id {
+        let mut id = None;
+        if let Some(ring) = ring_of(machine) {
+            for watch in ended {
+                ring.unwatch(watch);
+            }
+            id = Some(ring.id());
+        }
+
+        if self.ring == id {
             return;
         }
+        self.ring = id;
+
         for slot in 0..self.sockets.len() {
             let Some(socket) = &mut self.sockets[slot] else { continue };
             let Some(old) = socket.watch.take() else { continue };
@@ -204,10 +213,11 @@ impl Conns {
             Some(watch) => self.unwatched.push(watch),
             None => _ = self.registry.deregister(socket.stream.socket_mut()),
         }
-        self.replies.retain(|(asking, _)| *asking != slot);
+
+        self.replies.retain(|(reply_slot, _)| *reply_slot != slot);
         worker.close(slot);
         self.shared.cores[self.core].conns.fetch_sub(1, Ordering::Relaxed);
-        self.shared.dismiss(socket.remote.ip());
+        self.shared.release_connection(socket.remote.ip());
     }
 
     /// Handles an event of a connection.
@@ -225,7 +235,7 @@ impl Conns {
 
     /// Reads the sockets that need no event.
     pub(crate) fn resume_reads(&mut self, machine: &mut CoreMachine, now: Now) {
-        for slot in std::mem::take(&mut self.again) {
+        for slot in std::mem::take(&mut self.pending_reads) {
             if let Some(socket) = self.sockets[slot as usize].as_mut() {
                 socket.listed = false;
                 self.read(machine, slot, now);
@@ -236,7 +246,7 @@ impl Conns {
     /// Returns true if there is work that no event announces.
     pub(crate) fn has_work(&self) -> bool {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
-        !self.again.is_empty()
+        !self.pending_reads.is_empty()
             || self.has_long_replies()
             || !self.shared.cores[self.core].shedding.is_empty()
             || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
@@ -258,32 +268,36 @@ impl Conns {
             }
             return;
         }
-        if socket.asked || !machine.clients.worker.wants_more(slot) {
+        if socket.has_sent_word || !machine.clients.worker.wants_more(slot) {
             return;
         }
-        let mut chunk = 0..0;
-        let mut ended = false;
+
         let kept = socket.frames.kept().len();
         let frame_max = self.shared.config.frame_bytes_max as usize;
         let multi_read_max = machine.clients.worker.multi_read_bytes_max(slot, frame_max);
         socket.frames.set_limit(multi_read_max);
+
         // A worker that yields leaves complete frames behind. Reading further ahead would only make their buffer grow.
         let has_backlog = kept >= SCRATCH && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
+        let mut chunk = 0..0;
+        let mut ended = false;
         if kept < 4 + multi_read_max && !has_backlog && socket.readable {
             match socket.read(&mut self.scratch) {
-                Got::Bytes(start, len) => chunk = start..start + len,
-                Got::Nothing => {}
-                Got::End => ended = true,
-                Got::Word(word) => {
-                    socket.asked = true;
+                ReadOutcome::Bytes(start, len) => chunk = start..start + len,
+                ReadOutcome::Nothing => {}
+                ReadOutcome::End => ended = true,
+                ReadOutcome::Word(word) => {
+                    socket.has_sent_word = true;
                     return self.word(&mut machine.clients.worker, slot, word);
                 }
             }
         }
+
         let sequences = machine.member.as_ref().is_some_and(|member| member.replica.peer().leadership().is_some());
         let mut too_long = None;
         let fed = machine.with_tree(now, |worker, tree, port| {
-            let (read, mut nth) = (port.mark(), 0);
+            let read_at = port.mark();
+            let mut nth = 0;
             socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {
                 if frame.len() > frame_max && !is_multi_read(frame) {
                     too_long = Some(FrameError { len: frame.len() as i32, limit: frame_max });
@@ -294,9 +308,10 @@ impl Conns {
                 }
                 nth += 1;
                 port.next_frame();
-                worker.frame(tree, port, read, slot, frame)
+                worker.frame(tree, port, read_at, slot, frame)
             })
         });
+
         let worker = &mut machine.clients.worker;
         if let Some(error) = fed.err().or(too_long) {
             // The client only sees that its connection is closed. Without a session it may be anything, such as a scanner.
@@ -305,27 +320,31 @@ impl Conns {
             }
             return worker.hang_up(slot);
         }
-        self.dropped += u64::from(ended);
-        socket.ended |= ended;
-        socket.readable &= !ended;
+
+        if ended {
+            self.dropped += 1;
+            socket.ended = true;
+            socket.readable = false;
+        }
         socket.fed = fed.is_ok_and(|flow| flow.is_continue());
         if socket.fed
             && let Some(len) = socket.frames.incoming()
         {
             if len > frame_max { worker.receives_oversized(slot, len) } else { worker.receives(slot, len) }
         }
+
         if socket.readable || !socket.fed {
-            self.remember(worker, slot);
+            self.schedule_read(worker, slot);
         }
         self.close_if_ended(worker, slot);
     }
 
     /// Puts a socket on the list of sockets to read again without an event, if the worker wants more.
-    fn remember(&mut self, worker: &Worker, slot: u32) {
+    fn schedule_read(&mut self, worker: &Worker, slot: u32) {
         let socket = self.sockets[slot as usize].as_mut().expect("only open sockets are read");
         if !socket.listed && worker.wants_more(slot) {
             socket.listed = true;
-            self.again.push(slot);
+            self.pending_reads.push(slot);
         }
     }
 
@@ -336,6 +355,7 @@ impl Conns {
         for slot in dirty.drain(..) {
             self.flush(worker, slot, now);
         }
+
         dirty.append(&mut self.dirty);
         dirty.sort_unstable();
         dirty.dedup();
@@ -348,9 +368,12 @@ impl Conns {
         if socket.state != State::Open {
             return;
         }
-        let written = match out.rest() {
-            rest if rest.len() < LONG_REPLY => socket.write(rest),
-            rest => self.shared.background_activity.track(BackgroundWork::LongReply, || socket.write(rest)),
+
+        let pending = out.rest();
+        let written = if pending.len() < LONG_REPLY {
+            socket.write(pending)
+        } else {
+            self.shared.background_activity.track(BackgroundWork::LongReply, || socket.write(pending))
         };
         let Ok((n, takes_more)) = written else { return self.close(worker, slot) };
         out.advance(n);
@@ -358,6 +381,7 @@ impl Conns {
         if takes_more {
             self.dirty.push(slot);
         }
+
         let unsent = !out.rest().is_empty();
         if unsent && n > 0 {
             worker.client_reads(slot, now.uptime);
@@ -366,6 +390,7 @@ impl Conns {
             // A client that does not read its last bytes must not keep the connection open.
             socket.close_by.get_or_insert(now.uptime + DRAIN_TIMEOUT);
         }
+
         if !unsent && let Some(replies) = worker.take_unsent(slot) {
             let sent = self.shared.uptime();
             self.stages.record(Stage::Reply, sent.saturating_sub(replies.applied), replies.count);
@@ -376,13 +401,14 @@ impl Conns {
             }
         }
         worker.sent(slot);
+
         if closing && !unsent {
             socket.shut(now.uptime + DRAIN);
             if socket.drain(&mut self.scratch) {
                 self.close(worker, slot);
             }
         } else if !socket.listed && (socket.readable || !socket.frames.kept().is_empty()) {
-            self.remember(worker, slot);
+            self.schedule_read(worker, slot);
         }
         self.close_if_ended(worker, slot);
     }
@@ -407,14 +433,19 @@ impl Conns {
         if self.replies.is_empty() {
             return;
         }
-        self.replies
-            .retain(|(slot, reply)| reply.take(&self.shared).inspect(|text| send_text(worker, *slot, text)).is_none());
+
+        self.replies.retain(|(slot, reply)| {
+            let Some(text) = reply.take(&self.shared) else { return true };
+            send_text(worker, *slot, &text);
+            false
+        });
         self.flush_all(worker, now);
     }
 
     /// The number of connections, and the times of the `reply` stage.
     pub(crate) fn report(&self) -> (usize, Stages) {
-        (self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count(), self.stages.clone())
+        let open = self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count();
+        (open, self.stages.clone())
     }
 
     /// The number of slots for connections, which may be free.
@@ -427,8 +458,14 @@ impl Conns {
         slots.filter_map(|slot| {
             let socket = self.sockets.get(slot)?.as_ref().filter(|socket| socket.state == State::Open)?;
             let (session, counters, outstanding) = worker.describe(slot as u32);
-            let (remote, since_ms, is_secure) = (socket.remote, socket.since_ms, socket.stream.is_secure());
-            Some(ConnReport { remote, is_secure, session, since_ms, counters, outstanding })
+            Some(ConnReport {
+                remote: socket.remote,
+                is_secure: socket.stream.is_secure(),
+                session,
+                since_ms: socket.since_ms,
+                counters,
+                outstanding,
+            })
         })
     }
 
@@ -443,6 +480,7 @@ impl Conns {
         // After a pause of the whole server, what clients sent meanwhile is still to be read.
         let before = std::mem::replace(&mut self.last_check, now.uptime);
         let handshake_timeout = Duration::from_millis(self.shared.config.sessionless_cnxn_timeout_ms.into());
+
         for slot in 0..self.sockets.len() as u32 {
             let Some(socket) = self.sockets[slot as usize].as_ref() else { continue };
             let late = match socket.state {
@@ -466,6 +504,7 @@ impl Conns {
             let slots = (0..self.sockets.len()).filter(|slot| self.sockets[*slot].is_some());
             self.shedding = Some(Part::new(order, self.core, slots.map(|slot| slot as u32).collect(), now.uptime));
         }
+
         let Some(mut part) = self.shedding.take() else { return };
         let began = part.began();
         if let Some(slot) = part.next(now.uptime, |slot| self.candidate(worker, slot, began)) {
@@ -474,18 +513,21 @@ impl Conns {
             self.flush(worker, slot, now);
             self.shed += 1;
         }
+
         if !part.is_done(now.uptime) {
             self.shedding = Some(part);
             return;
         }
         drop(part);
-        self.shared.http.iter().for_each(|http| http.wake());
+        self.shared.wake_admin();
     }
 
     fn candidate(&self, worker: &Worker, slot: u32, began: Duration) -> Candidate {
-        let socket = self.sockets[slot as usize].as_ref();
-        let is_meant = |socket: &&Socket| socket.state == State::Open && !socket.asked && socket.since <= began;
-        let Some(socket) = socket.filter(is_meant) else { return Candidate::Gone };
+        let Some(socket) = &self.sockets[slot as usize] else { return Candidate::Gone };
+        if socket.state != State::Open || socket.has_sent_word || socket.since > began {
+            return Candidate::Gone;
+        }
+
         match worker.describe(slot) {
             (None, ..) => Candidate::Gone,
             (Some(_), counters, 0) if socket.frames.kept().is_empty() => Candidate::Idle(counters.active_at),
@@ -500,7 +542,9 @@ impl Conns {
 
     /// Closes all connections.
     pub(crate) fn close_all(&mut self, worker: &mut Worker) {
-        (0..self.sockets.len() as u32).for_each(|slot| self.close(worker, slot));
+        for slot in 0..self.sockets.len() as u32 {
+            self.close(worker, slot);
+        }
     }
 }
 

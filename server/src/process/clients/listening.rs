@@ -36,29 +36,38 @@ impl Listeners {
         let tls = config.tls.as_ref();
         let mut for_tls: Vec<Vec<(Listener, bool)>> = Vec::new();
         let acceptors = cores.div_ceil(CORES_PER_ACCEPTOR).max(ACCEPTORS_MIN.min(cores));
-        for_tls.resize_with(tls.map_or(0, |_| acceptors), Vec::new);
+        if tls.is_some() {
+            for_tls.resize_with(acceptors, Vec::new);
+        }
         let mut listeners = Listeners { plain_address: None, secure_address: None, cores: Vec::new(), for_tls };
-        let mut add_for_tls = |sockets: Vec<Listener>, takes_plain: bool| {
-            listeners.for_tls.iter_mut().zip(sockets).for_each(|(own, socket)| own.push((socket, takes_plain)));
-        };
+
         if let Some(port) = config.client_port {
-            let (host, key) = (config.client_address.as_deref(), "clientPort");
+            let host = config.client_address.as_deref();
             let is_unified = tls.is_some_and(|tls| tls.is_unified);
-            let (address, sockets) = listen(host, port, key, if is_unified { acceptors } else { cores }, config)?;
+            let count = if is_unified { acceptors } else { cores };
+            let (address, sockets) = listen(host, port, "clientPort", count, config)?;
             listeners.plain_address = Some(address);
             if is_unified {
-                add_for_tls(sockets, true);
+                listeners.add_for_tls(sockets, true);
                 listeners.secure_address = Some(address);
             } else {
                 listeners.cores = sockets;
             }
         }
+
         if let Some(TlsConfig { port: Some((host, port)), .. }) = tls {
             let (address, sockets) = listen(host.as_deref(), *port, "secureClientPort", acceptors, config)?;
-            add_for_tls(sockets, false);
+            listeners.add_for_tls(sockets, false);
             listeners.secure_address = Some(address);
         }
         Ok(listeners)
+    }
+
+    /// Gives each thread for handshakes one of `sockets`.
+    fn add_for_tls(&mut self, sockets: Vec<Listener>, takes_plain: bool) {
+        for (listeners, socket) in self.for_tls.iter_mut().zip(sockets) {
+            listeners.push((socket, takes_plain));
+        }
     }
 }
 
@@ -79,6 +88,7 @@ pub(super) fn listen(
     };
     let given: Vec<SocketAddr> = (host, port).to_socket_addrs().map_err(refused)?.collect();
     let backlog = config.client_backlog.map_or(-1, |backlog| backlog as i32);
+
     // The threads share the addresses with `SO_REUSEPORT`. Another server could then share them too, so first bind
     // them exclusively to make sure that nobody else uses them.
     let listen = || {
@@ -87,16 +97,14 @@ pub(super) fn listen(
         let listeners = (0..count).map(|_| Listener::new(&all, true, backlog)).collect::<std::io::Result<_>>();
         listeners.map(|listeners| (address, listeners))
     };
+
     // With port 0, the system chooses a free port. Another program may get the same one between the two steps.
-    let tries = if port == 0 { PORT_TRIES } else { 1 };
-    let is_taken =
-        |tried: &Result<_, std::io::Error>| matches!(tried, Err(error) if error.kind() == ErrorKind::AddrInUse);
-    let mut tried = listen();
-    for _ in 1..tries {
-        if !is_taken(&tried) {
-            break;
+    let mut tries_left = if port == 0 { PORT_TRIES } else { 1 };
+    loop {
+        tries_left -= 1;
+        match listen() {
+            Err(error) if error.kind() == ErrorKind::AddrInUse && tries_left > 0 => {}
+            result => return result.map_err(refused),
         }
-        tried = listen();
     }
-    tried.map_err(refused)
 }

@@ -23,19 +23,23 @@ impl ClientPorts {
         let bound = |host: Option<String>, port| Endpoint { host: host.unwrap_or_else(|| "0.0.0.0".to_owned()), port };
         let plain = own.client.clone().or(config.client_port.map(|port| bound(config.client_address.clone(), port)));
         let secure = own.secure_client.clone().or(secure.map(|(host, port)| bound(host, port)));
-        let [plain, secure] = [plain, secure].map(|bound| MovingPort::new(Vec::from_iter(bound)));
-        ClientPorts { shared: shared.clone(), plain, secure }
+
+        ClientPorts {
+            shared: shared.clone(),
+            plain: MovingPort::new(Vec::from_iter(plain)),
+            secure: MovingPort::new(Vec::from_iter(secure)),
+        }
     }
 
     /// Moves the ports that differ in `own`. A line without a port leaves it as it is.
     pub(crate) fn follow(&mut self, own: &ServerSpec) {
-        for (port, wanted, is_secure) in
-            [(&mut self.plain, &own.client, false), (&mut self.secure, &own.secure_client, true)]
-        {
+        if let Some(wanted) = &own.client {
             let shared = self.shared.clone();
-            if let Some(wanted) = wanted {
-                port.move_to(vec![wanted.clone()], move |wanted| rebind(&shared, wanted.first(), is_secure));
-            }
+            self.plain.move_to(vec![wanted.clone()], move |wanted| rebind(&shared, wanted.first(), false));
+        }
+        if let Some(wanted) = &own.secure_client {
+            let shared = self.shared.clone();
+            self.secure.move_to(vec![wanted.clone()], move |wanted| rebind(&shared, wanted.first(), true));
         }
     }
 }
@@ -49,11 +53,13 @@ fn rebind(shared: &ServerState, wanted: Option<&Endpoint>, is_secure: bool) -> R
         shared.replace_listeners(is_secure, Vec::new());
         return Ok(());
     };
+
     let key = if is_secure { "secureClientPort" } else { "clientPort" };
     // A wildcard in the line does not widen the address that the operator has set.
     let narrower =
         shared.config.settings.iter().rfind(|setting| wanted.is_wildcard() && setting.key == format!("{key}Address"));
     let host = narrower.map_or(&*wanted.host, |setting| setting.value.trim_matches(['[', ']']));
+
     let (address, listeners) = listen(Some(host), wanted.port, key, shared.listener_count(is_secure), &shared.config)?;
     shared.replace_listeners(is_secure, listeners);
     shared.update_info(|info| {

@@ -21,9 +21,11 @@ use std::time::Duration;
 
 /// Upper bound in bytes for one read, so that no client delays the others.
 pub(crate) const SCRATCH: usize = 64 << 10;
-/// Output of more than the first number of bytes is written in chunks of the second, for the same reason. Less is written at once,
-/// so that its memory serves the next connection: pipelined reads of 100 kB are four times as fast then.
-const CHUNKING: (usize, usize) = (2 << 20, 256 << 10);
+/// Output of more bytes than this is written in chunks, for the same reason. Less is written at once, so that its
+/// memory serves the next connection: pipelined reads of 100 kB are four times as fast then.
+const WRITE_AT_ONCE_MAX: usize = 2 << 20;
+/// The size of those chunks in bytes.
+const WRITE_CHUNK: usize = 256 << 10;
 /// Upper bound for the reads in one call of [`Socket::drain`]. A client that keeps sending is cut off when
 /// its drain time is over.
 const DRAIN_READS: usize = 16;
@@ -51,7 +53,7 @@ pub(crate) struct Socket {
     pub(crate) close_by: Option<Duration>,
     /// The client sent a four-letter word. The reply goes out even if the client has already shut its sending
     /// side, as netcat does.
-    pub(crate) asked: bool,
+    pub(crate) has_sent_word: bool,
     /// The socket is on its core's list of sockets to read again.
     pub(crate) listed: bool,
     pub(crate) state: State,
@@ -71,7 +73,7 @@ enum Prefix {
 }
 
 /// The result of a read.
-pub(crate) enum Got {
+pub(crate) enum ReadOutcome {
     /// Bytes in the read buffer: their start and their number.
     Bytes(usize, usize),
     /// Nothing for the worker yet.
@@ -103,7 +105,7 @@ impl Socket {
             ended: false,
             fed: true,
             close_by: None,
-            asked: false,
+            has_sent_word: false,
             listed: false,
             state: State::Open,
         }
@@ -111,10 +113,10 @@ impl Socket {
 
     /// Reads once. The first four bytes of `scratch` are left free, so that the start of a split prefix can
     /// be put back there.
-    pub(crate) fn read(&mut self, scratch: &mut [u8]) -> Got {
+    pub(crate) fn read(&mut self, scratch: &mut [u8]) -> ReadOutcome {
         loop {
             return match self.stream.read(&mut scratch[4..]) {
-                Ok(0) => Got::End,
+                Ok(0) => ReadOutcome::End,
                 Ok(n) => {
                     // A short read has emptied the socket, and the poll announces new bytes. The end of the
                     // stream may already have been announced, so read on in that case.
@@ -123,30 +125,32 @@ impl Socket {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     self.readable = self.stream.has_more();
-                    Got::Nothing
+                    ReadOutcome::Nothing
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(_) => Got::End,
+                Err(_) => ReadOutcome::End,
             };
         }
     }
 
-    fn read_prefix(&mut self, scratch: &mut [u8], n: usize) -> Got {
-        let Prefix::Wanted { bytes, have } = &mut self.prefix else { return Got::Bytes(4, n) };
+    fn read_prefix(&mut self, scratch: &mut [u8], n: usize) -> ReadOutcome {
+        let Prefix::Wanted { bytes, have } = &mut self.prefix else { return ReadOutcome::Bytes(4, n) };
         let missing = (4 - *have).min(n);
         bytes[*have..*have + missing].copy_from_slice(&scratch[4..4 + missing]);
-        let had = std::mem::replace(have, *have + missing);
+        let had = *have;
+        *have += missing;
         if *have < 4 {
-            return Got::Nothing;
+            return ReadOutcome::Nothing;
         }
+
         let bytes = *bytes;
         self.prefix = Prefix::Done;
         match words::parse(bytes) {
-            Some(word) => Got::Word(word),
+            Some(word) => ReadOutcome::Word(word),
             None => {
                 // Put the bytes of earlier reads directly in front of the new ones.
                 scratch[4 - had..4].copy_from_slice(&bytes[..had]);
-                Got::Bytes(4 - had, n + had)
+                ReadOutcome::Bytes(4 - had, n + had)
             }
         }
     }
@@ -171,13 +175,14 @@ impl Socket {
         false
     }
 
-    /// Writes as much of `bytes` as the socket takes, or one of [`CHUNKING`]. Returns how much that was, and whether the socket may
+    /// Writes as much of `bytes` as the socket takes, or one [`WRITE_CHUNK`]. Returns how much that was, and whether the socket may
     /// take more of them: no event says that.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
-        let (all, (at_once_max, chunk)) = (bytes.len(), CHUNKING);
-        let end = if all > at_once_max { chunk } else { all };
+        let total = bytes.len();
+        let end = if total > WRITE_AT_ONCE_MAX { WRITE_CHUNK } else { total };
         // TLS takes little at a time anyway, and must see the whole length of each frame.
         let bytes = if self.stream.is_secure() { bytes } else { &bytes[..end] };
+
         let mut written = 0;
         while written < end {
             match self.stream.write_frames(&bytes[written..]) {
@@ -191,7 +196,9 @@ impl Socket {
                 Err(error) => return Err(error),
             }
         }
-        Ok((written, (end..all).contains(&written)))
+
+        let takes_more = (end..total).contains(&written);
+        Ok((written, takes_more))
     }
 
     /// Shuts this side. The client still receives what was written, then the end of the stream.

@@ -51,14 +51,22 @@ pub(crate) struct TlsAcceptor {
     /// There may be clients at a listener.
     has_waiting: bool,
     /// A client for which there is no slot yet.
-    next: Option<(TcpStream, SocketAddr, State)>,
+    next: Option<Accepted>,
     pending: Slab<PendingConn>,
     /// The maximum number of pending connections.
     max_pending: usize,
     /// Clients whose core has no room for them yet.
-    leaving: Vec<Arrival>,
+    completed: Vec<Arrival>,
     /// When pending connections were last checked for timeouts.
     last_timeout_check: Duration,
+}
+
+/// A connection that has been accepted, and has no handshake slot yet.
+struct Accepted {
+    stream: TcpStream,
+    remote: SocketAddr,
+    /// Its port also serves clients without TLS.
+    may_be_plain: bool,
 }
 
 /// A client whose handshake is not over.
@@ -86,32 +94,37 @@ impl PendingConn {
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if the client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left without a word.
     fn proceed(&mut self, certificates: &Certificates<ServerOptions>) -> io::Result<()> {
-        if let (State::Silent { may_be_plain }, Some(Stream::Plain(socket))) = (self.state, &self.stream) {
+        if let State::Silent { may_be_plain } = self.state
+            && let Some(Stream::Plain(socket)) = &self.stream
+        {
             let mut start = [0; 5];
             let len = socket.peek(&mut start)?;
             if len == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            match if may_be_plain { begins_tls(&start[..len]) } else { Some(true) } {
-                None => return Err(ErrorKind::WouldBlock.into()),
-                Some(false) => return Ok(()),
-                Some(true) => {
-                    self.state = State::Handshaking(begins_tls(&start[..len]) != Some(false));
-                    if let Some(Stream::Plain(socket)) = self.stream.take() {
-                        self.stream = Some(Stream::server(socket, certificates.config())?);
-                    }
-                }
+
+            let is_tls = begins_tls(&start[..len]);
+            match is_tls {
+                None if may_be_plain => return Err(ErrorKind::WouldBlock.into()),
+                Some(false) if may_be_plain => return Ok(()),
+                _ => {}
+            }
+
+            self.state = State::Handshaking(is_tls != Some(false));
+            if let Some(Stream::Plain(socket)) = self.stream.take() {
+                self.stream = Some(Stream::server(socket, certificates.config())?);
             }
         }
+
         self.stream.as_mut().expect("it was put back").handshake()
     }
 
     /// What the connection says about the client.
     fn identities(&self, shared: &ServerState) -> Result<Identities, &'static str> {
-        let who = Identities::from_address(self.remote.ip());
-        let Some(shown) = self.stream.as_ref().and_then(Stream::certificate) else { return Ok(who) };
-        let subject = Certificate::parse(shown).ok_or("its certificate cannot be read")?.subject;
-        shared.config.access.certify(&who, &subject).ok_or("the subject of its certificate is too long")
+        let identities = Identities::from_address(self.remote.ip());
+        let Some(certificate) = self.stream.as_ref().and_then(Stream::certificate) else { return Ok(identities) };
+        let subject = Certificate::parse(certificate).ok_or("its certificate cannot be read")?.subject;
+        shared.config.access.certify(&identities, &subject).ok_or("the subject of its certificate is too long")
     }
 }
 
@@ -126,6 +139,7 @@ impl TlsAcceptor {
         for (listener, _) in &mut listeners {
             poll.registry().register(listener, LISTENER, Interest::READABLE).map_err(failed)?;
         }
+
         let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP).map_err(failed)?);
         Ok(TlsAcceptor {
             poll,
@@ -135,7 +149,7 @@ impl TlsAcceptor {
             next: None,
             pending: Slab::new(),
             max_pending,
-            leaving: Vec::new(),
+            completed: Vec::new(),
             last_timeout_check: Duration::ZERO,
         })
     }
@@ -160,14 +174,21 @@ impl TlsAcceptor {
             self.wake_up.about_to_sleep();
             let timeout = if shared.stopping() || !tls.new_listeners[index].is_empty() {
                 Some(Duration::ZERO)
-            } else if !self.leaving.is_empty() {
+            } else if !self.completed.is_empty() {
                 Some(RETRY_INTERVAL)
+            } else if self.has_waiting || !self.pending.is_empty() {
+                Some(TIMEOUT_CHECK_INTERVAL)
             } else {
-                (self.has_waiting || !self.pending.is_empty()).then_some(TIMEOUT_CHECK_INTERVAL)
+                None
             };
             let polled = self.poll.poll(&mut events, timeout);
             self.wake_up.awake();
-            polled.or_else(|error| if error.kind() == ErrorKind::Interrupted { Ok(()) } else { Err(error) })?;
+            if let Err(error) = polled
+                && error.kind() != ErrorKind::Interrupted
+            {
+                return Err(error);
+            }
+
             let now = shared.uptime();
             for event in &events {
                 match event.token() {
@@ -176,42 +197,51 @@ impl TlsAcceptor {
                     Token(slot) => self.proceed(slot, shared, tls, now),
                 }
             }
+
             if now >= self.last_timeout_check + TIMEOUT_CHECK_INTERVAL {
                 self.last_timeout_check = now;
                 self.close_late(shared, tls, now);
             }
             self.accept(shared, tls, now);
-            while let Some((listener, takes_plain)) = tls.new_listeners[index].pop() {
-                self.listeners.retain(|(_, other)| *other != takes_plain);
-                if let Some(mut listener) = listener {
-                    self.poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
-                    self.listeners.push((listener, takes_plain));
-                }
+            self.replace_listeners(index, tls)?;
+            self.hand_over(shared);
+        }
+        Ok(())
+    }
+
+    /// Takes over the listeners that a reconfiguration has opened for this thread.
+    fn replace_listeners(&mut self, index: usize, tls: &TlsState) -> io::Result<()> {
+        while let Some((listener, takes_plain)) = tls.new_listeners[index].pop() {
+            self.listeners.retain(|(_, other)| *other != takes_plain);
+            if let Some(mut listener) = listener {
+                self.poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+                self.listeners.push((listener, takes_plain));
             }
-            self.leave(shared);
         }
         Ok(())
     }
 
     fn accept(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) {
         while let Some(next) = self.next.take().or_else(|| self.next_client(shared, tls)) {
-            if self.pending.len() + self.leaving.len() >= self.max_pending && !self.evict_oldest(shared, tls, now) {
+            if self.pending.len() + self.completed.len() >= self.max_pending && !self.evict_oldest(shared, tls, now) {
                 self.next = Some(next);
                 return;
             }
-            let remote = next.1;
+
+            let remote = next.remote;
             if let Err(error) = self.register(next, tls, now) {
                 tracing::warn!("cannot begin a TLS handshake with {remote}: {error}");
-                shared.dismiss(remote.ip());
+                shared.release_connection(remote.ip());
             }
         }
     }
 
     /// The next client at the listeners. `None` if none waits there.
-    fn next_client(&mut self, shared: &ServerState, tls: &TlsState) -> Option<(TcpStream, SocketAddr, State)> {
+    fn next_client(&mut self, shared: &ServerState, tls: &TlsState) -> Option<Accepted> {
         if !self.has_waiting {
             return None;
         }
+
         let mut listeners = self.listeners.iter();
         let mut next = listeners.next();
         while let Some((listener, may_be_plain)) = next {
@@ -219,7 +249,7 @@ impl TlsAcceptor {
                 Ok((_, remote)) if shared.is_full(remote) || !shared.count(remote.ip()) => {
                     tls.stats.refused.fetch_add(1, Ordering::Relaxed);
                 }
-                Ok((stream, remote)) => return Some((stream, remote, State::Silent { may_be_plain: *may_be_plain })),
+                Ok((stream, remote)) => return Some(Accepted { stream, remote, may_be_plain: *may_be_plain }),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => next = listeners.next(),
                 Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
                 Err(error) => {
@@ -229,20 +259,19 @@ impl TlsAcceptor {
                 }
             }
         }
+
         self.has_waiting = false;
         None
     }
 
-    fn register(
-        &mut self,
-        (mut stream, remote, state): (TcpStream, SocketAddr, State),
-        tls: &TlsState,
-        now: Duration,
-    ) -> io::Result<()> {
+    fn register(&mut self, accepted: Accepted, tls: &TlsState, now: Duration) -> io::Result<()> {
+        let Accepted { mut stream, remote, may_be_plain } = accepted;
         let _ = stream.set_nodelay(true);
         let entry = self.pending.vacant_entry();
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut stream, Token(entry.key()), both)?;
+
+        let state = State::Silent { may_be_plain };
         entry.insert(PendingConn { stream: Some(Stream::Plain(stream)), remote, since: now, state });
         tls.stats.in_progress.fetch_add(1, Ordering::Relaxed);
         Ok(())
@@ -251,9 +280,13 @@ impl TlsAcceptor {
     /// Aborts the oldest handshake, unless it is new. Returns whether a slot is free now.
     fn evict_oldest(&mut self, shared: &ServerState, tls: &TlsState, now: Duration) -> bool {
         let oldest = self.pending.iter().min_by_key(|(_, conn)| conn.since);
-        let Some((slot, _)) = oldest.filter(|(_, conn)| now >= conn.since + EVICTION_GRACE) else { return false };
+        let Some((slot, conn)) = oldest else { return false };
+        if now < conn.since + EVICTION_GRACE {
+            return false;
+        }
+
         tls.stats.aborted.fetch_add(1, Ordering::Relaxed);
-        self.turn_out(slot, shared, tls, "too many handshakes are pending");
+        self.abort(slot, shared, tls, "too many handshakes are pending");
         true
     }
 
@@ -261,24 +294,32 @@ impl TlsAcceptor {
     fn proceed(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, now: Duration) {
         let Some(conn) = self.pending.get_mut(slot) else { return };
         if let State::Refused(_) = conn.state {
-            if has_left(conn) {
+            if has_disconnected(conn) {
                 self.remove(slot, shared, tls);
             }
             return;
         }
+
         let outcome = conn.proceed(&tls.certificates).map(|()| conn.identities(shared));
         let why = match outcome {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return,
             // Somebody has only looked whether the port is open.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return self.remove(slot, shared, tls),
-            Ok(Ok(who)) => {
+            Ok(Ok(identities)) => {
                 let PendingConn { stream, remote, .. } = self.take(slot, tls);
                 let stream = stream.expect("the handshake is over");
-                return self.leaving.push(Arrival { stream, remote, who, is_counted: true });
+                self.completed.push(Arrival { stream, remote, identities, is_counted: true });
+                return;
             }
             Ok(Err(why)) => why.to_owned(),
             Err(error) => error.to_string(),
         };
+        self.refuse(slot, shared, tls, &why, now);
+    }
+
+    /// Logs a failed handshake, and begins to close its connection.
+    fn refuse(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, why: &str, now: Duration) {
+        let conn = &mut self.pending[slot];
         let remote = conn.remote;
         match conn.state {
             // Port scanners and health checks would use up the log's rate limit.
@@ -286,12 +327,13 @@ impl TlsAcceptor {
             _ => tracing::debug!("the TLS handshake with {remote} has failed: {why}"),
         }
         tls.stats.failed.fetch_add(1, Ordering::Relaxed);
+
         let Some(stream) = &mut conn.stream else { return self.remove(slot, shared, tls) };
         // With unread bytes, the kernel would send a reset, and the client could not read why it is refused.
         stream.say_goodbye();
         let _ = stream.socket().shutdown(Shutdown::Write);
         conn.state = State::Refused(now + DRAIN);
-        if has_left(conn) {
+        if has_disconnected(conn) {
             self.remove(slot, shared, tls);
         }
     }
@@ -308,21 +350,21 @@ impl TlsAcceptor {
                     if now >= *since + timeout =>
                 {
                     tls.stats.failed.fetch_add(1, Ordering::Relaxed);
-                    self.turn_out(slot, shared, tls, "it timed out");
+                    self.abort(slot, shared, tls, "it timed out");
                 }
                 _ => {}
             }
         }
     }
 
-    fn turn_out(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, why: &str) {
+    fn abort(&mut self, slot: usize, shared: &ServerState, tls: &TlsState, why: &str) {
         tracing::debug!("the TLS handshake with {} was aborted: {why}", self.pending[slot].remote);
         self.remove(slot, shared, tls);
     }
 
     fn remove(&mut self, slot: usize, shared: &ServerState, tls: &TlsState) {
         let conn = self.take(slot, tls);
-        shared.dismiss(conn.remote.ip());
+        shared.release_connection(conn.remote.ip());
     }
 
     fn take(&mut self, slot: usize, tls: &TlsState) -> PendingConn {
@@ -335,20 +377,21 @@ impl TlsAcceptor {
     }
 
     /// Passes clients on to the cores.
-    fn leave(&mut self, shared: &ServerState) {
-        while let Some(arrival) = self.leaving.pop() {
-            let home = shared.choose_core();
-            let handed_over = shared.cores[home].handed_over.push(arrival);
-            shared.cores[home].wake_up.wake();
+    fn hand_over(&mut self, shared: &ServerState) {
+        while let Some(arrival) = self.completed.pop() {
+            let core = shared.choose_core();
+            let handed_over = shared.cores[core].handed_over.push(arrival);
+            shared.cores[core].wake_up.wake();
             if let Err(arrival) = handed_over {
-                return self.leaving.push(arrival);
+                self.completed.push(arrival);
+                return;
             }
         }
     }
 }
 
 /// Discards what a refused client sends, up to a bound. Returns true if it has closed the connection.
-fn has_left(conn: &PendingConn) -> bool {
+fn has_disconnected(conn: &PendingConn) -> bool {
     let Some(stream) = &conn.stream else { return true };
     let mut socket = stream.socket();
     for _ in 0..DISCARDED_READS {

@@ -66,7 +66,7 @@ pub(crate) struct StartupState {
     pub(crate) store: Store,
     pub(crate) recovered: Recovered,
     /// Damage that the restore could do without.
-    pub(crate) damage: Vec<Corruption>,
+    pub(crate) corruptions: Vec<Corruption>,
     /// `None` for a standalone server.
     pub(crate) membership: Option<MemberStartup>,
 }
@@ -103,39 +103,48 @@ impl CoreZeroIo {
     pub(crate) fn new(
         shared: &Arc<ServerState>,
         registry: Registry,
-        begin: StartupState,
+        startup: StartupState,
         seed: u64,
     ) -> Result<(Member<Device, PeerSocket>, CoreZeroIo), String> {
-        let StartupState { store, recovered, damage, membership } = begin;
+        let StartupState { store, recovered, corruptions, membership } = startup;
         let config = &shared.config;
         let options = member_options(config, &store, &shared.background_activity, seed);
         let Store { history, locks, .. } = store;
+
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
         let directory_monitor = DirectoryMonitor::start(shared, &history)?;
         let heap_trimmer = HeapTrimmer::start(shared)?;
         let log = open_log(shared, &options.log, &recovered)?;
+
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
         let mut member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let mut replica = replica_options(config, false, now, seed, shared.cores.len());
-        let (mut epochs, mut peer_sockets) = (None, None);
+        let mut epochs = None;
+        let mut peer_sockets = None;
         if let Some(MemberStartup { mut members, epochs: own, newest, ports, handshake }) = membership {
-            newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
-            (member_epochs.accepted, member_epochs.current) = (own.accepted(), own.current());
+            for (zxid, record) in &newest {
+                newest_txns.push(*zxid, record);
+            }
+            member_epochs.accepted = own.accepted();
+            member_epochs.current = own.current();
             replica.peer.is_lost = own.is_lost();
             replica.peer.newcomer = bootstrap_policy(config, &history, &own);
+
             if config.reconfig.is_some() && !history.is_from_backup() {
                 replica.membership =
                     with_logged_change(replica.membership, &shared.exchange.tree.read(), own.current());
                 members = members.changed_to(&replica.membership);
                 config.hosts.replace(members.hosts());
             }
-            (epochs, peer_sockets) =
-                (Some(own), Some(PeerSockets::start(shared, registry, members, ports, handshake)?));
+
+            epochs = Some(own);
+            peer_sockets = Some(PeerSockets::start(shared, registry, members, ports, handshake)?);
         }
+
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
         let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
-        member.found_damage(damage);
+        member.found_damage(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
         member.identify(rand::rngs::SmallRng::from_os_rng().random());
         Ok((member, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
@@ -180,8 +189,11 @@ impl CoreZeroIo {
             );
             return;
         }
+
         self.jobs.interrupt();
-        member.persist_log_end().unwrap_or_else(|error| tracing::warn!("{error}"));
+        if let Err(error) = member.persist_log_end() {
+            tracing::warn!("{error}");
+        }
         if !has_failed {
             unclean_shutdowns::end(&member.history().layout().data_dir);
         }
@@ -198,8 +210,10 @@ impl CoreZeroIo {
 }
 
 fn member_options(config: &Config, store: &Store, activity: &Arc<BackgroundActivity>, seed: u64) -> MemberOptions {
-    let (layout, log) = (store.history.layout(), config.log);
+    let layout = store.history.layout();
+    let log = config.log;
     let snapshots = config.snapshots;
+
     MemberOptions {
         tick: Duration::from_millis(config.tick_ms.into()),
         log: LogOptions {
@@ -399,16 +413,18 @@ impl Jobs for ThreadEnvironment {
     }
 
     fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
-        let (waits, shared) = (std::thread::current(), &self.shared);
+        let core_thread = std::thread::current();
+        let shared = &self.shared;
         std::thread::scope(|scope| {
             let work = || {
                 work();
-                waits.unpark();
+                core_thread.unpark();
             };
             let start = || std::thread::Builder::new().name("history".to_owned()).spawn_scoped(scope, work);
             let worker = shared.pinning.starting_threads(start);
             let worker = worker
                 .map_err(|error| format!("cannot start the thread that rewrites the log and snapshots: {error}"))?;
+
             while !worker.is_finished() {
                 shared.repeat_report();
                 std::thread::park_timeout(REPORT_EVERY);
@@ -426,6 +442,7 @@ impl Jobs for ThreadEnvironment {
             "this server is blocked and takes no part in the ensemble: {error} (retrying in {} s, nothing is lost)",
             pause.as_secs()
         );
+
         let until = self.shared.uptime() + pause;
         while self.shared.uptime() < until && !self.shared.stopping() {
             self.shared.repeat_report();

@@ -67,8 +67,8 @@ pub(crate) struct Core {
 }
 
 fn register(poll: &Poll, listener: &mut Option<Listener>) -> Result<(), String> {
-    let registered =
-        listener.iter_mut().try_for_each(|listener| poll.registry().register(listener, LISTENER, Interest::READABLE));
+    let Some(listener) = listener else { return Ok(()) };
+    let registered = poll.registry().register(listener, LISTENER, Interest::READABLE);
     registered.map_err(|error| format!("cannot poll the client listener: {error}"))
 }
 
@@ -90,6 +90,7 @@ impl Core {
         seed: u64,
     ) -> Result<Core, String> {
         register(&poll, &mut listener)?;
+
         let config = &shared.config;
         let options = WorkerOptions {
             core: index as u16,
@@ -102,6 +103,7 @@ impl Core {
             access: config.access.clone(),
             login: shared.logins.options.clone(),
         };
+
         let registry =
             || poll.registry().try_clone().map_err(|error| format!("cannot duplicate the epoll descriptor: {error}"));
         let conns = Conns::new(index, shared.clone(), registry()?);
@@ -112,6 +114,7 @@ impl Core {
             }
             None => (None, None),
         };
+
         let tick = Duration::from_millis(config.tick_ms.into());
         Ok(Core {
             index,
@@ -139,83 +142,120 @@ impl Core {
     /// Returns a one-line message for a fatal error. Nothing is acknowledged after an error.
     pub(crate) fn run(&mut self) -> Result<(), String> {
         self.shared.pinning.enter_core(self.index);
-        let (mut events, mut ring_events) = (Events::with_capacity(1024), Vec::new());
+        let mut events = Events::with_capacity(1024);
+        let mut ring_events = Vec::new();
+
         loop {
             self.wait(&mut events)?;
             let now = self.shared.now();
             let is_stopping = self.shared.stopping();
-            while let Some(mut listener) = self.shared.cores[self.index].new_listener.pop() {
-                register(&self.poll, &mut listener)?;
-                // Clients that wait at the old port would be reset.
-                self.accept(now);
-                self.listener = listener;
-            }
+
+            self.replace_listener(now)?;
             if is_stopping {
                 self.listener = None;
                 self.machine.begin_shutdown(now);
             }
-            if let Some(ring) = ring_of(&mut self.machine) {
-                ring.take_events(&mut ring_events);
-            }
-            for event in ring_events.drain(..) {
-                self.environment.conns.event(&mut self.machine, event, now);
-            }
-            for event in &events {
-                match event.token() {
-                    WAKE_UP => {}
-                    LISTENER => self.accept(now),
-                    Token(LINKS) => self.machine.learner_waiting(),
-                    Token(token) if token > LINKS => {
-                        let closed = event.is_read_closed() || event.is_error();
-                        self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable(), closed);
-                    }
-                    Token(slot) => {
-                        let event = SocketEvent {
-                            number: slot as u32,
-                            is_readable: event.is_readable(),
-                            is_writable: event.is_writable(),
-                            is_closed: event.is_read_closed() || event.is_error(),
-                        };
-                        self.environment.conns.event(&mut self.machine, event, now);
-                    }
-                }
-            }
-            if self.environment.core_zero_io.as_ref().is_some_and(CoreZeroIo::has_pending_learners) {
-                self.machine.learner_waiting();
-            }
-            // Take over the newly accepted client connections (*arrivals*) that other threads have queued for this core.
-            while let Some(arrival) = self.shared.cores[self.index].handed_over.pop() {
-                self.environment.conns.adopt(&mut self.machine, arrival, now);
-            }
+
+            self.dispatch_events(&events, &mut ring_events, now);
+            self.adopt_connections(now);
             self.environment.conns.resume_reads(&mut self.machine, now);
             self.advance_logins(now);
+
             self.machine.run_turn(now, &mut self.environment).map_err(|error| error.to_string())?;
-            let reported = self.report();
-            self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
-            self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);
-            self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
-            if let Some((member, core_zero_io)) =
-                self.machine.member.as_mut().zip(self.environment.core_zero_io.as_mut())
-            {
-                // Handle the result of the background health check of the data directories, if one has finished.
-                core_zero_io.apply_directory_status(member, now).map_err(|error| error.to_string())?;
-            }
+
+            self.serve_admin_requests(now);
+            self.apply_directory_status(now)?;
             if now.uptime >= self.next_housekeeping {
                 self.housekeeping_step(now);
             }
+
             if is_stopping {
                 if let Some(failure) = self.shared.failure.lock().take() {
                     return Err(failure);
                 }
                 if self.stop_step(now) {
-                    if let Some((member, core_zero_io)) =
-                        self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut())
-                    {
-                        core_zero_io.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
-                    }
+                    self.persist_log_end();
                     return Ok(());
                 }
             }
+        }
+    }
+
+    /// Takes over the client listener that a reconfiguration has opened for this core, if there is one.
+    fn replace_listener(&mut self, now: Now) -> Result<(), String> {
+        while let Some(mut listener) = self.shared.cores[self.index].new_listener.pop() {
+            register(&self.poll, &mut listener)?;
+            // Clients that wait at the old port would be reset.
+            self.accept(now);
+            self.listener = listener;
+        }
+        Ok(())
+    }
+
+    /// Handles the socket events of the ring, and then those of epoll. `ring_events` is a reusable buffer.
+    fn dispatch_events(&mut self, events: &Events, ring_events: &mut Vec<SocketEvent>, now: Now) {
+        if let Some(ring) = ring_of(&mut self.machine) {
+            ring.take_events(ring_events);
+        }
+        for event in ring_events.drain(..) {
+            self.environment.conns.event(&mut self.machine, event, now);
+        }
+
+        for event in events {
+            match event.token() {
+                WAKE_UP => {}
+                LISTENER => self.accept(now),
+                Token(LINKS) => self.machine.learner_waiting(),
+                Token(token) if token > LINKS => {
+                    let closed = event.is_read_closed() || event.is_error();
+                    self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable(), closed);
+                }
+                Token(slot) => {
+                    let event = SocketEvent {
+                        number: slot as u32,
+                        is_readable: event.is_readable(),
+                        is_writable: event.is_writable(),
+                        is_closed: event.is_read_closed() || event.is_error(),
+                    };
+                    self.environment.conns.event(&mut self.machine, event, now);
+                }
+            }
+        }
+    }
+
+    /// Takes over the connections of learners and clients that other threads have queued for this core.
+    fn adopt_connections(&mut self, now: Now) {
+        if self.environment.core_zero_io.as_ref().is_some_and(CoreZeroIo::has_pending_learners) {
+            self.machine.learner_waiting();
+        }
+        while let Some(arrival) = self.shared.cores[self.index].handed_over.pop() {
+            self.environment.conns.adopt(&mut self.machine, arrival, now);
+        }
+    }
+
+    /// Advances the work that operators have requested: reports, listings, four-letter words and connection shedding.
+    fn serve_admin_requests(&mut self, now: Now) {
+        let reported = self.report();
+        self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
+        self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);
+        self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
+    }
+
+    /// Handles the result of the background health check of the data directories, if one has finished.
+    fn apply_directory_status(&mut self, now: Now) -> Result<(), String> {
+        if let Some(member) = &mut self.machine.member
+            && let Some(core_zero_io) = &mut self.environment.core_zero_io
+        {
+            core_zero_io.apply_directory_status(member, now).map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    fn persist_log_end(&mut self) {
+        if let Some(member) = &self.machine.member
+            && let Some(core_zero_io) = &mut self.environment.core_zero_io
+        {
+            core_zero_io.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
         }
     }
 
@@ -224,10 +264,12 @@ impl Core {
         if self.shared.config.host.busy_poll.is_zero() || !self.busy_poll.begin(self.shared.uptime(), deadline) {
             return;
         }
+
         let mut ring = ring_of(&mut self.machine);
         if let Some(ring) = &mut ring {
             ring.begin_polling(self.poll.as_raw_fd());
         }
+
         loop {
             let has_events = match &mut ring {
                 Some(ring) => ring.has_events(),
@@ -236,6 +278,7 @@ impl Core {
             if has_events {
                 return;
             }
+
             let yielded = self.shared.uptime();
             std::thread::yield_now();
             if !self.busy_poll.should_continue(yielded, self.shared.uptime()) {
@@ -253,6 +296,7 @@ impl Core {
             self.yielder.yield_if_due();
         }
         self.environment.conns.register_sockets(&mut self.machine);
+
         self.shared.cores[self.index].wake_up.about_to_sleep();
         let until = self.machine.deadline().min(self.next_housekeeping);
         let until = self.environment.conns.deadline().map_or(until, |at| at.min(until));
@@ -260,28 +304,36 @@ impl Core {
         if !has_work {
             self.poll_busily(until);
         }
+
         let mut timeout = until.saturating_sub(self.shared.uptime());
         if has_work {
             timeout = Duration::ZERO;
         } else if self.shared.stopping() {
             timeout = timeout.min(STOP_STEP);
         }
+
         let wake_up = &self.shared.cores[self.index].wake_up;
         let failed = |error: std::io::Error| format!("cannot poll for events: {error}");
         if let Some(ring) = ring_of(&mut self.machine) {
-            let readable = ring.wait(self.poll.as_raw_fd(), timeout);
-            if !readable.inspect_err(|_| wake_up.awake()).map_err(failed)? {
-                wake_up.awake();
-                events.clear();
-                return Ok(());
+            match ring.wait(self.poll.as_raw_fd(), timeout) {
+                Ok(true) => timeout = Duration::ZERO,
+                Ok(false) => {
+                    wake_up.awake();
+                    events.clear();
+                    return Ok(());
+                }
+                Err(error) => {
+                    wake_up.awake();
+                    return Err(failed(error));
+                }
             }
-            timeout = Duration::ZERO;
         } else if !timeout.is_zero() && timeout < POLL_STEP {
             // The deadline, for example that of a delayed group commit, is less than 1 ms away. epoll would round the timeout up to a
             // whole millisecond, so wait in poll(2) with a precise timeout instead.
             has_events(&self.poll, timeout);
             timeout = Duration::ZERO;
         }
+
         let polled = self.poll.poll(events, Some(timeout));
         // Only after the poll: a wake-up must reach this thread while it sleeps there.
         wake_up.awake();
@@ -294,7 +346,9 @@ impl Core {
     /// Offloads SASL steps that block on file I/O (Kerberos) to the login threads, and collects their results.
     fn advance_logins(&mut self, now: Now) {
         let worker = &mut self.machine.clients.worker;
-        worker.take_login_steps().into_iter().for_each(|step| self.shared.logins.begin(step));
+        for step in worker.take_login_steps() {
+            self.shared.logins.begin(step);
+        }
         while let Some(done) = self.shared.cores[self.index].logins.pop() {
             worker.login_step_done(now.uptime, done);
         }
@@ -302,17 +356,16 @@ impl Core {
 
     /// Returns true if there is work that no event announces.
     fn has_work(&self) -> bool {
+        let queues = &self.shared.cores[self.index];
+        let core_zero_io = self.environment.core_zero_io.as_ref();
+
         self.machine.has_work(&self.environment)
             || self.environment.conns.has_work()
-            || self
-                .environment
-                .core_zero_io
-                .as_ref()
-                .is_some_and(|core_zero_io| core_zero_io.has_directory_status() || core_zero_io.has_pending_learners())
-            || !self.shared.cores[self.index].handed_over.is_empty()
+            || core_zero_io.is_some_and(|io| io.has_directory_status() || io.has_pending_learners())
+            || !queues.handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
-            || !self.shared.cores[self.index].logins.is_empty()
-            || !self.shared.cores[self.index].new_listener.is_empty()
+            || !queues.logins.is_empty()
+            || !queues.new_listener.is_empty()
             || self.reported.is_none_or(|last| last != self.shared.reports.wanted() || self.lists.has_work(last))
     }
 
@@ -321,17 +374,7 @@ impl Core {
             let Some(listener) = &self.listener else { return };
             match listener.accept() {
                 Ok((_, remote)) if self.shared.is_full(remote) => self.refused += 1,
-                Ok((stream, remote)) => {
-                    let (arrival, target_core) = (Arrival::plain(stream, remote), self.shared.choose_core());
-                    let passed_on = match target_core == self.index {
-                        true => Err(arrival),
-                        false => self.shared.cores[target_core].handed_over.push(arrival),
-                    };
-                    match passed_on {
-                        Ok(()) => self.shared.cores[target_core].wake_up.wake(),
-                        Err(arrival) => self.environment.conns.adopt(&mut self.machine, arrival, now),
-                    }
-                }
+                Ok((stream, remote)) => self.assign(Arrival::plain(stream, remote), now),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
@@ -345,6 +388,21 @@ impl Core {
         }
     }
 
+    /// Gives a new connection to the core that is chosen for it. This core keeps it if that core's queue is full.
+    fn assign(&mut self, arrival: Arrival, now: Now) {
+        let target_core = self.shared.choose_core();
+        if target_core == self.index {
+            self.environment.conns.adopt(&mut self.machine, arrival, now);
+            return;
+        }
+
+        let target = &self.shared.cores[target_core];
+        match target.handed_over.push(arrival) {
+            Ok(()) => target.wake_up.wake(),
+            Err(arrival) => self.environment.conns.adopt(&mut self.machine, arrival, now),
+        }
+    }
+
     /// Publishes this core's statistics if a new report was requested, and first runs the commands attached to the request
     /// ([`Extra`]). Returns the sequence number of the last request that has been answered.
     fn report(&mut self) -> u64 {
@@ -352,7 +410,16 @@ impl Core {
         if Some(wanted) == self.reported {
             return wanted;
         }
+
         let before = self.reported.replace(wanted).unwrap_or_default();
+        self.run_report_commands(before);
+        let report = self.collect_report();
+        self.shared.publish_report(self.index, wanted, report);
+        wanted
+    }
+
+    /// Runs the commands that are attached to the requests after number `before`.
+    fn run_report_commands(&mut self, before: u64) {
         let worker = &mut self.machine.clients.worker;
         // `crst` resets the statistics of the connections, and does not close them.
         if self.shared.reports.is_wanted(Extra::ResetConnections, before) {
@@ -360,18 +427,30 @@ impl Core {
         }
         if self.shared.reports.is_wanted(Extra::ResetCounters, before) {
             worker.reset_counters();
-            self.machine.member.iter_mut().for_each(Member::reset_counters);
+            if let Some(member) = &mut self.machine.member {
+                member.reset_counters();
+            }
         }
-        if self.shared.reports.is_wanted(Extra::Snapshot, before) {
-            self.machine.member.iter_mut().for_each(Member::want_snapshot);
+        if self.shared.reports.is_wanted(Extra::Snapshot, before)
+            && let Some(member) = &mut self.machine.member
+        {
+            member.want_snapshot();
         }
+    }
+
+    fn collect_report(&mut self) -> CoreReport {
         let slowest_writes = self.environment.conns.slowest_writes();
-        let (clients, member) = (&self.machine.clients, self.machine.member.as_ref());
+        let clients = &self.machine.clients;
+        let member = self.machine.member.as_ref();
+
         let (conn_count, mut stages) = self.environment.conns.report();
         stages.add(&clients.stages);
         // The timeline records how long writes spend in each stage from the log to the tree.
-        member.into_iter().for_each(|member| stages.add(member.timeline().stages()));
-        let report = CoreReport {
+        if let Some(member) = member {
+            stages.add(member.timeline().stages());
+        }
+
+        CoreReport {
             stages,
             slowest_writes,
             workers: clients.worker.counters(),
@@ -388,9 +467,7 @@ impl Core {
             shed: self.environment.conns.shed(),
             sent_bytes: self.environment.conns.sent_bytes(),
             replica: member.map(Member::report),
-        };
-        self.shared.publish_report(self.index, wanted, report);
-        wanted
+        }
     }
 
     /// Runs the periodic work: samples the CPU utilization, starts a background health check of the data directories, closes
@@ -398,14 +475,19 @@ impl Core {
     /// no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
+
         let cpu_time = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
         let utilization = self.utilization.sample(now.uptime, cpu_time);
         self.shared.cores[self.index].utilization.store(utilization, Ordering::Relaxed);
-        if let Some((member, core_zero_io)) = self.machine.member.as_ref().zip(self.environment.core_zero_io.as_mut()) {
+
+        if let Some(member) = &self.machine.member
+            && let Some(core_zero_io) = &mut self.environment.core_zero_io
+        {
             core_zero_io.start_housekeeping(member, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
         self.machine.clients.worker.free_spare_buffers();
+
         self.machine.learner_waiting();
         if self.listener.is_some() {
             self.accept(now);
@@ -417,11 +499,14 @@ impl Core {
         // The other cores count as finished when they are drained, and `core-0` when it exits.
         let others_finished = self.shared.finished.load(Ordering::SeqCst) - usize::from(self.is_finished);
         let may_exit = self.machine.may_exit(now, others_finished >= self.shared.cores.len() - 1);
-        let is_finished = may_exit || self.machine.member.is_none() && self.machine.is_drained();
-        if is_finished && !std::mem::replace(&mut self.is_finished, true) {
+
+        let is_finished = may_exit || (self.machine.member.is_none() && self.machine.is_drained());
+        if is_finished && !self.is_finished {
+            self.is_finished = true;
             self.shared.finished.fetch_add(1, Ordering::SeqCst);
             self.shared.wake_all();
         }
+
         if may_exit {
             self.environment.conns.close_all(&mut self.machine.clients.worker);
         }

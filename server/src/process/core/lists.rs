@@ -35,8 +35,10 @@ enum Part {
 /// The lists of one core.
 #[derive(Default)]
 pub(crate) struct ListingBuilder {
-    /// The lists are for the requests after the first number, up to the second.
-    requests: (u64, u64),
+    /// The lists are for the requests after this number.
+    requests_after: u64,
+    /// The last request that they are for.
+    requests_upto: u64,
     parts: Vec<Part>,
     lists: CoreLists,
 }
@@ -44,7 +46,7 @@ pub(crate) struct ListingBuilder {
 impl ListingBuilder {
     /// Returns true if [`ListingBuilder::advance`] has work. `reported` is the number of the last request that has a report.
     pub(crate) fn has_work(&self, reported: u64) -> bool {
-        self.is_begun() || reported > self.requests.1
+        self.is_begun() || reported > self.requests_upto
     }
 
     /// Returns true between the first step and the last.
@@ -61,23 +63,32 @@ impl ListingBuilder {
         machine: &CoreMachine,
         conns: &Conns,
     ) {
-        if !self.is_begun() && reported > self.requests.1 {
-            self.requests = (self.requests.1, reported);
+        if !self.is_begun() && reported > self.requests_upto {
+            self.requests_after = self.requests_upto;
+            self.requests_upto = reported;
             let parts = [
                 (Extra::Sessions, Part::Sessions),
                 (Extra::Connections, Part::Connections { from: 0 }),
                 (Extra::Watches, Part::Watches { from: 0 }),
                 (Extra::WatchSummary, Part::WatchSummary { from: 0, slots: BTreeSet::new() }),
             ];
-            let wanted = parts.into_iter().filter(|(extra, _)| shared.reports.is_wanted(*extra, self.requests.0));
-            self.parts.extend(wanted.map(|(_, part)| part));
+            for (extra, part) in parts {
+                if shared.reports.is_wanted(extra, self.requests_after) {
+                    self.parts.push(part);
+                }
+            }
         }
+
         let Some(part) = self.parts.pop() else { return };
         let rest =
             shared.background_activity.track(BackgroundWork::LongReply, || self.step(part, shared, machine, conns));
-        self.parts.extend(rest);
+        if let Some(rest) = rest {
+            self.parts.push(rest);
+        }
+
         if !self.is_begun() {
-            shared.publish_lists(core, self.requests, &std::mem::take(&mut self.lists));
+            let lists = std::mem::take(&mut self.lists);
+            shared.publish_lists(core, self.requests_after, self.requests_upto, &lists);
         }
     }
 
@@ -86,19 +97,20 @@ impl ListingBuilder {
         let worker = &machine.clients.worker;
         let watches = worker.watches();
         let next = |from: usize, end: usize| Some(from + STEP).filter(|next| *next < end);
+
         match part {
             Part::Sessions => {
                 self.lists.sessions = Arc::new(machine.member.as_ref()?.sessions());
                 Some(Part::Ephemerals { after: None })
             }
             Part::Ephemerals { after } => {
-                let (tree, all) =
-                    (shared.exchange.tree.read(), &mut Arc::make_mut(&mut self.lists.sessions).ephemerals);
+                let tree = shared.exchange.tree.read();
+                let ephemerals = &mut Arc::make_mut(&mut self.lists.sessions).ephemerals;
                 let mut last = None;
                 for (session, id) in tree.ephemerals_after(after).take(STEP) {
-                    match all.last_mut().filter(|(owner, _)| *owner == session) {
-                        Some((_, paths)) => paths.push(tree.path(id)),
-                        None => all.push((session, vec![tree.path(id)])),
+                    match ephemerals.last_mut() {
+                        Some((owner, paths)) if *owner == session => paths.push(tree.path(id)),
+                        _ => ephemerals.push((session, vec![tree.path(id)])),
                     }
                     last = Some((session, id));
                 }
@@ -109,19 +121,27 @@ impl ListingBuilder {
                 next(from, conns.slots()).map(|from| Part::Connections { from })
             }
             Part::Watches { from } => {
-                let some = watches.of_data(from..from + STEP);
-                let some = some.filter_map(|watch| Some((worker.describe(watch.slot).0?.0, watch.path.into())));
                 let watched = Arc::make_mut(&mut self.lists.watched);
                 // Doubling a long list would stall the core.
-                watched.reserve(if from == 0 { watches.len() } else { 0 });
-                watched.extend(some);
+                if from == 0 {
+                    watched.reserve(watches.len());
+                }
+                for watch in watches.of_data(from..from + STEP) {
+                    if let (Some((session, _)), ..) = worker.describe(watch.slot) {
+                        watched.push((session, watch.path.into()));
+                    }
+                }
                 next(from, watches.slots()).map(|from| Part::Watches { from })
             }
             Part::WatchSummary { from, mut slots } => {
                 let summary = Arc::make_mut(&mut self.lists.watch_summary);
-                summary.paths.reserve(if from == 0 { watches.len() } else { 0 });
+                if from == 0 {
+                    summary.paths.reserve(watches.len());
+                }
                 for watch in watches.of_data(from..from + STEP) {
-                    summary.conns += usize::from(slots.insert(watch.slot));
+                    if slots.insert(watch.slot) {
+                        summary.conns += 1;
+                    }
                     summary.paths.push(FixedState::with_seed(0).hash_one(watch.path));
                 }
                 next(from, watches.slots()).map(|from| Part::WatchSummary { from, slots })

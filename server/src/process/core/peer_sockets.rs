@@ -56,8 +56,10 @@ impl PeerSockets {
         if shared.config.reconfig.is_some() {
             files.resume(&members).map_err(|error| error.to_string())?;
         }
+
         let configured = configured_members(&shared.config.settings);
         shared.update_info(|info| info.is_member_list_stale = differs(configured.as_ref(), &members));
+
         Ok(PeerSockets {
             configured,
             shared: shared.clone(),
@@ -84,17 +86,20 @@ impl PeerSockets {
         if self.members.is_replaced_in(membership, is_local, on_all, self.is_displaced) {
             return Err(self.files.store_as_replaced(&self.members.changed_to(membership)));
         }
+
         let members = self.members.changed_on_host(membership, is_local);
         let before = self.files.configured_version();
         self.files.store(&members)?;
         if self.files.configured_version() > before {
             self.configured = Some(Configuration::clone(members.membership.committed()));
         }
+
         self.shared.config.hosts.replace(members.hosts());
         self.shared.update_info(|info| {
             info.set_members(&members);
             info.is_member_list_stale = differs(self.configured.as_ref(), &members);
         });
+
         if members.own.quorum_endpoints() != self.members.own.quorum_endpoints() {
             self.quorum = None;
         }
@@ -110,22 +115,8 @@ impl PeerSockets {
     pub(super) fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
         self.listener = None;
         let Some(port) = port else { return Ok(()) };
-        let config = &self.shared.config;
-        let addresses = self
-            .quorum
-            .clone()
-            .map_or_else(|| ports::resolve(&self.members.own.quorum_endpoints(), config.quorum_listen_on_all), Ok);
-        let listening = addresses.and_then(|mut addresses| {
-            if let (PeerPort::Observer, Some(number)) = (port, config.observer_master_port) {
-                addresses.iter_mut().for_each(|address| address.set_port(number));
-                addresses.dedup();
-            }
-            let listening = Listener::new(&addresses, false, -1).and_then(|mut listener| {
-                self.registry.register(&mut listener, Token(LINKS), Interest::READABLE).map(|()| listener)
-            });
-            listening.map_err(|error| format!("{}: cannot listen for learners: {error}", addresses[0]))
-        });
-        match listening {
+
+        match self.open_listener(port) {
             Ok(listener) => self.listener = Some(listener),
             // A member that cannot lead must not win the next election, too.
             Err(error) if port == PeerPort::Quorum => return Err(error),
@@ -136,6 +127,27 @@ impl PeerSockets {
         Ok(())
     }
 
+    fn open_listener(&self, port: PeerPort) -> Result<Listener, String> {
+        let config = &self.shared.config;
+        let mut addresses = match &self.quorum {
+            Some(addresses) => addresses.clone(),
+            None => ports::resolve(&self.members.own.quorum_endpoints(), config.quorum_listen_on_all)?,
+        };
+        if port == PeerPort::Observer
+            && let Some(number) = config.observer_master_port
+        {
+            for address in &mut addresses {
+                address.set_port(number);
+            }
+            addresses.dedup();
+        }
+
+        let failed = |error| format!("{}: cannot listen for learners: {error}", addresses[0]);
+        let mut listener = Listener::new(&addresses, false, -1).map_err(failed)?;
+        self.registry.register(&mut listener, Token(LINKS), Interest::READABLE).map_err(failed)?;
+        Ok(listener)
+    }
+
     /// The next learner that has connected.
     pub(super) fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
         let PeerSockets { election, listener, .. } = self;
@@ -144,6 +156,7 @@ impl PeerSockets {
             while election.next_learner().is_some() {}
             return None;
         };
+
         loop {
             if let Some(learner) = election.next_learner() {
                 return Some(learner);

@@ -16,7 +16,8 @@ use std::time::Duration;
 pub(super) const RETRY: Duration = Duration::from_millis(500);
 
 /// The first and the longest pause before an address that has refused is dialled again, while another one has yet to answer.
-const REDIAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+const REDIAL_MIN: Duration = Duration::from_millis(2);
+const REDIAL_MAX: Duration = Duration::from_millis(100);
 
 /// The way to a member.
 pub(super) enum Route {
@@ -24,6 +25,17 @@ pub(super) enum Route {
     /// The connection is open, and can be used.
     Open(PeerSocket, SocketAddr),
     Closed(io::Error),
+}
+
+/// The result of dialling one endpoint.
+enum DialOutcome {
+    /// The name has a single address, to which the caller connects without blocking.
+    Resolved(SocketAddr),
+    Connected(TcpStream, SocketAddr),
+    /// No address accepts a connection. This is the error of the last one.
+    ConnectFailed(io::Error),
+    LookupFailed(io::Error),
+    NoAddress,
 }
 
 /// Dials all `endpoints` at once, and uses the first connection. A name may have several addresses itself. Those are tried one after
@@ -43,31 +55,30 @@ pub(super) fn reach_any(
     let (sender, results) = bounded(endpoints.len());
     let (_until_return, returned) = bounded::<()>(0);
     let mut unanswered: BTreeSet<usize> = (0..endpoints.len()).collect();
-    for (index, Endpoint { host, port }) in endpoints.into_iter().enumerate() {
-        let (sender, returned, mut pause) = (sender.clone(), returned.clone(), REDIAL.0);
+
+    for (index, endpoint) in endpoints.into_iter().enumerate() {
+        let sender = sender.clone();
+        let returned = returned.clone();
+        let mut pause = REDIAL_MIN;
         let dial = move || loop {
-            let all = (&*host, port).to_socket_addrs().map(Vec::from_iter);
-            let opened = all.map(|all| match all[..] {
-                [address] if is_only_way => Some(Ok((None, address))),
-                _ => first_ok(
-                    all.into_iter().map(|address| open(&address, timeout).map(|socket| (Some(socket), address))),
-                ),
-            });
-            let is_refused = matches!(&opened, Ok(Some(Err(error))) if error.kind() == ErrorKind::ConnectionRefused);
-            let _ = sender.send((index, host.clone(), opened));
+            let outcome = dial_endpoint(&endpoint, timeout, is_only_way);
+            let is_refused =
+                matches!(&outcome, DialOutcome::ConnectFailed(error) if error.kind() == ErrorKind::ConnectionRefused);
+            let _ = sender.send((index, endpoint.host.clone(), outcome));
             if !is_refused || returned.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
-            pause = REDIAL.1.min(2 * pause);
+            pause = REDIAL_MAX.min(2 * pause);
         };
         spawn("dial", dial).map_err(io::Error::other)?;
     }
     drop(sender);
+
     let mut failed = Ok(None);
-    for (index, host, opened) in results {
-        match opened {
-            Ok(Some(Ok((None, address)))) => return Ok(Some(Route::Address(address))),
-            Ok(Some(Ok((Some(socket), address)))) => {
+    for (index, host, outcome) in results {
+        match outcome {
+            DialOutcome::Resolved(address) => return Ok(Some(Route::Address(address))),
+            DialOutcome::Connected(socket, address) => {
                 let stream = match &run_handshake {
                     Some(run_handshake) => run_handshake(socket, address, &host),
                     None => Ok(PeerSocket::plain(socket)),
@@ -77,10 +88,11 @@ pub(super) fn reach_any(
                     Err(error) => failed = Ok(Some(Route::Closed(error))),
                 }
             }
-            Ok(Some(Err(error))) => failed = Ok(Some(Route::Closed(error))),
-            Err(error) if matches!(failed, Ok(None)) => failed = Err(error),
-            Ok(None) | Err(_) => {}
+            DialOutcome::ConnectFailed(error) => failed = Ok(Some(Route::Closed(error))),
+            DialOutcome::LookupFailed(error) if matches!(failed, Ok(None)) => failed = Err(error),
+            DialOutcome::LookupFailed(_) | DialOutcome::NoAddress => {}
         }
+
         unanswered.remove(&index);
         if unanswered.is_empty() {
             break;
@@ -89,24 +101,35 @@ pub(super) fn reach_any(
     failed
 }
 
-/// The first success, or else the last error.
-fn first_ok<T>(attempts: impl Iterator<Item = io::Result<T>>) -> Option<io::Result<T>> {
-    let mut last = None;
-    for attempt in attempts {
-        if last.insert(attempt).is_ok() {
-            break;
+/// Looks up an endpoint, and tries its addresses in order. With `is_only_way`, a single address is left to the caller.
+fn dial_endpoint(endpoint: &Endpoint, timeout: Duration, is_only_way: bool) -> DialOutcome {
+    let addresses: Vec<SocketAddr> = match (&*endpoint.host, endpoint.port).to_socket_addrs() {
+        Ok(addresses) => addresses.collect(),
+        Err(error) => return DialOutcome::LookupFailed(error),
+    };
+    if is_only_way && let [address] = addresses[..] {
+        return DialOutcome::Resolved(address);
+    }
+
+    let mut outcome = DialOutcome::NoAddress;
+    for address in addresses {
+        match open(&address, timeout) {
+            Ok(socket) => return DialOutcome::Connected(socket, address),
+            Err(error) => outcome = DialOutcome::ConnectFailed(error),
         }
     }
-    last
+    outcome
 }
 
 /// Opens a connection. TCP itself tries less and less often, so that a network which is back would be noticed late.
 fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream> {
-    let (mut left, mut pause) = (connect_timeout, RETRY);
+    let mut left = connect_timeout;
+    let mut pause = RETRY;
     loop {
         match std::net::TcpStream::connect_timeout(address, pause.min(left)) {
             Err(error) if error.kind() == ErrorKind::TimedOut && pause < left => {
-                (left, pause) = (left - pause, pause * 2)
+                left -= pause;
+                pause *= 2;
             }
             opened => {
                 let socket = opened?;

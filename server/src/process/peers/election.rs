@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -82,27 +83,30 @@ impl ElectionHandle {
         let failed = |error: std::io::Error| format!("cannot start the election thread: {error}");
         let poll = Poll::new().map_err(failed)?;
         let wake_up = Arc::new(WakeUp::new(poll.registry(), WAKE_UP).map_err(failed)?);
+
         let (commands, inbox) = bounded(QUEUE);
         let (outbox, events) = bounded(QUEUE);
         let (learner_sender, learners) = bounded(QUEUE);
         let (called, callers) = bounded(QUEUE);
-        let waker = wake_up.clone();
-        let connect_timeout = shared.config.peer_connect_timeout;
+
         let handshake = Arc::new(handshake);
         let needs_inbound_handshake = handshake.is_required_inbound();
         let pending_handshakes = needs_inbound_handshake.then(|| PendingHandshakes::new(handshake.clone(), members));
+
+        let waker = wake_up.clone();
         let resolver = Resolver::new(Arc::new(move || waker.wake()));
+        let registry = poll.registry().try_clone().map_err(failed)?;
+        let sockets = Sockets { shared: shared.clone(), registry, resolver, handshake, unresolved: BTreeSet::new() };
+
         let changes = Arc::<Mutex<Changes>>::default();
         let options = VoteOptions {
             me: members.me,
             is_reconfigurable: shared.config.reconfig.is_some(),
             observer_master_port: shared.config.observer_master_port,
             retry: RETRY,
-            connect_timeout,
+            connect_timeout: shared.config.peer_connect_timeout,
         };
-        let registry = poll.registry().try_clone().map_err(failed)?;
-        let sockets = Sockets { shared: shared.clone(), registry, resolver, handshake, unresolved: BTreeSet::new() };
-        let desk = ElectionThread {
+        let election = ElectionThread {
             shared: shared.clone(),
             poll,
             wake_up: wake_up.clone(),
@@ -117,7 +121,8 @@ impl ElectionHandle {
             conns: VoteConns::new(options, &members.membership, &members.own),
             sockets,
         };
-        let thread = spawn("election", move || desk.run())?;
+        let thread = spawn("election", move || election.run())?;
+
         Ok(ElectionHandle {
             commands: Some(commands),
             wake_up,
@@ -135,11 +140,18 @@ impl ElectionHandle {
     pub(crate) fn set_members(&mut self, members: &Members) {
         self.changes.lock().members = Some(members.clone());
         self.wake_up.wake();
-        let (changes, wake_up, me, on_all) =
-            (self.changes.clone(), self.wake_up.clone(), members.me, self.listens_on_all);
+
+        let changes = self.changes.clone();
+        let wake_up = self.wake_up.clone();
+        let me = members.me;
+        let on_all = self.listens_on_all;
         self.port.move_to(members.own.election_endpoints(), move |wanted| {
-            let open = || ports::listen(&ports::resolve(wanted, on_all)?, me, "election");
-            let listener = (!wanted.is_empty()).then(open).transpose()?;
+            let listener = if wanted.is_empty() {
+                None
+            } else {
+                let addresses = ports::resolve(wanted, on_all)?;
+                Some(ports::listen(&addresses, me, "election")?)
+            };
             changes.lock().listener = Some(listener);
             wake_up.wake();
             Ok(())
@@ -248,11 +260,7 @@ impl ElectionThread {
         loop {
             self.wake_up.about_to_sleep();
             let due = self.conns.deadline().saturating_sub(self.shared.now().uptime);
-            let has_changes =
-                !matches!(*self.changes.lock(), Changes { members: None, credentials: None, listener: None });
-            let has_work =
-                has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found();
-            let timeout = if has_work { Duration::ZERO } else { due };
+            let timeout = if self.has_work() { Duration::ZERO } else { due };
             let polled = self.poll.poll(&mut events, Some(timeout));
             self.wake_up.awake();
             if let Err(error) = polled
@@ -260,6 +268,7 @@ impl ElectionThread {
             {
                 return self.shared.fail(format!("cannot poll the election connections: {error}"));
             }
+
             let now = self.shared.now().uptime;
             for event in &events {
                 match event.token() {
@@ -268,22 +277,10 @@ impl ElectionThread {
                     Token(conn) => self.conns.event(now, conn, &mut self.sockets),
                 }
             }
-            loop {
-                let command = self.inbox.try_recv();
-                // A vote must carry the configuration that was stored before it.
-                self.take_changes();
-                match command {
-                    Ok(ElectionCommand::Notify(to, notification)) => {
-                        self.conns.send(now, to, &notification, &mut self.sockets)
-                    }
-                    Ok(ElectionCommand::Dial(to, port)) => self.conns.dial(now, to, port, &mut self.sockets),
-                    Ok(ElectionCommand::Handshake(socket, remote)) => {
-                        self.start_handshake(now, socket, remote, PeerPort::Quorum)
-                    }
-                    Err(TryRecvError::Empty) => break,
-                    Err(TryRecvError::Disconnected) => return,
-                }
+            if self.run_commands(now).is_break() {
+                return;
             }
+
             while let Ok((stream, remote)) = self.callers.try_recv() {
                 self.conns.accepted(now, stream, remote, &mut self.sockets);
             }
@@ -293,7 +290,37 @@ impl ElectionThread {
             if self.conns.tick(now, &mut self.sockets) {
                 self.accept(now);
             }
-            self.conns.take_events().into_iter().for_each(|event| self.send_event(event));
+
+            for event in self.conns.take_events() {
+                self.send_event(event);
+            }
+        }
+    }
+
+    /// Returns true if another thread has queued work for this one.
+    fn has_work(&self) -> bool {
+        let has_changes = !matches!(*self.changes.lock(), Changes { members: None, credentials: None, listener: None });
+        has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found()
+    }
+
+    /// Runs the queued commands of `core-0`. Breaks if its handle has been dropped.
+    fn run_commands(&mut self, now: Duration) -> ControlFlow<()> {
+        loop {
+            let command = self.inbox.try_recv();
+            // A vote must carry the configuration that was stored before it.
+            self.take_changes();
+
+            match command {
+                Ok(ElectionCommand::Notify(to, notification)) => {
+                    self.conns.send(now, to, &notification, &mut self.sockets)
+                }
+                Ok(ElectionCommand::Dial(to, port)) => self.conns.dial(now, to, port, &mut self.sockets),
+                Ok(ElectionCommand::Handshake(socket, remote)) => {
+                    self.start_handshake(now, socket, remote, PeerPort::Quorum)
+                }
+                Err(TryRecvError::Empty) => return ControlFlow::Continue(()),
+                Err(TryRecvError::Disconnected) => return ControlFlow::Break(()),
+            }
         }
     }
 
@@ -307,11 +334,15 @@ impl ElectionThread {
 
     fn take_changes(&mut self) {
         let Changes { members, credentials, listener } = std::mem::take(&mut *self.changes.lock());
-        credentials.into_iter().for_each(|credentials| self.conns.set_credentials(credentials));
+        if let Some(credentials) = credentials {
+            self.conns.set_credentials(credentials);
+        }
         if let Some(members) = members {
             self.conns.set_membership(&members.membership, &members.own);
             self.sockets.handshake.set_members(&members);
-            self.pending_handshakes.iter_mut().for_each(|pending| pending.set_members(&members));
+            if let Some(pending_handshakes) = &mut self.pending_handshakes {
+                pending_handshakes.set_members(&members);
+            }
         }
         if let Some(listener) = listener {
             self.listener = listener;
@@ -321,15 +352,15 @@ impl ElectionThread {
 
     fn send_event(&self, event: PeerEvent<PeerSocket>) {
         // A vote may be lost, because it is sent again. The result of dialling must not be lost.
-        let _ = match event {
+        match event {
             PeerEvent::Vote(..) | PeerEvent::Gone(_) | PeerEvent::Duplicate(..) => {
-                self.outbox.try_send(event).map_err(drop)
+                let _ = self.outbox.try_send(event);
             }
             PeerEvent::Dialed(leader, link) => {
                 let link = link.map(|(stream, remote)| (hand_over(self.poll.registry(), stream), remote));
-                self.outbox.send(PeerEvent::Dialed(leader, link)).map_err(drop)
+                let _ = self.outbox.send(PeerEvent::Dialed(leader, link));
             }
-        };
+        }
         self.shared.cores[0].wake_up.wake();
     }
 
@@ -346,7 +377,8 @@ impl ElectionThread {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 Err(error) => {
                     // Usually there are no free descriptors. There is no new event, and the next interval tries again.
-                    return tracing::warn!("cannot accept another member on the election port: {error}");
+                    tracing::warn!("cannot accept another member on the election port: {error}");
+                    return;
                 }
             }
         }
@@ -361,6 +393,7 @@ impl ElectionThread {
                 (self.learner_sender.clone(), self.shared.cores[0].wake_up.clone())
             }
         };
+
         pending_handshakes.start(now, socket, remote, port, move |member| {
             // If nobody takes it for so long, it has to connect again.
             let _ = waiting.try_send((member, remote));
@@ -394,8 +427,10 @@ impl Sockets {
 }
 
 fn connect(address: SocketAddr) -> Attempt<PeerSocket> {
-    let opening = TcpStream::connect(address);
-    opening.map_or_else(Attempt::Failed, |socket| Attempt::Opening(PeerSocket::plain(socket), address))
+    match TcpStream::connect(address) {
+        Ok(socket) => Attempt::Opening(PeerSocket::plain(socket), address),
+        Err(error) => Attempt::Failed(error),
+    }
 }
 
 /// Begins to watch a connection to or from another member.
@@ -423,16 +458,19 @@ fn hand_over(registry: &Registry, mut stream: PeerSocket) -> PeerSocket {
 impl VoteEnvironment<PeerSocket> for Sockets {
     fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<PeerSocket> {
         let handshake = self.handshake.is_required_outbound().then(|| self.handshake.clone());
-        if let ([Endpoint { host, port }], None) = (&addresses[..], &handshake)
+        if handshake.is_none()
+            && let [Endpoint { host, port }] = &addresses[..]
             && let Ok(ip) = host.parse::<IpAddr>()
         {
             return connect(SocketAddr::new(ip, *port));
         }
+
         // Look up the name each time, because the address may have changed.
-        let (name, timeout) = (addresses[0].host.clone(), self.shared.config.peer_connect_timeout);
-        self.resolver.ask((to, port), &name, move || {
-            let run_handshake =
-                handshake.map(|it| move |socket, address, host: &str| it.dialed(socket, address, host, port));
+        let name = addresses[0].host.clone();
+        let timeout = self.shared.config.peer_connect_timeout;
+        self.resolver.resolve((to, port), &name, move || {
+            let run_handshake = handshake
+                .map(|handshake| move |socket, address, host: &str| handshake.dialed(socket, address, host, port));
             reach_any(addresses, timeout, run_handshake)
         });
         Attempt::LookingUp

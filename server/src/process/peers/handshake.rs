@@ -41,6 +41,14 @@ pub(crate) struct PeerHandshake {
     warnings: Arc<PeerWarnings>,
 }
 
+/// What a completed handshake passes on to the protocol layer.
+struct Completed {
+    /// The bytes that were already read, and that the protocol layer must still see.
+    unread: Vec<u8>,
+    /// This member's [`Hello`] has been sent.
+    is_hello_sent: bool,
+}
+
 impl PeerHandshake {
     /// Loads the settings. `certificates` are those for the quorum and election ports, or `None` without TLS.
     ///
@@ -54,7 +62,8 @@ impl PeerHandshake {
             config.members.as_ref().map_or_else(Vec::new, |members| machine::hello(members.me, &members.own)),
         );
         let tls = config.peer_tls.as_ref().and_then(|tls| tls.members).zip(certificates);
-        let (sasl, timeout) = (PeerSasl::load(config)?, config.peer_connect_timeout);
+        let sasl = PeerSasl::load(config)?;
+        let timeout = config.peer_connect_timeout;
         Ok(PeerHandshake { tls, sasl, hello, timeout, warnings: Arc::default() })
     }
 
@@ -92,18 +101,21 @@ impl PeerHandshake {
         let _ = socket.set_nodelay(true);
         let mut stream = HandshakeStream::new(socket, self.timeout, &|| true);
         let result = self.initiate(&mut stream, host, port);
-        self.finish(stream, remote, result.map(|is_hello_sent| (Vec::new(), is_hello_sent)))
+        self.finish(stream, remote, result.map(|is_hello_sent| Completed { unread: Vec::new(), is_hello_sent }))
     }
 
     /// Runs the client side of TLS and SASL, each only if it is enabled for outbound connections, which `mode.dials` and
     /// `sasl.dials()` report. Returns true if this member's [`Hello`] has been sent.
     fn initiate(&self, stream: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
-        if let Some((_, certificates)) = self.tls.as_ref().filter(|(mode, _)| mode.dials) {
+        if let Some((mode, certificates)) = &self.tls
+            && mode.dials
+        {
             let name = ServerName::try_from(host.to_owned());
             let name = name.map_err(|_| invalid(format!("{host:?} is not a valid TLS server name")))?;
             // This `dials` is not a flag, but the rustls `ClientConfig` for outbound connections.
             stream.upgrade_to_tls(|socket| Stream::client(socket, certificates.config().dials, name, false))?;
         }
+
         let Some(sasl) = self.sasl.as_ref().filter(|sasl| sasl.dials()) else { return Ok(false) };
         stream.reset_deadline(self.timeout);
         let is_hello_sent = port == PeerPort::Election;
@@ -129,7 +141,7 @@ impl PeerHandshake {
         let _ = socket.set_nodelay(true);
         let mut stream = HandshakeStream::new(socket, self.timeout, is_wanted);
         let result = self.answer(&mut stream, port);
-        self.finish(stream, remote, result.map(|hello| (hello, false)))
+        self.finish(stream, remote, result.map(|hello| Completed { unread: hello, is_hello_sent: false }))
     }
 
     /// Runs the server side of TLS and SASL. The `accepts` field of the TLS configuration is its server half. Returns the
@@ -147,25 +159,25 @@ impl PeerHandshake {
                 return Err(invalid(format!("it does not use TLS; {advice}")));
             }
         }
+
         let Some(sasl) = &self.sasl else { return Ok(Vec::new()) };
         let hello = if port == PeerPort::Election { hello(stream)? } else { Vec::new() };
         sasl.authenticate_as_server(stream)?;
         Ok(hello)
     }
 
-    /// Converts the stream into a peer socket, or closes it if the handshake failed. `result` holds the bytes that were already
-    /// read and that the protocol layer must still see, and whether this member's [`Hello`] has been sent.
+    /// Converts the stream into a peer socket, or closes it if the handshake failed.
     fn finish(
         &self,
         stream: HandshakeStream<'_>,
         remote: SocketAddr,
-        result: io::Result<(Vec<u8>, bool)>,
+        result: io::Result<Completed>,
     ) -> io::Result<PeerSocket> {
         match result {
-            Ok((mut unread, is_hello_sent)) => {
+            Ok(Completed { mut unread, is_hello_sent }) => {
                 let (transport, received) = stream.end();
                 unread.extend(received);
-                Ok(PeerSocket::after_handshake(transport, unread, is_hello_sent, (self.warnings.clone(), remote)))
+                Ok(PeerSocket::after_handshake(transport, unread, is_hello_sent, self.warnings.clone(), remote))
             }
             Err(error) => {
                 match error.kind() {

@@ -31,7 +31,7 @@ pub(crate) struct HandshakeStream<'a> {
     stream: Option<Stream<TcpStream>>,
     /// Bytes that were read and not taken yet.
     received: Vec<u8>,
-    until: Instant,
+    deadline: Instant,
     is_wanted: &'a dyn Fn() -> bool,
 }
 
@@ -39,13 +39,13 @@ impl<'a> HandshakeStream<'a> {
     /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to cancel the
     /// handshake.
     pub(crate) fn new(socket: TcpStream, timeout: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
-        let (stream, received) = (Some(Stream::Plain(socket)), Vec::new());
-        HandshakeStream { stream, received, until: Instant::now() + timeout, is_wanted }
+        let stream = Some(Stream::Plain(socket));
+        HandshakeStream { stream, received: Vec::new(), deadline: Instant::now() + timeout, is_wanted }
     }
 
     /// Sets the deadline to `timeout` from now.
     pub(crate) fn reset_deadline(&mut self, timeout: Duration) {
-        self.until = Instant::now() + timeout;
+        self.deadline = Instant::now() + timeout;
     }
 
     /// The stream, and the bytes that came too early.
@@ -55,21 +55,22 @@ impl<'a> HandshakeStream<'a> {
 
     /// Fails if nobody waits for the result any more.
     fn check_wanted(&self) -> io::Result<()> {
-        match (self.is_wanted)() {
-            true => Ok(()),
-            false => Err(io::Error::new(ErrorKind::TimedOut, "too many handshakes are pending")),
+        if !(self.is_wanted)() {
+            return Err(io::Error::new(ErrorKind::TimedOut, "too many handshakes are pending"));
         }
+        Ok(())
     }
 
     /// Waits until the socket is ready for reading or writing.
     fn wait(&self, needs: PollFlags) -> io::Result<()> {
         let socket = self.stream.as_ref().expect(STREAM).socket();
         loop {
-            let left = self.until.saturating_duration_since(Instant::now());
+            let left = self.deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(io::Error::new(ErrorKind::TimedOut, "the handshake timed out"));
             }
             self.check_wanted()?;
+
             let timeout = Timespec::try_from(left.min(CHECK_EVERY)).unwrap_or_default();
             match poll(&mut [PollFd::new(socket, needs)], Some(&timeout)) {
                 Ok(0) | Err(rustix::io::Errno::INTR) => {}
@@ -80,7 +81,7 @@ impl<'a> HandshakeStream<'a> {
     }
 
     /// Repeats a step until the socket is ready for it.
-    fn carry_out<T>(
+    fn block_on<T>(
         &mut self,
         needs: PollFlags,
         mut step: impl FnMut(&mut Stream<TcpStream>) -> io::Result<T>,
@@ -102,7 +103,7 @@ impl<'a> HandshakeStream<'a> {
     pub(crate) fn begins_tls(&mut self) -> io::Result<bool> {
         loop {
             let mut start = [0; 5];
-            let size = match self.carry_out(PollFlags::IN, |stream| stream.socket().peek(&mut start)) {
+            let size = match self.block_on(PollFlags::IN, |stream| stream.socket().peek(&mut start)) {
                 Err(error) if error.kind() == ErrorKind::TimedOut && (self.is_wanted)() => return Ok(false),
                 size => size?,
             };
@@ -112,12 +113,14 @@ impl<'a> HandshakeStream<'a> {
                     "it closed the connection without sending anything",
                 ));
             }
+
             if let Some(is_tls) = begins_tls(&start[..size]) {
                 return Ok(is_tls);
             }
-            if Instant::now() >= self.until {
+            if Instant::now() >= self.deadline {
                 return Ok(false);
             }
+
             // The bytes that are there stay unread, so the socket is always ready, and nothing above waits.
             self.check_wanted()?;
             std::thread::sleep(PEEK_INTERVAL);
@@ -131,7 +134,7 @@ impl<'a> HandshakeStream<'a> {
     ) -> io::Result<()> {
         let Some(Stream::Plain(socket)) = self.stream.take() else { unreachable!("TLS comes first") };
         self.stream = Some(begin(socket)?);
-        self.carry_out(PollFlags::IN, Stream::handshake).map_err(|error| match error.kind() {
+        self.block_on(PollFlags::IN, Stream::handshake).map_err(|error| match error.kind() {
             ErrorKind::TimedOut => invalid(format!("it did not complete the TLS handshake: {error}")),
             _ => error,
         })
@@ -140,7 +143,7 @@ impl<'a> HandshakeStream<'a> {
     /// Sends bytes. In one chunk, if they are few.
     pub(crate) fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let size = self.carry_out(PollFlags::OUT, |stream| stream.write(bytes))?;
+            let size = self.block_on(PollFlags::OUT, |stream| stream.write(bytes))?;
             bytes = &bytes[size..];
         }
         Ok(())
@@ -152,7 +155,7 @@ impl<'a> HandshakeStream<'a> {
     /// [`ErrorKind::UnexpectedEof`] if none will come.
     pub(crate) fn receive(&mut self) -> io::Result<()> {
         let mut chunk = [0; 4096];
-        let size = self.carry_out(PollFlags::IN, |stream| stream.read(&mut chunk))?;
+        let size = self.block_on(PollFlags::IN, |stream| stream.read(&mut chunk))?;
         if size == 0 {
             return Err(io::Error::new(ErrorKind::UnexpectedEof, "it has closed the connection"));
         }
@@ -175,10 +178,15 @@ impl<'a> HandshakeStream<'a> {
         let Some(stream) = &mut self.stream else { return };
         stream.say_goodbye();
         let _ = stream.socket().shutdown(Shutdown::Write);
+
         self.reset_deadline(DRAIN);
         // What comes now has no meaning, so it is not decrypted.
         let discard = |stream: &mut Stream<TcpStream>| stream.socket_mut().read(&mut [0; 4096]);
-        while self.carry_out(PollFlags::IN, discard).is_ok_and(|size| size > 0) && Instant::now() < self.until {}
+        while let Ok(size) = self.block_on(PollFlags::IN, discard) {
+            if size == 0 || Instant::now() >= self.deadline {
+                break;
+            }
+        }
     }
 }
 

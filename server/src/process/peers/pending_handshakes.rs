@@ -54,26 +54,38 @@ struct Handshake {
 impl Pending {
     /// Admits a handshake, and returns the flag that cancels it. `None` if it is refused.
     fn admit(&mut self, now: Duration, address: IpAddr, is_of_member: bool) -> Option<Arc<AtomicBool>> {
-        self.0.retain(|it| it.is_cancelled.strong_count() > 0);
-        let has_capacity = self.try_free_slot(now, PER_ADDRESS, |it| it.address == address)
-            && (is_of_member || self.try_free_slot(now, MAX_NON_MEMBER_HANDSHAKES, |it| !it.is_of_member));
-        let flag = has_capacity.then(Arc::<AtomicBool>::default)?;
+        self.0.retain(|handshake| handshake.is_cancelled.strong_count() > 0);
+        if !self.try_free_slot(now, PER_ADDRESS, |handshake| handshake.address == address) {
+            return None;
+        }
+        if !is_of_member && !self.try_free_slot(now, MAX_NON_MEMBER_HANDSHAKES, |handshake| !handshake.is_of_member) {
+            return None;
+        }
+
+        let flag = Arc::new(AtomicBool::new(false));
         self.0.push(Handshake { since: now, address, is_of_member, is_cancelled: Arc::downgrade(&flag) });
         Some(flag)
     }
 
     /// Returns true if fewer than `max` matching handshakes are running, after the oldest one was cancelled if necessary.
     fn try_free_slot(&self, now: Duration, max: usize, is_match: impl Fn(&Handshake) -> bool) -> bool {
-        let matching = || self.0.iter().filter(|it| is_match(it));
-        let flags = matching().filter_map(|it| Some((it.since, it.is_cancelled.upgrade()?)));
+        let matching = || self.0.iter().filter(|handshake| is_match(handshake));
+        let flags = matching().filter_map(|handshake| Some((handshake.since, handshake.is_cancelled.upgrade()?)));
         let running: Vec<_> = flags.filter(|(_, flag)| !flag.load(Ordering::Relaxed)).collect();
+
         // The threads of cancelled handshakes need a moment to end.
-        if matching().count() >= 2 * max || running.len() >= max && now < running[0].0 + GRACE {
+        if matching().count() >= 2 * max {
             return false;
         }
-        if running.len() >= max {
-            running[0].1.store(true, Ordering::Relaxed);
+        if running.len() < max {
+            return true;
         }
+
+        let (oldest_since, cancel_oldest) = &running[0];
+        if now < *oldest_since + GRACE {
+            return false;
+        }
+        cancel_oldest.store(true, Ordering::Relaxed);
         true
     }
 }
@@ -94,7 +106,8 @@ impl PendingHandshakes {
 
     /// The members are others now.
     pub(crate) fn set_members(&mut self, members: &Members) {
-        (self.hosts, self.next_lookup) = (members.hosts(), Duration::ZERO);
+        self.hosts = members.hosts();
+        self.next_lookup = Duration::ZERO;
         self.addresses.retain(|index, _| *index < self.hosts.len());
         self.look_up(Duration::ZERO);
     }
@@ -104,8 +117,9 @@ impl PendingHandshakes {
             self.next_lookup = now + LOOKUP_INTERVAL;
             for (index, host) in self.hosts.iter().enumerate() {
                 let name = (host.clone(), 0);
-                self.resolver.ask(index, host, move || {
-                    Ok(Some(name.to_socket_addrs()?.map(|it| it.ip().to_canonical()).collect()))
+                self.resolver.resolve(index, host, move || {
+                    let addresses = name.to_socket_addrs()?.map(|address| address.ip().to_canonical());
+                    Ok(Some(addresses.collect()))
                 });
             }
         }
@@ -114,8 +128,11 @@ impl PendingHandshakes {
     /// Returns true if the address is known to be a member's. If not, a member may have moved.
     fn is_of_member(&mut self, now: Duration, address: IpAddr) -> bool {
         while let Some((id, found)) = self.resolver.next() {
-            self.addresses.extend(found.map(|addresses| (id, addresses)));
+            if let Ok(addresses) = found {
+                self.addresses.insert(id, addresses);
+            }
         }
+
         let is_known = self.addresses.values().any(|addresses| addresses.contains(&address));
         if !is_known {
             self.look_up(now);
@@ -135,14 +152,14 @@ impl PendingHandshakes {
     ) {
         let address = remote.ip().to_canonical();
         let is_of_member = self.is_of_member(now, address);
-        let Some(shall_end) = self.pending.admit(now, address, is_of_member) else {
-            return tracing::warn!(
-                "{remote} is refused on the election or quorum port: too many handshakes are pending"
-            );
+        let Some(is_cancelled) = self.pending.admit(now, address, is_of_member) else {
+            tracing::warn!("{remote} is refused on the election or quorum port: too many handshakes are pending");
+            return;
         };
+
         let handshake = self.handshake.clone();
         let body = move || {
-            let is_wanted = || !shall_end.load(Ordering::Relaxed);
+            let is_wanted = || !is_cancelled.load(Ordering::Relaxed);
             if let Ok(member) = handshake.accepted(socket, remote, port, &is_wanted) {
                 on_success(member);
             }

@@ -83,13 +83,19 @@ pub(crate) fn listen(addresses: &[SocketAddr], me: ServerId, what: &str) -> Resu
 /// The addresses on which this server listens for these endpoints of its line. There is at least one: of several names, some may be
 /// unknown.
 pub(crate) fn resolve(endpoints: &[Endpoint], on_all: bool) -> Result<Vec<SocketAddr>, String> {
-    let (mut all, mut why) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut why = String::new();
     for Endpoint { host, port } in endpoints {
-        match (if on_all { "0.0.0.0" } else { host }, *port).to_socket_addrs() {
-            Ok(found) => all.extend(found.filter(|address| !all.contains(address)).collect::<Vec<_>>()),
+        let host = if on_all { "0.0.0.0" } else { host };
+        match (host, *port).to_socket_addrs() {
+            Ok(found) => {
+                let new: Vec<SocketAddr> = found.filter(|address| !all.contains(address)).collect();
+                all.extend(new);
+            }
             Err(error) => why = format!(": {error}"),
         }
     }
+
     if all.is_empty() {
         Err(format!("cannot look up {}, the name of this server{why}", endpoints[0].host))
     } else {

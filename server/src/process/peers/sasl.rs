@@ -56,6 +56,7 @@ impl PeerSasl {
             service_principal,
             canonicalizes_hosts,
         } = sasl;
+
         let jaas = file.read()?;
         let failed = |error: SaslError| error.to_string();
         // As with Apache, both sections must be there from the first step of a change on.
@@ -64,8 +65,9 @@ impl PeerSasl {
         let acceptors =
             jaas.needs(accepting).and_then(|login| Acceptors::with_replay_cache(login, Names::MEMBERS, Some(&cache)));
         let acceptors = acceptors.map_err(failed)?;
+
         Ok(Some(PeerSasl {
-            initiators: Some(dialing).filter(|_| *dials),
+            initiators: if *dials { Some(dialing) } else { None },
             acceptors,
             is_required: *is_required,
             service_principal: service_principal.clone(),
@@ -94,6 +96,7 @@ impl PeerSasl {
         let host =
             if self.canonicalizes_hosts && self.uses_kerberos() { canonical_name(host) } else { host.to_owned() };
         let server = self.service_principal.replace("_HOST", &host.to_lowercase());
+
         let mut initiator = initiators.begin(&server, fresh_nonce());
         let mut token = initiator.first().map_err(refused)?;
         for _ in 0..ROUNDS_MAX {
@@ -105,13 +108,15 @@ impl PeerSasl {
                     token = next.unwrap_or_default();
                 }
                 AuthStatus::Success => {
-                    if let Some(last) = reply.filter(|_| !initiator.is_done()) {
+                    if !initiator.is_done()
+                        && let Some(last) = reply
+                    {
                         initiator.step(&last).map_err(refused)?;
                     }
-                    return match initiator.is_done() {
-                        true => Ok(()),
-                        false => Err(invalid("it accepted this member, but did not authenticate itself")),
-                    };
+                    if !initiator.is_done() {
+                        return Err(invalid("it accepted this member, but did not authenticate itself"));
+                    }
+                    return Ok(());
                 }
                 AuthStatus::Failed => {
                     return Err(invalid("it does not accept the login of this member; its log may say why"));
@@ -133,38 +138,34 @@ impl PeerSasl {
                 result => result?,
             }
         }
+
         if stream.received().starts_with(&AuthPacket::MAGIC) {
-            return self.take(stream);
+            return self.accept_login(stream);
         }
-        match self.is_required {
-            true => Err(invalid("it does not log in; set quorum.auth.learnerRequireSasl=true there")),
-            false => Ok(()),
+        if self.is_required {
+            return Err(invalid("it does not log in; set quorum.auth.learnerRequireSasl=true there"));
         }
+        Ok(())
     }
 
-    fn take(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
+    fn accept_login(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
         let mut acceptor = self.acceptors.begin(fresh_nonce());
-        let mut refused = "its login takes too many steps".to_owned();
         for _ in 0..ROUNDS_MAX {
             let (_, token) = receive_packet(stream)?;
             match acceptor.step(&token.unwrap_or_default()) {
-                Ok(Step::Continue(reply)) => {
-                    send_packet(stream, AuthStatus::InProgress, Some(&reply))?;
-                    continue;
-                }
+                Ok(Step::Continue(reply)) => send_packet(stream, AuthStatus::InProgress, Some(&reply))?,
                 Ok(Step::Done { reply, name }) if self.is_member(&name) => {
                     tracing::debug!("a member has logged in as {name}");
                     return send_packet(stream, AuthStatus::Success, reply.as_deref());
                 }
                 Ok(Step::Done { name, .. }) => {
-                    refused = format!("its login is refused: {name} does not name a host of a server line");
+                    let why = format!("its login is refused: {name} does not name a host of a server line");
+                    return reject(stream, &why);
                 }
-                Err(why) => refused = format!("its login is refused: {why}"),
+                Err(why) => return reject(stream, &format!("its login is refused: {why}")),
             }
-            break;
         }
-        send_packet(stream, AuthStatus::Failed, Some(b""))?;
-        Err(invalid(refused))
+        reject(stream, "its login takes too many steps")
     }
 
     /// Returns true if somebody with this name may be a member. Users with a password are listed in the JAAS file, but everybody
@@ -180,8 +181,15 @@ impl PeerSasl {
 
 /// Returns true if a Kerberos principal has the form `service/host@REALM`, with one of these hosts.
 fn names_member(principal: &str, hosts: &Hosts) -> bool {
-    let host = || principal.rsplit_once('@')?.0.split_once('/').map(|(_, host)| host);
-    host().is_some_and(|host| hosts.contains(host))
+    let Some((name, _realm)) = principal.rsplit_once('@') else { return false };
+    let Some((_service, host)) = name.split_once('/') else { return false };
+    hosts.contains(host)
+}
+
+/// Tells the other side that its login has failed. The reason is only in the returned error.
+fn reject(stream: &mut HandshakeStream<'_>, why: &str) -> io::Result<()> {
+    send_packet(stream, AuthStatus::Failed, Some(b""))?;
+    Err(invalid(why))
 }
 
 fn send_packet(stream: &mut HandshakeStream<'_>, status: AuthStatus, token: Option<&[u8]>) -> io::Result<()> {

@@ -36,9 +36,10 @@ impl PeerSocket {
         stream: Stream<TcpStream>,
         unread: Vec<u8>,
         is_hello_sent: bool,
-        warnings: (Arc<PeerWarnings>, SocketAddr),
+        warnings: Arc<PeerWarnings>,
+        remote: SocketAddr,
     ) -> PeerSocket {
-        PeerSocket { stream, unread, is_hello_sent, warnings: Some(warnings) }
+        PeerSocket { stream, unread, is_hello_sent, warnings: Some((warnings, remote)) }
     }
 
     /// The socket, to set its options.
@@ -64,7 +65,8 @@ impl PeerSocket {
     /// Tells the operator of an error of TLS. With TLS 1.3, a member that connects learns only at a read that its certificate is
     /// refused.
     fn reported(&self, result: io::Result<usize>) -> io::Result<usize> {
-        if let (Err(error), Some((warnings, remote))) = (&result, &self.warnings)
+        if let Err(error) = &result
+            && let Some((warnings, remote)) = &self.warnings
             && error.kind() == ErrorKind::InvalidData
         {
             warnings.warn(*remote, error);
@@ -79,6 +81,7 @@ impl Read for PeerSocket {
         if early == 0 {
             return self.read_on(buffer);
         }
+
         buffer[..early].copy_from_slice(&self.unread[..early]);
         self.unread.drain(..early);
         // A short read must have emptied the socket. An end or an error is there for the next read, too.
@@ -106,7 +109,12 @@ impl Write for PeerSocket {
 impl PeerStream for PeerSocket {
     fn is_open(&self) -> io::Result<bool> {
         let socket = self.stream.socket();
-        match socket.take_error()?.map_or_else(|| socket.peer_addr(), Err) {
+        let remote = match socket.take_error()? {
+            Some(error) => Err(error),
+            None => socket.peer_addr(),
+        };
+
+        match remote {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == ErrorKind::NotConnected => Ok(false),
             Err(error) => Err(error),

@@ -32,9 +32,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Nodes that are read while the tree's lock is held once.
 const NODES: usize = 64;
 /// Interval at which the thread checks whether the tree has reached the requested zxid.
-const WAIT: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Interval between two progress messages of a snapshot transfer.
-const NARRATE_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
 pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<StreamChunk>, wanted: &Weak<()>) {
@@ -43,49 +43,62 @@ pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<Stream
         if shared.stopping() || wanted.strong_count() == 0 {
             return;
         }
-        std::thread::sleep(WAIT);
+        std::thread::sleep(POLL_INTERVAL);
     }
+
     let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
-    let mut departure = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk);
-    let (mut more, mut sent, mut timer) = (true, 0, ProgressTimer::start(NARRATE_EVERY));
+    let mut encoder = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk);
+    let mut more = true;
+    let mut sent = 0;
+    let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
     let mut yielder = Yielder::default();
     while more {
         while more && chunk.len() < CHUNK_BYTES {
-            more = departure.step(&tree.read(), NODES, CHUNK_BYTES, &mut chunk);
+            more = encoder.step(&tree.read(), NODES, CHUNK_BYTES, &mut chunk);
             yielder.yield_if_due();
         }
+
         sent += chunk.len() as u64;
         if timer.is_due() {
             let total = tree.read().snapshot_bytes();
             tracing::info!("sending the snapshot of {zxid} to a learner: {}", timer.describe(sent, total));
         }
+
         if shared.stopping() || chunks.send(StreamChunk::Bytes(std::mem::take(&mut chunk).into())).is_err() {
             return;
         }
         shared.cores[0].wake_up.wake();
     }
+
     let _ = chunks.send(StreamChunk::End);
     shared.cores[0].wake_up.wake();
 }
 
 /// Sends a range of the log in `dir`. Stops early if the link is gone.
 pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, chunks: &Sender<StreamChunk>) {
-    let mut out = Out { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks, yielder: Yielder::default() };
+    let mut out =
+        ChunkWriter { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks, yielder: Yielder::default() };
     let LogRange { sid, have, upto, .. } = log_range;
     let read = read_log_range(dir, log_range, |packet| out.packet(packet));
-    let last = match read.and_then(|walk| out.flush().map(|()| walk).map_err(TransferError::Unsent)) {
+    let flushed = read.and_then(|walk| {
+        out.flush().map_err(TransferError::Unsent)?;
+        Ok(walk)
+    });
+
+    let last = match flushed {
         Ok(walk) => {
-            let (sync_mode, sent) = (walk.sync_mode(), walk.sent());
-            let how = match sync_mode {
+            let sent = walk.sent();
+            let how = match walk.sync_mode() {
                 Some(Sync::Trunc { to }) => format!("TRUNC to {to}"),
                 _ => "DIFF".to_owned(),
             };
-            match log_range.continues {
-                true => tracing::debug!("server {sid} was sent {sent} transactions of the log, up to {upto}"),
-                false => tracing::info!(
+            if log_range.continues {
+                tracing::debug!("server {sid} was sent {sent} transactions of the log, up to {upto}");
+            } else {
+                tracing::info!(
                     "server {sid}, which has {have}, is synchronized from the log: {how}, {sent} transactions up to \
                      {upto}"
-                ),
+                );
             }
             StreamChunk::End
         }
@@ -95,6 +108,7 @@ pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, ch
             StreamChunk::Broken(format!("the log does not contain the transactions that the learner is missing: {why}"))
         }
     };
+
     let _ = chunks.send(last);
     shared.cores[0].wake_up.wake();
 }
@@ -102,14 +116,14 @@ pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, ch
 /// The link is gone, so nobody needs the rest.
 struct Unwanted;
 
-struct Out<'a> {
+struct ChunkWriter<'a> {
     chunk: Vec<u8>,
     shared: &'a ServerState,
     chunks: &'a Sender<StreamChunk>,
     yielder: Yielder,
 }
 
-impl Out<'_> {
+impl ChunkWriter<'_> {
     fn packet(&mut self, packet: Packet<'_>) -> Result<(), Unwanted> {
         packet.encode(&mut self.chunk);
         self.yielder.yield_if_due();

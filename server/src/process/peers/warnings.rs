@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 /// The same warning about the same host is logged again after this time. Until then it is logged at debug level.
-const AGAIN: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// Hosts that are remembered. With more, the oldest are forgotten.
 const HOSTS_MAX: usize = 256;
 
@@ -32,9 +32,10 @@ impl PeerWarnings {
 
     fn is_new(&self, host: IpAddr, why: &str, now: Instant) -> bool {
         let mut logged = self.0.lock();
-        if logged.get(&host).is_some_and(|(last, at)| last == why && now < *at + AGAIN) {
+        if logged.get(&host).is_some_and(|(last, at)| last == why && now < *at + REPEAT_INTERVAL) {
             return false;
         }
+
         if logged.len() >= HOSTS_MAX
             && let Some(oldest) = logged.iter().min_by_key(|(_, (_, at))| *at).map(|(host, _)| *host)
         {
@@ -54,9 +55,9 @@ mod tests {
         let (warnings, now) = (PeerWarnings::default(), Instant::now());
         let host = |nth: u32| IpAddr::from(nth.to_be_bytes());
         assert!(warnings.is_new(host(1), "a", now) && warnings.is_new(host(2), "a", now));
-        assert!(!warnings.is_new(host(1), "a", now + AGAIN / 2));
-        assert!(warnings.is_new(host(1), "b", now) && warnings.is_new(host(2), "a", now + AGAIN));
-        (0..1000).for_each(|nth| assert!(warnings.is_new(host(nth + 10), "a", now + 2 * AGAIN)));
+        assert!(!warnings.is_new(host(1), "a", now + REPEAT_INTERVAL / 2));
+        assert!(warnings.is_new(host(1), "b", now) && warnings.is_new(host(2), "a", now + REPEAT_INTERVAL));
+        (0..1000).for_each(|nth| assert!(warnings.is_new(host(nth + 10), "a", now + 2 * REPEAT_INTERVAL)));
         assert_eq!(warnings.0.lock().len(), HOSTS_MAX);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Arrival {
     pub(crate) stream: Stream<TcpStream>,
     pub(crate) remote: SocketAddr,
     /// What the connection says about the client: its address, and its certificate.
-    pub(crate) who: Identities,
+    pub(crate) identities: Identities,
     /// It was counted for its address. A core does that itself, after it has seen the ends of earlier connections.
     pub(crate) is_counted: bool,
 }
@@ -27,18 +27,18 @@ pub(crate) struct Arrival {
 impl Arrival {
     /// A client without TLS.
     pub(crate) fn plain(stream: TcpStream, remote: SocketAddr) -> Arrival {
-        let (stream, who) = (Stream::Plain(stream), Identities::from_address(remote.ip()));
-        Arrival { stream, remote, who, is_counted: false }
+        let identities = Identities::from_address(remote.ip());
+        Arrival { stream: Stream::Plain(stream), remote, identities, is_counted: false }
     }
 }
 
 impl ServerState {
     /// Returns true if the server must refuse a new connection, because it has too many.
     pub(crate) fn is_full(&self, remote: SocketAddr) -> bool {
-        let (max, by) = self.conns_max();
+        let (max, source) = self.conns_max();
         let is_full = self.open_conns() >= max;
         if is_full {
-            tracing::warn!("Too many connections - max is {max} ({by}); {remote} is refused");
+            tracing::warn!("Too many connections - max is {max} ({source}); {remote} is refused");
         }
         is_full
     }
@@ -46,17 +46,17 @@ impl ServerState {
     /// Counts a new connection from this address. Returns false if it has too many.
     pub(crate) fn count(&self, remote: IpAddr) -> bool {
         let mut clients = self.clients.lock();
-        let mine = clients.entry(remote).or_default();
-        if self.config.max_client_cnxns.is_some_and(|max| *mine >= max as usize) {
-            tracing::warn!("Too many connections from {remote} - max is {mine}");
+        let open = clients.entry(remote).or_default();
+        if self.config.max_client_cnxns.is_some_and(|max| *open >= max as usize) {
+            tracing::warn!("Too many connections from {remote} - max is {open}");
             return false;
         }
-        *mine += 1;
+        *open += 1;
         true
     }
 
     /// Counts the end of a connection that was counted.
-    pub(crate) fn dismiss(&self, remote: IpAddr) {
+    pub(crate) fn release_connection(&self, remote: IpAddr) {
         let mut clients = self.clients.lock();
         if let Some(count) = clients.get_mut(&remote) {
             *count -= 1;
@@ -97,8 +97,12 @@ impl ServerState {
         let members = self.info().members.as_ref().map_or(0, |members| members.all.len());
         let reserved = RESERVED + RESERVED_PER_CORE * self.cores.len() as u64 + RESERVED_PER_MEMBER * members as u64;
         let unused = self.unused_descriptors.load(Ordering::Relaxed);
-        let configured = self.config.max_cnxns.map(|max| (max.into(), "maxCnxns"));
-        configured.into_iter().fold((unused - reserved.min(unused / 2), "the limit of open files"), Ord::min)
+        let descriptors = unused - reserved.min(unused / 2);
+
+        match self.config.max_cnxns.map(u64::from) {
+            Some(configured) if configured <= descriptors => (configured, "maxCnxns"),
+            _ => (descriptors, "the limit of open files"),
+        }
     }
 
     fn open_conns(&self) -> u64 {

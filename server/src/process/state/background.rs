@@ -15,13 +15,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// A thread hangs if a job that was cancelled has no result for this long.
-const HANGS: Duration = Duration::from_secs(3);
+const HANG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Results that may wait for `core-0`.
 const RESULTS: usize = 64;
 
 /// The way to the thread. Dropping it cancels the job in progress, and waits for its end unless the thread hangs.
 pub(crate) struct Background<Job, Outcome> {
-    asked: Option<Sender<Job>>,
+    jobs: Option<Sender<Job>>,
     /// Each result, and whether its job has ended with it.
     results: Receiver<(Outcome, bool)>,
     thread: Option<JoinHandle<()>>,
@@ -50,10 +50,12 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         name: &str,
         mut work: impl FnMut(Job, &Run<'_, Outcome>) -> Outcome + Send + 'static,
     ) -> Result<Background<Job, Outcome>, String> {
-        let (asked, inbox) = bounded::<Job>(1);
+        let (jobs, inbox) = bounded::<Job>(1);
         let (outbox, results) = bounded(RESULTS);
         let cancel = Arc::new(AtomicBool::new(false));
-        let (shared, cancelled) = (shared.clone(), cancel.clone());
+
+        let shared = shared.clone();
+        let cancelled = cancel.clone();
         let thread = spawn(name, move || {
             let report = |outcome, is_last| {
                 // The other end takes all results, even while it is dropped.
@@ -61,18 +63,21 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
                 shared.cores[0].wake_up.wake();
             };
             for job in inbox {
-                report(work(job, &Run { cancel: &cancelled, report: &report }), true);
+                let outcome = work(job, &Run { cancel: &cancelled, report: &report });
+                report(outcome, true);
             }
         })?;
-        Ok(Background { asked: Some(asked), results, thread: Some(thread), cancel, is_busy: false })
+        Ok(Background { jobs: Some(jobs), results, thread: Some(thread), cancel, is_busy: false })
     }
 
     /// Starts a job. Returns false if one is in progress.
     pub(crate) fn begin(&mut self, job: Job) -> bool {
-        let asked = self.asked.as_ref().expect("present until dropped");
-        let has_begun = !self.is_busy && asked.try_send(job).is_ok();
-        self.is_busy |= has_begun;
-        has_begun
+        let jobs = self.jobs.as_ref().expect("present until dropped");
+        if self.is_busy || jobs.try_send(job).is_err() {
+            return false;
+        }
+        self.is_busy = true;
+        true
     }
 
     /// Returns true until the last result of a job was taken.
@@ -83,7 +88,9 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
     /// The next result. Each result is returned once.
     pub(crate) fn result(&mut self) -> Option<Outcome> {
         let (outcome, is_last) = self.results.try_recv().ok()?;
-        self.is_busy &= !is_last;
+        if is_last {
+            self.is_busy = false;
+        }
         Some(outcome)
     }
 
@@ -103,17 +110,20 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
     pub(crate) fn finish(&mut self) -> Option<Outcome> {
         let mut last = None;
         while self.is_busy {
-            let received = self.results.recv().ok();
-            self.is_busy = received.as_ref().is_some_and(|(_, is_last)| !is_last);
-            last = received.map(|(outcome, _)| outcome);
+            let Ok((outcome, is_last)) = self.results.recv() else {
+                self.is_busy = false;
+                return None;
+            };
+            self.is_busy = !is_last;
+            last = Some(outcome);
         }
         last
     }
 
     /// Waits for the end of the job in progress. Returns false if the thread hangs.
-    pub(crate) fn ends(&mut self) -> bool {
+    pub(crate) fn try_finish(&mut self) -> bool {
         while self.is_busy {
-            match self.results.recv_timeout(HANGS) {
+            match self.results.recv_timeout(HANG_TIMEOUT) {
                 Ok((_, is_last)) => self.is_busy = !is_last,
                 Err(RecvTimeoutError::Timeout) => return false,
                 Err(RecvTimeoutError::Disconnected) => self.is_busy = false,
@@ -126,10 +136,11 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
 impl<Job, Outcome> Drop for Background<Job, Outcome> {
     fn drop(&mut self) {
         self.cancel.store(true, Ordering::Relaxed);
-        self.asked = None;
+        self.jobs = None;
+
         // A thread that waits for a disk that hangs must not keep the server from stopping.
         let ended = loop {
-            match self.results.recv_timeout(HANGS) {
+            match self.results.recv_timeout(HANG_TIMEOUT) {
                 Ok(_) => {}
                 Err(error) => break error == RecvTimeoutError::Disconnected,
             }

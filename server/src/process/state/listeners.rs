@@ -13,22 +13,22 @@ impl ServerState {
 
     /// The number of threads that accept clients on the secure port, or on the plain one.
     pub(crate) fn listener_count(&self, is_secure: bool) -> usize {
-        match self.tls.as_ref().filter(|_| self.has_tls(is_secure)) {
-            Some(tls) => tls.wake_ups.len(),
-            None => self.cores.len() - usize::from(self.config.host.replica_own_core),
+        match &self.tls {
+            Some(tls) if self.has_tls(is_secure) => tls.wake_ups.len(),
+            _ => self.cores.len() - usize::from(self.config.host.replica_own_core),
         }
     }
 
     /// Gives each of these threads one of `listeners` in place of the one that it has. If there are none, the port is closed.
     pub(crate) fn replace_listeners(&self, is_secure: bool, mut listeners: Vec<Listener>) {
-        match self.tls.as_ref().filter(|_| self.has_tls(is_secure)) {
-            Some(tls) => {
+        match &self.tls {
+            Some(tls) if self.has_tls(is_secure) => {
                 for (queue, wake_up) in tls.new_listeners.iter().zip(&tls.wake_ups) {
                     queue.push((listeners.pop(), !is_secure));
                     wake_up.wake();
                 }
             }
-            None => {
+            _ => {
                 for core in self.cores.iter().rev().take(self.listener_count(is_secure)) {
                     core.new_listener.push(listeners.pop());
                     core.wake_up.wake();

@@ -33,8 +33,10 @@ impl Logins {
         if !logins.options.as_ref().is_some_and(|options| options.may_block) {
             return Ok(());
         }
+
         for index in 0..THREADS {
-            let (shared, waiting) = (shared.clone(), logins.waiting.clone());
+            let shared = shared.clone();
+            let waiting = logins.waiting.clone();
             spawn(&format!("login-{index}"), move || {
                 while let Ok(Some(step)) = waiting.recv() {
                     let core = &shared.cores[step.core()];

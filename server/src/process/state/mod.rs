@@ -134,10 +134,17 @@ impl ServerState {
 
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
+
         self.wake_all();
-        self.tls.iter().flat_map(|tls| &tls.wake_ups).for_each(|acceptor| acceptor.wake());
+        if let Some(tls) = &self.tls {
+            for acceptor in &tls.wake_ups {
+                acceptor.wake();
+            }
+        }
         self.logins.stop();
-        self.word_queues.iter().for_each(WordQueue::wake);
+        for queue in &self.word_queues {
+            queue.wake();
+        }
     }
 
     /// Stops the server because a thread other than a core's cannot go on.
@@ -154,6 +161,13 @@ impl ServerState {
     /// Wakes the threads other than cores that may wait for reports.
     fn wake_requesting_threads(&self) {
         self.reports.wake();
-        self.http.iter().for_each(|http| http.wake());
+        self.wake_admin();
+    }
+
+    /// Wakes the `admin` thread, if there is one.
+    pub(super) fn wake_admin(&self) {
+        if let Some(http) = &self.http {
+            http.wake();
+        }
     }
 }

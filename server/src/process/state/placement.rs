@@ -12,8 +12,10 @@ use std::time::Duration;
 
 /// With at least this many cores, the gain from parallel reads outweighs the cost of hand-overs even for a few connections.
 const MANY_CORES: usize = 4;
-/// The connections that `core-0` gets first: with fewer than [`MANY_CORES`], and otherwise.
-const FIRST_CONNECTIONS: (usize, usize) = (32, 3);
+/// The connections that `core-0` gets first, with fewer than [`MANY_CORES`].
+const FIRST_CONNECTIONS_FEW_CORES: usize = 32;
+/// The connections that it gets first otherwise.
+const FIRST_CONNECTIONS_MANY_CORES: usize = 3;
 /// The weight of an idle core, to which its utilization in percent is added. A saturated core thus gets a fifth as many connections
 /// as an idle one. That bounds the imbalance if many clients connect before the utilization is sampled again.
 const IDLE_WEIGHT: usize = 25;
@@ -29,10 +31,11 @@ pub(crate) struct CoreLoad {
 
 /// Returns the core for a new connection. `own_core` keeps clients off `core-0`.
 pub(crate) fn choose(cores: &[CoreLoad], own_core: bool) -> usize {
-    let first = if cores.len() < MANY_CORES { FIRST_CONNECTIONS.0 } else { FIRST_CONNECTIONS.1 };
+    let first = if cores.len() < MANY_CORES { FIRST_CONNECTIONS_FEW_CORES } else { FIRST_CONNECTIONS_MANY_CORES };
     if !own_core && cores[0].conns < first {
         return 0;
     }
+
     let total: usize = cores.iter().map(|core| core.conns).sum();
     let skips_core_zero = own_core || cores[0].conns * cores.len() >= total;
     let cost = |core: &usize| (cores[*core].conns + 1) * (IDLE_WEIGHT + cores[*core].utilization);
@@ -50,7 +53,8 @@ impl UtilizationMeter {
     /// Returns the utilization since the previous sample, in percent.
     pub(crate) fn sample(&mut self, uptime: Duration, cpu_time: Duration) -> usize {
         let before = std::mem::replace(self, UtilizationMeter { uptime, cpu_time });
-        let (elapsed, used) = (uptime.saturating_sub(before.uptime), cpu_time.saturating_sub(before.cpu_time));
+        let elapsed = uptime.saturating_sub(before.uptime);
+        let used = cpu_time.saturating_sub(before.cpu_time);
         (100 * used.as_micros()).checked_div(elapsed.as_micros()).map_or(0, |percent| percent.min(100) as usize)
     }
 }

@@ -20,10 +20,18 @@ pub(crate) struct Reports {
     /// The number of the newest request. Each request adds one.
     wanted: AtomicU64,
     requests: Mutex<Requests>,
-    /// The newest report of each core, and the number of the request that it answers.
-    newest: Vec<Mutex<(u64, CoreReport)>>,
+    /// The newest report of each core.
+    newest: Vec<Mutex<Published>>,
     /// Belongs to `requests`.
     published: Condvar,
+}
+
+/// A report that a core has published.
+#[derive(Default)]
+struct Published {
+    /// The number of the last request that it answers.
+    upto: u64,
+    report: CoreReport,
 }
 
 #[derive(Default)]
@@ -43,6 +51,7 @@ impl Requests {
         let before = self.answered.iter().copied().min();
         self.answered[core] = upto;
         let complete = self.answered.iter().copied().min().filter(|after| Some(*after) > before)?;
+
         let waiting = self.waiting_cores.keys().copied().collect();
         self.waiting_cores.retain(|_, number| *number > complete);
         Some(waiting)
@@ -84,26 +93,35 @@ impl Reports {
     fn want(&self, extras: &[Extra], by_core: Option<usize>) -> Wanted {
         let mut requests = self.requests.lock();
         let number = self.wanted() + 1;
-        requests.waiting_cores.extend(by_core.map(|core| (core, number)));
-        extras.iter().for_each(|extra| requests.extras[*extra as usize] = number);
+        if let Some(core) = by_core {
+            requests.waiting_cores.insert(core, number);
+        }
+        for extra in extras {
+            requests.extras[*extra as usize] = number;
+        }
+
         let has_lists = extras.iter().any(|extra| extra.is_list());
         let lists = has_lists.then(|| Arc::new(Mutex::new(vec![None; self.newest.len()])));
         requests.with_lists.retain(|(_, lists)| lists.strong_count() > 0);
-        requests.with_lists.extend(lists.iter().map(|lists| (number, Arc::downgrade(lists))));
+        if let Some(lists) = &lists {
+            requests.with_lists.push((number, Arc::downgrade(lists)));
+        }
+
         self.wanted.store(number, Ordering::SeqCst);
         Wanted { number, lists }
     }
 
     /// Answers the requests up to number `upto`, except for their lists. See [`Requests::answer`] for the result.
     fn publish(&self, core: usize, upto: u64, report: CoreReport) -> Option<Vec<usize>> {
-        *self.newest[core].lock() = (upto, report);
+        *self.newest[core].lock() = Published { upto, report };
         self.requests.lock().answer(core, upto)
     }
 
     /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet. Returns true if one of
     /// these requests has the lists of all cores now.
-    fn publish_lists(&self, core: usize, (before, upto): (u64, u64), made: &CoreLists) -> bool {
-        let (requests, mut is_last) = (self.requests.lock(), false);
+    fn publish_lists(&self, core: usize, before: u64, upto: u64, made: &CoreLists) -> bool {
+        let requests = self.requests.lock();
+        let mut is_last = false;
         let answered = requests.with_lists.iter().filter(|(number, _)| (before + 1..=upto).contains(number));
         for lists in answered.filter_map(|(_, lists)| lists.upgrade()) {
             let mut lists = lists.lock();
@@ -113,15 +131,19 @@ impl Reports {
         is_last
     }
 
-    fn are_there(&self, wanted: &Wanted) -> bool {
-        self.newest.iter().all(|newest| newest.lock().0 >= wanted.number)
+    fn are_complete(&self, wanted: &Wanted) -> bool {
+        self.newest.iter().all(|newest| newest.lock().upto >= wanted.number)
             && wanted.lists.as_ref().is_none_or(|lists| lists.lock().iter().all(Option::is_some))
     }
 
     fn read(&self, wanted: &Wanted) -> Vec<CoreReport> {
-        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| newest.lock().1.clone()).collect();
-        let lists = wanted.lists.iter().flat_map(|lists| lists.lock().clone());
-        cores.iter_mut().zip(lists).for_each(|(core, lists)| core.lists = lists.unwrap_or_default());
+        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| newest.lock().report.clone()).collect();
+        if let Some(lists) = &wanted.lists {
+            let lists = lists.lock().clone();
+            for (core, lists) in cores.iter_mut().zip(lists) {
+                core.lists = lists.unwrap_or_default();
+            }
+        }
         cores
     }
 }
@@ -144,21 +166,23 @@ impl ServerState {
     /// Publishes a core's report for the requests up to number `upto`.
     pub(crate) fn publish_report(&self, core: usize, upto: u64, report: CoreReport) {
         if let Some(waiting_cores) = self.reports.publish(core, upto, report) {
-            waiting_cores.into_iter().for_each(|core| self.cores[core].wake_up.wake());
+            for core in waiting_cores {
+                self.cores[core].wake_up.wake();
+            }
             self.wake_requesting_threads();
         }
     }
 
-    /// Publishes a core's lists for the requests after the first number, up to the second.
-    pub(crate) fn publish_lists(&self, core: usize, requests: (u64, u64), made: &CoreLists) {
-        if self.reports.publish_lists(core, requests, made) {
+    /// Publishes a core's lists for the requests after number `before`, up to `upto`.
+    pub(crate) fn publish_lists(&self, core: usize, before: u64, upto: u64, made: &CoreLists) {
+        if self.reports.publish_lists(core, before, upto, made) {
             self.wake_requesting_threads();
         }
     }
 
     /// Returns true if all cores have answered.
     pub(crate) fn reported(&self, wanted: &Wanted) -> bool {
-        self.reports.are_there(wanted)
+        self.reports.are_complete(wanted)
     }
 
     /// Requests reports and waits for them, so it is not for a core. `None` if the server stops.
@@ -171,15 +195,16 @@ impl ServerState {
 
     /// Repeats the last report of `core-0` while it waits for slow work, so that monitoring does not wait, too.
     pub(crate) fn repeat_report(&self) {
-        let mut report = self.reports.newest[0].lock();
-        if let Some(replica) = &mut report.1.replica {
+        let mut newest = self.reports.newest[0].lock();
+        if let Some(replica) = &mut newest.report.replica {
             replica.waits();
-            report.0 = self.reports.wanted();
+            newest.upto = self.reports.wanted();
         }
-        let upto = report.0;
-        drop(report);
+        let upto = newest.upto;
+        drop(newest);
+
         self.reports.requests.lock().answer(0, upto);
-        self.reports.publish_lists(0, (0, upto), &CoreLists::default());
+        self.reports.publish_lists(0, 0, upto, &CoreLists::default());
         self.wake_all();
     }
 
@@ -213,7 +238,7 @@ mod tests {
         assert_eq!([publish(2, &first), publish(0, &first)], [None, None]);
         let second = reports.want(&[], Some(0));
         assert_eq!(publish(1, &second), Some(vec![0, 2]));
-        assert!(reports.are_there(&first) && !reports.are_there(&second));
+        assert!(reports.are_complete(&first) && !reports.are_complete(&second));
         assert_eq!([publish(0, &second), publish(2, &second)], [None, Some(vec![0])]);
     }
 
@@ -224,15 +249,15 @@ mod tests {
         let watched = Arc::new(vec![(SessionId::NONE, "/a".into())]);
         let lists = || CoreLists { watched: watched.clone(), ..CoreLists::default() };
         let wanted = reports.want(&[Extra::Watches], None);
-        assert!(!reports.publish_lists(0, (0, 1), &lists()));
+        assert!(!reports.publish_lists(0, 0, 1, &lists()));
         for _ in 1..100 {
             let health_check = reports.want(&[], None);
             (0..2).for_each(|core| _ = reports.publish(core, health_check.number, CoreReport::default()));
-            assert!(reports.are_there(&health_check), "it does not wait for a list");
+            assert!(reports.are_complete(&health_check), "it does not wait for a list");
         }
-        assert!(!reports.are_there(&wanted));
-        assert!(reports.publish_lists(1, (0, 100), &lists()));
-        assert!(reports.are_there(&wanted));
+        assert!(!reports.are_complete(&wanted));
+        assert!(reports.publish_lists(1, 0, 100, &lists()));
+        assert!(reports.are_complete(&wanted));
         assert_eq!(reports.read(&wanted).iter().map(|core| core.lists.watched.len()).collect::<Vec<_>>(), [1, 1]);
         drop(wanted);
         assert_eq!(Arc::strong_count(&watched), 1);

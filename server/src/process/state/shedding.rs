@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// After this time, a client that never pauses is sent away between two requests all the same.
 const IDLE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without a connection to close, a core ends its part. The others have requests that take long.
-const NO_END: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections that a core examines in one step.
 const EXAMINED: usize = 64;
 
@@ -46,13 +46,16 @@ pub(crate) struct Order {
 impl Order {
     /// Closes `percentage` percent of the connections, of each core the same share.
     fn start(shared: &ServerState, percentage: u8) -> Arc<Order> {
-        let (mut conns, mut before) = (0, 0);
-        let parts = shared.cores.iter().map(|core| {
+        let mut parts = Vec::with_capacity(shared.cores.len());
+        let mut conns = 0;
+        let mut assigned = 0;
+        for core in &shared.cores {
             conns += core.conns.load(Ordering::Relaxed);
-            let upto = (conns * usize::from(percentage) + 50) / 100;
-            upto - std::mem::replace(&mut before, upto)
-        });
-        let parts: Vec<usize> = parts.collect();
+            let target = (conns * usize::from(percentage) + 50) / 100;
+            parts.push(target - assigned);
+            assigned = target;
+        }
+
         let busy = AtomicUsize::new(parts.len());
         let order = Arc::new(Order { parts, busy, closed: AtomicUsize::new(0), is_cancelled: AtomicBool::new(false) });
         for core in &shared.cores {
@@ -88,7 +91,10 @@ impl Shedding {
 
     /// Returns true if [`Shedding::proceed`] can go on.
     pub(crate) fn is_ready(&self, shared: &ServerState) -> bool {
-        self.order.as_ref().map_or_else(|| shared.reported(&self.wanted), |order| order.is_done())
+        match &self.order {
+            Some(order) => order.is_done(),
+            None => shared.reported(&self.wanted),
+        }
     }
 
     /// Goes on as far as possible. Returns the number of closed connections at the end, or why none is closed.
@@ -104,6 +110,7 @@ impl Shedding {
             );
             return Some(Ok(closed));
         }
+
         let report = shared.report(&self.wanted);
         let replica = report.replica();
         let has_others = !replica.is_standalone && replica.state != Some((PeerState::Leading, (0, 0)));
@@ -113,6 +120,7 @@ impl Shedding {
         if self.percentage > 0 && (!has_others || replica.is_read_only) {
             return Some(Err(Refused::Alone));
         }
+
         let mut current = shared.shedding.lock();
         if current.upgrade().is_some_and(|order| !order.is_done()) {
             return Some(Err(Refused::Busy));
@@ -126,7 +134,9 @@ impl Shedding {
 
 impl Drop for Shedding {
     fn drop(&mut self) {
-        self.order.iter().for_each(|order| order.is_cancelled.store(true, Ordering::Relaxed));
+        if let Some(order) = &self.order {
+            order.is_cancelled.store(true, Ordering::Relaxed);
+        }
     }
 }
 
@@ -149,7 +159,7 @@ pub(crate) struct Part {
     began: Duration,
     next: Duration,
     /// When a connection was last closed.
-    moved: Duration,
+    last_closed: Duration,
 }
 
 impl Part {
@@ -158,7 +168,7 @@ impl Part {
         // Slots are used again, so their order is that of age. The clients that go must be a sample of all.
         slots.shuffle(&mut SmallRng::from_os_rng());
         let left = order.parts[core];
-        Part { order, left, slots: slots.into(), began: now, next: now, moved: now }
+        Part { order, left, slots: slots.into(), began: now, next: now, last_closed: now }
     }
 
     /// When the order began.
@@ -177,12 +187,14 @@ impl Part {
             return None;
         }
         self.next = now + Duration::from_secs(1) * self.order.parts.len() as u32 / PER_SECOND;
+
         for _ in 0..self.slots.len().min(EXAMINED) {
             let slot = self.slots.pop_front()?;
             match inspect(slot) {
                 Candidate::Gone => {}
                 Candidate::Idle(since) if now >= since + PAUSE || now >= self.began + IDLE_WAIT_TIMEOUT => {
-                    (self.left, self.moved) = (self.left - 1, now);
+                    self.left -= 1;
+                    self.last_closed = now;
                     self.order.closed.fetch_add(1, Ordering::Relaxed);
                     return Some(slot);
                 }
@@ -195,7 +207,7 @@ impl Part {
     /// Returns true if there is nothing left to do at `now`.
     pub(crate) fn is_done(&self, now: Duration) -> bool {
         let is_cancelled = self.order.is_cancelled.load(Ordering::Relaxed);
-        self.left == 0 || self.slots.is_empty() || is_cancelled || now >= self.moved + NO_END
+        self.left == 0 || self.slots.is_empty() || is_cancelled || now >= self.last_closed + STALL_TIMEOUT
     }
 }
 
@@ -242,7 +254,7 @@ mod tests {
         let inspect = |slot: u32, now| if slot.is_multiple_of(2) { Candidate::Busy } else { Candidate::Idle(now) };
         let (closed, took) = run(part(8, 10), inspect);
         assert_eq!(closed, [1, 3, 5, 7, 9]);
-        assert!(took > IDLE_WAIT_TIMEOUT + NO_END, "{took:?}");
+        assert!(took > IDLE_WAIT_TIMEOUT + STALL_TIMEOUT, "{took:?}");
         let (closed, took) = run(part(1, 2), |slot, now| Candidate::Idle(if slot == 0 { Duration::ZERO } else { now }));
         assert!(closed == [0] && took < IDLE_WAIT_TIMEOUT, "{closed:?} {took:?}");
     }

@@ -24,10 +24,10 @@ const SHORT: [&str; 5] = ["ruok", "isro", "srvr", "crst", "srst"];
 /// A reply that may not be written yet. Dropping it takes the word back.
 pub(crate) enum WordReply {
     Short(&'static str, Wanted),
-    Queued(Arc<Question>),
+    Queued(Arc<WordRequest>),
 }
 
-pub(crate) struct Question {
+pub(crate) struct WordRequest {
     word: &'static str,
     core: usize,
     text: Mutex<Option<String>>,
@@ -39,16 +39,17 @@ impl WordReply {
         if SHORT.contains(&word) {
             return WordReply::Short(word, shared.want_reports_on(core, Extra::of(word)));
         }
-        let question = Arc::new(Question { word, core, text: Mutex::default() });
-        let lane = if Extra::of(word).iter().any(|extra| extra.is_list()) { Lane::Lists } else { Lane::Figures };
-        shared.word_queues[lane as usize].push(&question);
-        WordReply::Queued(question)
+
+        let request = Arc::new(WordRequest { word, core, text: Mutex::default() });
+        let lane = if Extra::of(word).iter().any(|extra| extra.is_list()) { Lane::Lists } else { Lane::Metrics };
+        shared.word_queues[lane as usize].push(&request);
+        WordReply::Queued(request)
     }
 
     pub(crate) fn is_ready(&self, shared: &ServerState) -> bool {
         match self {
             WordReply::Short(_, wanted) => shared.reported(wanted),
-            WordReply::Queued(question) => question.text.lock().is_some(),
+            WordReply::Queued(request) => request.text.lock().is_some(),
         }
     }
 
@@ -58,7 +59,7 @@ impl WordReply {
             WordReply::Short(word, wanted) => {
                 shared.reported(wanted).then(|| words::answer(word, &shared.info(), &shared.report(wanted)))
             }
-            WordReply::Queued(question) => question.text.lock().take(),
+            WordReply::Queued(request) => request.text.lock().take(),
         }
     }
 }
@@ -66,29 +67,30 @@ impl WordReply {
 /// Each has a queue and a thread.
 #[derive(Clone, Copy)]
 pub(crate) enum Lane {
-    Figures,
+    Metrics,
     Lists,
 }
 
 impl Lane {
-    pub(crate) const ALL: [Lane; 2] = [Lane::Figures, Lane::Lists];
+    pub(crate) const ALL: [Lane; 2] = [Lane::Metrics, Lane::Lists];
 
     pub(crate) fn start_thread(self, shared: Arc<ServerState>) -> Result<JoinHandle<()>, String> {
         let name = match self {
-            Lane::Figures => "words",
+            Lane::Metrics => "words",
             Lane::Lists => "lists",
         };
+
         spawn(name, move || {
-            while let Some(question) = shared.word_queues[self as usize].next(&shared) {
-                let Some(report) = shared.wait_for_report(Extra::of(question.word)) else { return };
-                let answer = || words::answer(question.word, &shared.info(), &report);
+            while let Some(request) = shared.word_queues[self as usize].next(&shared) {
+                let Some(report) = shared.wait_for_report(Extra::of(request.word)) else { return };
+                let answer = || words::answer(request.word, &shared.info(), &report);
                 let text = match self {
-                    Lane::Figures => answer(),
+                    Lane::Metrics => answer(),
                     // With few processors, it may still be in the way of a write.
                     Lane::Lists => shared.background_activity.track(BackgroundWork::LongReply, answer),
                 };
-                *question.text.lock() = Some(text);
-                shared.cores[question.core].wake_up.wake();
+                *request.text.lock() = Some(text);
+                shared.cores[request.core].wake_up.wake();
             }
         })
     }
@@ -97,25 +99,25 @@ impl Lane {
 /// The words that wait for one thread.
 #[derive(Default)]
 pub(crate) struct WordQueue {
-    waiting: Mutex<VecDeque<Weak<Question>>>,
+    waiting: Mutex<VecDeque<Weak<WordRequest>>>,
     changed: Condvar,
 }
 
 impl WordQueue {
-    fn push(&self, question: &Arc<Question>) {
+    fn push(&self, request: &Arc<WordRequest>) {
         let mut waiting = self.waiting.lock();
         waiting.retain(|earlier| earlier.strong_count() > 0);
-        waiting.push_back(Arc::downgrade(question));
+        waiting.push_back(Arc::downgrade(request));
         self.changed.notify_one();
     }
 
     /// Waits for the next word. `None` if the server stops.
-    fn next(&self, shared: &ServerState) -> Option<Arc<Question>> {
+    fn next(&self, shared: &ServerState) -> Option<Arc<WordRequest>> {
         let mut waiting = self.waiting.lock();
         loop {
             self.changed.wait_while(&mut waiting, |waiting| waiting.is_empty() && !shared.stopping());
-            if let Some(question) = waiting.pop_front()?.upgrade() {
-                return Some(question);
+            if let Some(request) = waiting.pop_front()?.upgrade() {
+                return Some(request);
             }
         }
     }
