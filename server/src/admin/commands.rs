@@ -63,8 +63,8 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// The full name of a command. `None` if there is no such command.
-pub(super) fn full_name(asked: &str) -> Option<&'static str> {
-    find(asked).map(|(name, _)| name)
+pub(super) fn full_name(requested: &str) -> Option<&'static str> {
+    find(requested).map(|(name, _)| name)
 }
 
 /// The response to a command that has these fields of its own.
@@ -73,33 +73,38 @@ pub(super) fn outcome(own: &[(&'static str, Value)], command: &str, error: Optio
     json::object(&fields(own.iter().cloned().chain(rest)))
 }
 
-fn find(asked: &str) -> Option<(&'static str, &'static [&'static str])> {
-    COMMANDS.into_iter().find(|(name, short)| *name == asked || short.contains(&asked))
+fn find(requested: &str) -> Option<(&'static str, &'static [&'static str])> {
+    COMMANDS.into_iter().find(|(name, short)| *name == requested || short.contains(&requested))
 }
 
-/// What must be requested together with the reports for the command `asked`.
-pub(super) fn extras(asked: &str) -> &'static [Extra] {
-    find(asked).map_or(&[], |(name, short)| Extra::of(short.first().unwrap_or(&name)))
+/// What must be requested together with the reports for the command `requested`.
+pub(super) fn extras(requested: &str) -> &'static [Extra] {
+    find(requested).map_or(&[], |(name, short)| Extra::of(short.first().unwrap_or(&name)))
 }
 
-/// The response to the command `asked`, which may be a short name or unknown.
-pub(super) fn answer(asked: &str, info: &ServerInfo, report: &ServerReport) -> String {
+/// The response to the command `requested`, which may be a short name or unknown.
+pub(super) fn answer(requested: &str, info: &ServerInfo, report: &ServerReport) -> String {
+    let Some(name) = full_name(requested) else {
+        return outcome(&[], requested, Some(&format!("Unknown command: {requested}")));
+    };
+
     let replica = report.replica();
-    let (command, fields) = match (find(asked), replica.mode()) {
-        (None, _) => (asked, Err(format!("Unknown command: {asked}"))),
-        (Some((name, _)), mode) => match answer_always(name, info, replica) {
-            Some(fields) => (name, Ok(fields)),
-            None => match mode {
-                None => (asked, Err(NOT_SERVING.trim_end().to_owned())),
-                Some(mode) => (name, answer_in(mode, name, info, report, replica)),
-            },
-        },
+    if let Some(fields) = answer_always(name, info, replica) {
+        return success(name, fields);
+    }
+
+    let Some(mode) = replica.mode() else {
+        return outcome(&[], requested, Some(NOT_SERVING.trim_end()));
     };
-    let (mut fields, error) = match fields {
-        Ok(fields) => (fields, Value::Null),
-        Err(error) => (Vec::new(), error.into()),
-    };
-    fields.extend([("command".into(), command.into()), ("error".into(), error)]);
+    match answer_in(mode, name, info, report, replica) {
+        Ok(fields) => success(name, fields),
+        Err(error) => outcome(&[], name, Some(&error)),
+    }
+}
+
+/// The response to a command that has succeeded with these fields.
+fn success(command: &str, mut fields: Fields) -> String {
+    fields.extend([("command".into(), command.into()), ("error".into(), Value::Null)]);
     json::object(&fields)
 }
 
@@ -136,25 +141,11 @@ fn answer_in(
         }
         "connections" => connections(report, full),
         "dirs" => {
-            let (data, log) = (report.storage.data, report.storage.log);
-            fields([("datadir_size", data.size.into()), ("logdir_size", log.size.into())])
+            let storage = &report.storage;
+            fields([("datadir_size", storage.data.size.into()), ("logdir_size", storage.log.size.into())])
         }
-        "dump" => {
-            let lists = report.session_lists();
-            let expiries = lists.expiries.iter().map(|(at, sessions)| {
-                (at.as_millis().to_string(), sessions.iter().map(|session| session.0).collect::<Vec<_>>())
-            });
-            let ephemerals = lists.ephemerals.iter().map(|(session, paths)| (session.0.to_string(), paths.clone()));
-            fields([
-                ("expiry_time_to_session_ids", expiries.collect::<Value>()),
-                ("session_id_to_ephemeral_paths", ephemerals.collect::<Value>()),
-            ])
-        }
-        "hash" => {
-            let digests = replica.digests.iter();
-            let digest = |(zxid, digest): &(Zxid, TreeDigest)| json!({"zxid": zxid.0, "digest": number(&digest.to_string()), "digest_version": 2});
-            fields([("digests", digests.map(digest).collect())])
-        }
+        "dump" => dump(report),
+        "hash" => fields([("digests", replica.digests.iter().map(|(zxid, value)| digest(*zxid, value)).collect())]),
         "initial_configuration" => {
             let lines = info.settings.iter().filter(|setting| setting.is_from_file());
             let lines = lines.map(|setting| format!("{}={}\n", setting.key, setting.shown()));
@@ -165,49 +156,14 @@ fn answer_in(
             let (zxid, taken_s) = report.storage.newest_snapshot.map_or((-1, 0), |file| (file.zxid.0, file.taken_s));
             fields([("zxid", format!("{zxid:x}").into()), ("timestamp", taken_s.into())])
         }
-        "leader" => {
-            let found = info.members.as_ref().zip(replica.leader);
-            let (members, leader) = found.ok_or("server is not initialized")?;
-            let ip = members.all.get(&leader).map(|member| &*member.host);
-            fields([
-                ("is_leader", (leader == members.me).into()),
-                ("leader_id", leader.0.into()),
-                ("leader_ip", ip.into()),
-            ])
-        }
+        "leader" => leader(info, replica).ok_or("server is not initialized")?,
         "monitor" => fields(lines(info, report).into_iter().map(|(key, text)| (key, number(&text)))),
-        "observers" => {
-            let observers = replica.learners.iter().filter(|learner| learner.is_observer && learner.is_synchronized);
-            let observers: Vec<Value> = observers
-                .map(|learner| {
-                    json!({
-                        "remote_socket_address": format!("/{}", learner.remote),
-                        "sid": learner.sid.0,
-                        "queued_packets_size": learner.queued_bytes,
-                    })
-                })
-                .collect();
-            fields([("synced_observers", observers.len().into()), ("observers", observers.into())])
-        }
+        "observers" => observers(replica),
         "connection_stat_reset" | "observer_connection_stat_reset" | "ruok" | "stat_reset" => Vec::new(),
         "server_stats" => server_stats(mode, report, replica),
         "slowest_writes" => {
-            let us = |time: Duration| time.as_nanos() as f64 / 1e3;
-            let write = |write: TimedWrite| {
-                let times = Stage::ALL.into_iter().zip(write.times).map(|(stage, time)| (stage.name(), us(time)));
-                json!({
-                    "answered": report.wall_ms_of(write.until),
-                    "total_us": us(write.total()),
-                    "stages_us": times.collect::<Value>(),
-                    "operation": format!("{:?}", write.op),
-                    "bytes": write.bytes,
-                    "zxid": write.zxid.0,
-                    "batch_txns": write.batch.txns,
-                    "batch_bytes": write.batch.bytes,
-                    "beside": write.beside.to_string(),
-                })
-            };
-            fields([("slowest_writes", report.slowest_writes().into_iter().take(slowest::COUNT).map(write).collect())])
+            let writes = report.slowest_writes().into_iter().take(slowest::COUNT);
+            fields([("slowest_writes", writes.map(|write| slow_write(&write, report)).collect())])
         }
         "stats" => {
             let mut all = server_stats(mode, report, replica);
@@ -223,14 +179,77 @@ fn answer_in(
                 ("num_total_watches", watches.into()),
             ])
         }
-        "watches" => fields([(
-            "session_id_to_watched_paths",
-            grouped(watched(report).map(|(id, path)| (id.0.to_string(), path.into()))),
-        )]),
+        "watches" => {
+            let paths = watched(report).map(|(id, path)| (id.0.to_string(), path.into()));
+            fields([("session_id_to_watched_paths", grouped(paths))])
+        }
         "watches_by_path" => {
-            fields([("path_to_session_ids", grouped(watched(report).map(|(id, path)| (path.to_owned(), id.0.into()))))])
+            let sessions = watched(report).map(|(id, path)| (path.to_owned(), id.0.into()));
+            fields([("path_to_session_ids", grouped(sessions))])
         }
         name => unreachable!("{name} is not a command"),
+    })
+}
+
+fn dump(report: &ServerReport) -> Fields {
+    let lists = report.session_lists();
+    let expiries = lists.expiries.iter().map(|(at, sessions)| {
+        let ids: Vec<i64> = sessions.iter().map(|session| session.0).collect();
+        (at.as_millis().to_string(), ids)
+    });
+    let ephemerals = lists.ephemerals.iter().map(|(session, paths)| (session.0.to_string(), paths.clone()));
+
+    fields([
+        ("expiry_time_to_session_ids", expiries.collect::<Value>()),
+        ("session_id_to_ephemeral_paths", ephemerals.collect::<Value>()),
+    ])
+}
+
+fn digest(zxid: Zxid, digest: &TreeDigest) -> Value {
+    json!({"zxid": zxid.0, "digest": number(&digest.to_string()), "digest_version": 2})
+}
+
+/// `None` on a standalone server, and while there is no leader.
+fn leader(info: &ServerInfo, replica: &ReplicaReport) -> Option<Fields> {
+    let members = info.members.as_ref()?;
+    let leader = replica.leader?;
+    let ip = members.all.get(&leader).map(|member| &*member.host);
+
+    Some(fields([
+        ("is_leader", (leader == members.me).into()),
+        ("leader_id", leader.0.into()),
+        ("leader_ip", ip.into()),
+    ]))
+}
+
+fn observers(replica: &ReplicaReport) -> Fields {
+    let mut observers = Vec::new();
+    for learner in &replica.learners {
+        if learner.is_observer && learner.is_synchronized {
+            observers.push(json!({
+                "remote_socket_address": format!("/{}", learner.remote),
+                "sid": learner.sid.0,
+                "queued_packets_size": learner.queued_bytes,
+            }));
+        }
+    }
+    fields([("synced_observers", observers.len().into()), ("observers", observers.into())])
+}
+
+fn slow_write(write: &TimedWrite, report: &ServerReport) -> Value {
+    let us = |time: Duration| time.as_nanos() as f64 / 1e3;
+    let times = Stage::ALL.into_iter().zip(write.times).map(|(stage, time)| (stage.name(), us(time)));
+
+    json!({
+        "answered": report.wall_ms_of(write.until),
+        "total_us": us(write.total()),
+        "stages_us": times.collect::<Value>(),
+        "operation": format!("{:?}", write.op),
+        "bytes": write.bytes,
+        "zxid": write.zxid.0,
+        "batch_txns": write.batch.txns,
+        "batch_bytes": write.batch.bytes,
+        "beside": write.beside.to_string(),
     })
 }
 
@@ -255,7 +274,9 @@ fn number(text: &str) -> Value {
 /// Collects the second values for each first value.
 fn grouped(pairs: impl Iterator<Item = (String, Value)>) -> Value {
     let mut lists: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    pairs.for_each(|(first, second)| lists.entry(first).or_default().push(second));
+    for (key, value) in pairs {
+        lists.entry(key).or_default().push(value);
+    }
     lists.into_iter().collect()
 }
 
@@ -275,7 +296,8 @@ fn brief(conn: &ConnReport) -> Value {
 }
 
 fn full(conn: &ConnReport) -> Value {
-    let (mut all, counters) = (brief(conn), &conn.counters);
+    let mut all = brief(conn);
+    let counters = &conn.counters;
     if let Some((session, timeout_ms)) = conn.session {
         let rest = json!({
             "session_id": session.0,
@@ -290,8 +312,8 @@ fn full(conn: &ConnReport) -> Value {
             "avg_latency": counters.latency.sum_us / counters.latency.count.max(1) / 1000,
             "max_latency": counters.latency.max_us.div_ceil(1000),
         });
-        let (Value::Object(all), Value::Object(rest)) = (&mut all, rest) else { unreachable!("both are objects") };
-        all.extend(rest);
+        let Value::Object(rest) = rest else { unreachable!("it is an object") };
+        all.as_object_mut().expect("it is an object").extend(rest);
     }
     all
 }
@@ -315,6 +337,7 @@ fn server_stats(mode: &str, report: &ServerReport, replica: &ReplicaReport) -> F
         "auth_failed_count": totals.auth_failures,
         "uptime": report.uptime_ms,
     });
+
     let mut all =
         fields([("version", VERSION.into()), ("read_only", (mode == READ_ONLY).into()), ("server_stats", stats)]);
     if mode == "leader" {
@@ -329,9 +352,13 @@ fn server_stats(mode: &str, report: &ServerReport, replica: &ReplicaReport) -> F
 fn voting_view(info: &ServerInfo) -> Value {
     let Some(members) = &info.members else { return json!({}) };
     let voters = members.membership.committed().servers().iter().filter(|(_, member)| !member.is_observer);
+
     let voter = |(id, member): (&ServerId, &ServerSpec)| {
-        let own = info.client_address.filter(|_| *id == members.me).map(|address| address.to_string());
-        let client = member.client.as_ref().map(Endpoint::to_string).or(own);
+        let client = match &member.client {
+            Some(endpoint) => Some(endpoint.to_string()),
+            None if *id == members.me => info.client_address.map(|address| address.to_string()),
+            None => None,
+        };
         let view = json!({
             "server_addresses": addresses(member.quorum_endpoints()),
             "election_addresses": addresses(member.election_endpoints()),
@@ -348,9 +375,11 @@ fn addresses(endpoints: Vec<Endpoint>) -> Vec<String> {
 }
 
 fn zabstate(info: &ServerInfo, replica: &ReplicaReport) -> Fields {
-    let (Some(members), Some(_)) = (&info.members, replica.mode()) else {
-        return fields([("voting", false.into()), ("zabstate", replica.phase.into())]);
+    let members = match &info.members {
+        Some(members) if replica.mode().is_some() => members,
+        _ => return fields([("voting", false.into()), ("zabstate", replica.phase.into())]),
     };
+
     fields([
         ("myid", members.me.0.into()),
         ("is_leader", (replica.leader == Some(members.me)).into()),

@@ -11,14 +11,14 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The value of keys that exist only for a Java process.
-const NOT_HERE: &str = "<NA>";
+const NOT_AVAILABLE: &str = "<NA>";
 
 /// All lines of `envi` except memory, which changes while the server runs.
 pub fn environment() -> Vec<(&'static str, String)> {
     let system = rustix::system::uname();
     let text = |text: &std::ffi::CStr| text.to_string_lossy().into_owned();
     let user = user(rustix::process::getuid().as_raw());
-    let dir = std::env::current_dir().map_or(NOT_HERE.to_owned(), |dir| dir.display().to_string());
+    let dir = std::env::current_dir().map_or(NOT_AVAILABLE.to_owned(), |dir| dir.display().to_string());
     let java = [
         "java.version",
         "java.vendor",
@@ -28,14 +28,15 @@ pub fn environment() -> Vec<(&'static str, String)> {
         "java.io.tmpdir",
         "java.compiler",
     ];
+
     let mut all = vec![("zookeeper.version", VERSION.to_owned()), ("host.name", text(system.nodename()))];
-    all.extend(java.map(|key| (key, NOT_HERE.to_owned())));
+    all.extend(java.map(|key| (key, NOT_AVAILABLE.to_owned())));
     all.extend([
         ("os.name", text(system.sysname())),
         ("os.arch", text(system.machine())),
         ("os.version", text(system.release())),
-        ("user.name", user.0),
-        ("user.home", user.1),
+        ("user.name", user.name),
+        ("user.home", user.home),
         ("user.dir", dir),
     ]);
     all
@@ -50,6 +51,7 @@ pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, Str
         let values: Vec<String> = stack.disks().into_iter().map(fact).map(known).collect();
         known((!values.is_empty()).then(|| values.join(", ")))
     };
+
     vec![
         ("log.fileSystem", of_system(|system| &system.kind)),
         ("log.mountOptions", of_system(|system| &system.options)),
@@ -64,7 +66,7 @@ pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, Str
 
 /// The name of the user of this process.
 pub fn user_name() -> String {
-    user(rustix::process::getuid().as_raw()).0
+    user(rustix::process::getuid().as_raw()).name
 }
 
 /// Free, maximum and total memory of the machine, in MB. Maximum and total are equal, because this process
@@ -72,8 +74,9 @@ pub fn user_name() -> String {
 pub(super) fn memory() -> [(&'static str, String); 3] {
     let system = rustix::system::sysinfo();
     let mb = |units: u64| format!("{}MB", (units * u64::from(system.mem_unit)) >> 20);
-    let (free, all) = (mb(system.freeram as u64), mb(system.totalram as u64));
-    [("os.memory.free", free), ("os.memory.max", all.clone()), ("os.memory.total", all)]
+    let free = mb(system.freeram as u64);
+    let total = mb(system.totalram as u64);
+    [("os.memory.free", free), ("os.memory.max", total.clone()), ("os.memory.total", total)]
 }
 
 /// What this process uses.
@@ -93,12 +96,21 @@ pub(super) fn process() -> Process {
     }
 }
 
+struct User {
+    name: String,
+    home: String,
+}
+
 /// Name and home directory of a user, from `/etc/passwd`. If the user is not listed there, the uid and
 /// `<NA>`.
-fn user(uid: u32) -> (String, String) {
-    let known = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let fields = known.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    let own = fields.into_iter().find(|fields| fields.get(2).is_some_and(|id| id.parse() == Ok(uid)));
-    let field = |at: usize| own.as_ref().and_then(|own| own.get(at)).map(|field| (*field).to_owned());
-    (field(0).unwrap_or_else(|| uid.to_string()), field(5).unwrap_or_else(|| NOT_HERE.to_owned()))
+fn user(uid: u32) -> User {
+    let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    for line in passwd.lines() {
+        let fields: Vec<&str> = line.split(':').collect();
+        if fields.get(2).is_some_and(|id| id.parse() == Ok(uid)) {
+            let home = fields.get(5).copied().unwrap_or(NOT_AVAILABLE);
+            return User { name: fields[0].to_owned(), home: home.to_owned() };
+        }
+    }
+    User { name: uid.to_string(), home: NOT_AVAILABLE.to_owned() }
 }

@@ -52,7 +52,9 @@ pub fn write_exact(
     let txns: Vec<TxnEntry<'_>> =
         txns.iter().map(|txn| TxnEntry::decode(txn).expect("the log's reader has decoded it")).collect();
     let mut changed = BTreeSet::new();
-    txns.iter().try_for_each(|entry| collect_changed(&entry.txn, &mut changed))?;
+    for entry in &txns {
+        collect_changed(&entry.txn, &mut changed)?;
+    }
 
     let mut acls = BTreeMap::new();
     let mut small = Builder::new(0);
@@ -67,34 +69,42 @@ pub fn write_exact(
         }
         Ok(())
     })?;
+
     let mut small = small.finish(walk.start, walk.end, None);
     // It would be compared with that of the whole tree.
     small.stop_digests();
-    txns.iter().for_each(|entry| _ = small.apply(entry, None));
+    for entry in &txns {
+        let _ = small.apply(entry, None);
+    }
 
     let mut numbers: BTreeMap<&[u8], i64> = acls.iter().map(|(number, list)| (&list[..], *number)).collect();
     for list in small.acl_lists().filter(|list| AclList::OPEN.encoded() != &list[..]) {
         let next = numbers.len() as i64 + 1;
         numbers.entry(&list[..]).or_insert(next);
     }
-    let mut copy = Copy { out, bytes: HEADER.to_vec(), sum: FileSum::default(), digest: TreeDigest::default() };
-    copy.head(&small, &numbers);
+
+    let mut writer =
+        SnapshotWriter { out, bytes: HEADER.to_vec(), sum: FileSum::default(), digest: TreeDigest::default() };
+    writer.head(&small, &numbers);
     image.rewind().map_err(|error| format!("cannot read the image again: {error}"))?;
+
     // The nodes of the small tree that are not written yet.
-    let mut left = changed.clone();
+    let mut unwritten = changed.clone();
     read_records(image, |record| {
         let SnapshotRecord::Node { path, .. } = record else { return Ok(()) };
-        match changed.contains(full(path)) {
-            true => {
-                left.remove(full(path));
-                copy.node_of(&small, full(path), &numbers)
-            }
-            false => copy.node(record),
+        if changed.contains(full(path)) {
+            unwritten.remove(full(path));
+            writer.node_of(&small, full(path), &numbers)
+        } else {
+            writer.node(record)
         }
     })?;
+
     // Parents come before their children here, too: their paths are shorter and otherwise equal.
-    left.iter().try_for_each(|path| copy.node_of(&small, path, &numbers))?;
-    copy.finish(walk)
+    for path in &unwritten {
+        writer.node_of(&small, path, &numbers)?;
+    }
+    writer.finish(walk)
 }
 
 /// Passes the records of an image to `each`, up to the end of the nodes.
@@ -102,7 +112,10 @@ fn read_records(
     image: &mut impl Read,
     mut each: impl FnMut(SnapshotRecord<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (mut parser, mut bytes, mut at) = (Parser::new(usize::MAX), Vec::new(), 0);
+    let mut parser = Parser::new(usize::MAX);
+    let mut bytes = Vec::new();
+    let mut at = 0;
+
     while !parser.has_all_nodes() {
         match parser.next(&bytes[at..]).map_err(|error| format!("the image is corrupt: {error}"))? {
             Parsed::Complete(record, used) => {
@@ -110,7 +123,8 @@ fn read_records(
                 at += used;
             }
             Parsed::Incomplete => {
-                bytes.drain(..std::mem::take(&mut at));
+                bytes.drain(..at);
+                at = 0;
                 match image.by_ref().take(CHUNK as u64).read_to_end(&mut bytes) {
                     Ok(0) => return Err("the image ends before its last node".to_owned()),
                     Ok(_) => {}
@@ -131,9 +145,12 @@ fn full(path: &str) -> &str {
 fn collect_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result<(), String> {
     // Creating or deleting a node also changes the stat of its parent.
     let with_parent = |path: &'a str, changed: &mut BTreeSet<&'a str>| {
-        changed.extend(path::split(path).map(|(parent, _)| parent));
+        if let Some((parent, _)) = path::split(path) {
+            changed.insert(parent);
+        }
         changed.insert(path);
     };
+
     match txn {
         Txn::Create(create) | Txn::Create2(create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _) => {
             with_parent(create.path, changed);
@@ -142,13 +159,19 @@ fn collect_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result
         Txn::SetData { path, .. } | Txn::Reconfig { path, .. } | Txn::SetAcl { path, .. } => {
             changed.insert(*path);
         }
-        Txn::CloseSession { paths: Some(paths) } => paths.iter().for_each(|path| with_parent(path, changed)),
+        Txn::CloseSession { paths: Some(paths) } => {
+            for path in paths.iter() {
+                with_parent(path, changed);
+            }
+        }
         Txn::CloseSession { paths: None } => {
             let why = "a session has ended, and the leader did not log its nodes (closeSessionTxn.enabled=false)";
             return Err(format!("{why}; try again"));
         }
         Txn::Multi(parts) if !parts.failed() => {
-            parts.iter().try_for_each(|part| collect_changed(&part, changed))?;
+            for part in parts.iter() {
+                collect_changed(&part, changed)?;
+            }
         }
         Txn::Multi(_) | Txn::CreateSession { .. } | Txn::Check(_) | Txn::Error(_) => {}
     }
@@ -156,20 +179,21 @@ fn collect_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result
 }
 
 /// The file that is being written.
-struct Copy<'a> {
+struct SnapshotWriter<'a> {
     out: &'a mut dyn Write,
     bytes: Vec<u8>,
     sum: FileSum,
     digest: TreeDigest,
 }
 
-impl Copy<'_> {
+impl SnapshotWriter<'_> {
     /// Writes the sessions and the access control lists.
     fn head(&mut self, tree: &Tree, numbers: &BTreeMap<&[u8], i64>) {
         SnapshotRecord::Sessions(tree.sessions().len() as u32).encode(&mut self.bytes);
         for (id, timeout_ms) in tree.sessions() {
             SnapshotRecord::Session(*id, *timeout_ms).encode(&mut self.bytes);
         }
+
         SnapshotRecord::Acls(numbers.len() as u32).encode(&mut self.bytes);
         for (list, number) in numbers {
             let list = AclList::from_encoded(list).expect("it was decoded before");
@@ -203,9 +227,10 @@ impl Copy<'_> {
 
     fn finish(mut self, walk: Walk) -> Result<(), String> {
         if walk.digest != TreeDigest::default() && walk.digest != self.digest {
-            let (here, expected) = (self.digest, walk.digest);
-            return Err(format!("the snapshot of {} has the digest {here}, but the tree had {expected}", walk.end));
+            let Walk { end, digest: expected, .. } = walk;
+            return Err(format!("the snapshot of {end} has the digest {}, but the tree had {expected}", self.digest));
         }
+
         SnapshotRecord::NodesEnd.encode(&mut self.bytes);
         self.flush()?;
         self.bytes = self.sum.clone().end(walk.end, self.digest);
@@ -296,9 +321,9 @@ mod tests {
             let mut file = Vec::new();
             write_exact(&mut Cursor::new(image), walk, &txns[start.0 as usize..], &mut file)
                 .unwrap_or_else(|why| panic!("seed {seed}: {why}"));
-            let mut copy = SnapshotDecoder::new(walk.end, 1 << 20, 2);
-            copy.take_nodes(&file[HEADER.len()..]).unwrap();
-            assert_eq!(dump(&copy.finish()), dump(&tree), "seed {seed}");
+            let mut writer = SnapshotDecoder::new(walk.end, 1 << 20, 2);
+            writer.take_nodes(&file[HEADER.len()..]).unwrap();
+            assert_eq!(dump(&writer.finish()), dump(&tree), "seed {seed}");
         }
     }
 

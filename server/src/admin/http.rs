@@ -67,6 +67,7 @@ impl Request {
             }
             Err(error) => return Err(Response::text("400 Bad Request", &format!("invalid request: {error}\n"))),
         };
+
         let method = match request.method.unwrap_or_default() {
             "GET" => Method::Get,
             "HEAD" => Method::Head,
@@ -75,6 +76,7 @@ impl Request {
         };
         let target = request.path.unwrap_or_default().split('#').next().unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+
         let header = |name: &str| {
             let header = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
             header.map(|header| String::from_utf8_lossy(header.value).into_owned())
@@ -85,8 +87,9 @@ impl Request {
             Some(end) => bytes[head..end].to_vec(),
             None => Vec::new(),
         };
-        let (path, query) = (path.to_owned(), query.to_owned());
-        Ok(Some(Request { method, path, query, authorization: header("authorization"), body }))
+
+        let authorization = header("authorization");
+        Ok(Some(Request { method, path: path.to_owned(), query: query.to_owned(), authorization, body }))
     }
 }
 
@@ -117,8 +120,11 @@ impl Response {
             self.content_type,
             self.body.len() as u64 + self.file_bytes
         );
-        self.headers.iter().for_each(|(name, value)| _ = write!(out, "{name}: {value}\r\n"));
+        for (name, value) in &self.headers {
+            let _ = write!(out, "{name}: {value}\r\n");
+        }
         out.push_str("\r\n");
+
         if !is_head {
             out.push_str(&self.body);
         }

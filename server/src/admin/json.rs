@@ -22,6 +22,7 @@ fn object_into<'a>(out: &mut String, depth: usize, fields: impl Iterator<Item = 
         value_into(out, depth + 1, value);
         separator = ",\n";
     }
+
     let _ = match separator {
         "\n" => write!(out, " }}"),
         _ => write!(out, "\n{:1$}}}", "", 2 * depth),
@@ -34,7 +35,9 @@ fn value_into(out: &mut String, depth: usize, value: &Value) {
         Value::Array(items) => {
             out.push_str("[ ");
             for (nth, item) in items.iter().enumerate() {
-                out.push_str(if nth == 0 { "" } else { ", " });
+                if nth > 0 {
+                    out.push_str(", ");
+                }
                 value_into(out, depth, item);
             }
             out.push_str(if items.is_empty() { "]" } else { " ]" });

@@ -29,37 +29,48 @@ pub(super) fn exposition(info: &ServerInfo, report: &ServerReport) -> String {
             Value::Text(_) | Value::Gauge(_) | Value::Each(..) => (name.to_owned(), "gauge"),
             Value::Counter(_) => (name.to_owned(), "counter"),
             Value::Summary(_) | Value::Percentiles(_) | Value::PercentilesOf(_) => (name.to_owned(), "summary"),
-            Value::Histogram(unit, _) => (format!("{name}_{}", unit.suffixes().2), "histogram"),
+            Value::Histogram(unit, _) => (format!("{name}_{}", unit.suffixes().prometheus), "histogram"),
             Value::Stage(..) => (format!("{name}_seconds"), "histogram"),
         };
+
         if name != last {
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
         }
-        let _ = match value {
-            Value::Text(text) => writeln!(out, "{name}{{value=\"{text}\"}} 1"),
-            Value::Gauge(value) | Value::Counter(value) => writeln!(out, "{name} {value}"),
-            Value::Each(label, all) => {
-                all.iter().try_for_each(|(of, value)| writeln!(out, "{name}{{{label}=\"{of}\"}} {value}"))
-            }
-            Value::Summary(all) | Value::Percentiles(all) => summary(&mut out, &name, "", &all),
-            Value::PercentilesOf(each) => {
-                each.iter().try_for_each(|(key, all)| summary(&mut out, &name, &format!("key=\"{key}\""), all))
-            }
-            Value::Histogram(unit, histogram) => buckets(&mut out, &name, "", unit, &histogram),
-            Value::Stage(stage, histogram) => {
-                buckets(&mut out, &name, &format!("stage=\"{}\"", stage.name()), Unit::Time, &histogram)
-            }
-        };
+        let _ = samples(&mut out, &name, value);
         last = name;
     }
     out
 }
 
+/// The lines of a metric that follow its `# HELP` and `# TYPE`.
+fn samples(out: &mut String, name: &str, value: Value) -> std::fmt::Result {
+    match value {
+        Value::Text(text) => writeln!(out, "{name}{{value=\"{text}\"}} 1")?,
+        Value::Gauge(value) | Value::Counter(value) => writeln!(out, "{name} {value}")?,
+        Value::Each(label, values) => {
+            for (key, value) in values {
+                writeln!(out, "{name}{{{label}=\"{key}\"}} {value}")?;
+            }
+        }
+        Value::Summary(aggregate) | Value::Percentiles(aggregate) => summary(out, name, "", &aggregate)?,
+        Value::PercentilesOf(aggregates) => {
+            for (key, aggregate) in aggregates {
+                summary(out, name, &format!("key=\"{key}\""), &aggregate)?;
+            }
+        }
+        Value::Histogram(unit, histogram) => buckets(out, name, "", unit, &histogram)?,
+        Value::Stage(stage, histogram) => {
+            buckets(out, name, &format!("stage=\"{}\"", stage.name()), Unit::Time, &histogram)?;
+        }
+    }
+    Ok(())
+}
+
 /// The lines of a summary. `label` is empty, or one label with its value.
 fn summary(out: &mut String, name: &str, label: &str, all: &Aggregate) -> std::fmt::Result {
     let (comma, braces) = around(label);
-    for ((.., quantile), value) in QUANTILES.into_iter().zip(all.quantiles.into_iter().flatten()) {
-        if let Some(quantile) = quantile {
+    for (quantile, value) in QUANTILES.iter().zip(all.quantiles.into_iter().flatten()) {
+        if let Some(quantile) = quantile.prometheus {
             writeln!(out, "{name}{{{label}{comma}quantile=\"{quantile}\"}} {value}")?;
         }
     }
@@ -80,10 +91,12 @@ fn buckets(out: &mut String, name: &str, label: &str, unit: Unit, histogram: &Hi
         }
         Unit::Records | Unit::Bytes => (1.0, (0..=12).map(|power| 4u64.pow(power)).collect()),
     };
+
     let (comma, braces) = around(label);
     for (bound, count) in bounds.iter().zip(histogram.cumulative(&bounds)) {
         writeln!(out, "{name}_bucket{{{label}{comma}le=\"{}\"}} {count}", *bound as f64 / scale)?;
     }
+
     let all = histogram.summary();
     writeln!(out, "{name}_bucket{{{label}{comma}le=\"+Inf\"}} {}", all.count)?;
     writeln!(out, "{name}_sum{braces} {}\n{name}_count{braces} {}", all.sum / scale, all.count)

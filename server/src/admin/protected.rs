@@ -95,15 +95,17 @@ impl Protected {
         let Some(authorization) = authorization else {
             return refused("401 Unauthorized", "Auth info is missing for the command");
         };
+
         let (scheme, data) = authorization.split_once(' ').unwrap_or((authorization, ""));
-        let data = Some(data.as_bytes()).filter(|data| !data.is_empty());
-        let Some(who) = access.authenticate(sender, scheme, data) else {
+        let data = if data.is_empty() { None } else { Some(data.as_bytes()) };
+        let Some(identities) = access.authenticate(sender, scheme, data) else {
             return refused("401 Unauthorized", "Not authenticated");
         };
-        match owns_root(&who, access, tree) {
-            true => Ok(()),
-            false => refused("403 Forbidden", "Not authorized"),
+
+        if !owns_root(&identities, access, tree) {
+            return refused("403 Forbidden", "Not authorized");
         }
+        Ok(())
     }
 
     /// The response while the server does not serve clients.
@@ -128,13 +130,17 @@ impl Protected {
         if request.body.is_empty() {
             return Err(invalid("Request body is required"));
         }
+
         let body: Value = serde_json::from_slice(&request.body)
             .map_err(|error| invalid(&format!("Invalid JSON or failed to read request body: {error}")))?;
         let percentage = body.get("percentage").ok_or_else(|| invalid("Missing required field: percentage"))?;
+
         // Apache takes numbers in quotes, too.
         let number = percentage.as_u64().or_else(|| percentage.as_str()?.parse().ok());
-        let number = number.and_then(|number| u8::try_from(number).ok()).filter(|number| *number <= 100);
-        number.ok_or_else(|| invalid("Percentage must be between 0 and 100"))
+        match number {
+            Some(number @ 0..=100) => Ok(number as u8),
+            _ => Err(invalid("Percentage must be between 0 and 100")),
+        }
     }
 
     /// The response when as many connections were closed.
@@ -153,19 +159,20 @@ impl Protected {
     /// The head of a response with a snapshot of `bytes` bytes. If it is sent, it follows as a file.
     pub fn snapshot(zxid: Zxid, bytes: u64, is_sent: bool) -> Response {
         let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", bytes.to_string())];
-        match is_sent {
-            true => Response { headers, file_bytes: bytes, ..Response::ok("application/octet-stream", String::new()) },
-            false => Response { headers, ..Response::ok("application/json", commands::outcome(&[], "snapshot", None)) },
+        if is_sent {
+            Response { headers, file_bytes: bytes, ..Response::ok("application/octet-stream", String::new()) }
+        } else {
+            Response { headers, ..Response::ok("application/json", commands::outcome(&[], "snapshot", None)) }
         }
     }
 }
 
 /// Returns true if these identities have all permissions on the root node, and so may use the protected commands.
-pub fn owns_root(who: &Identities, access: &AccessOptions, tree: &Tree) -> bool {
+pub fn owns_root(identities: &Identities, access: &AccessOptions, tree: &Tree) -> bool {
     let acl = tree.acl(tree.find("/").expect("every tree has a root"));
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN]
         .into_iter()
-        .all(|it| access.allows(who, acl, it))
+        .all(|permission| access.allows(identities, acl, permission))
 }
 
 #[cfg(test)]
@@ -230,6 +237,9 @@ mod tests {
         let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(1), time_ms: 0 };
         let txn = Txn::SetAcl { path: "/", acl: AclList::from_encoded(&acl).unwrap(), version: 1 };
         tree.apply(&TxnEntry { header, txn, digest: None }, None);
-        assert_eq!([Some("digest u:p"), Some("ip")].map(|who| status(&tree, who)), ["200", "403 Forbidden"]);
+        assert_eq!(
+            [Some("digest u:p"), Some("ip")].map(|identities| status(&tree, identities)),
+            ["200", "403 Forbidden"]
+        );
     }
 }

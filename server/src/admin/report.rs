@@ -333,7 +333,11 @@ pub struct ServerInfo {
 impl ServerInfo {
     /// Changes a line of `conf`.
     pub fn set_conf(&mut self, key: &str, value: impl ToString) {
-        self.conf.iter_mut().filter(|(known, _)| *known == key).for_each(|(_, old)| *old = value.to_string());
+        for (known, old) in &mut self.conf {
+            if *known == key {
+                *old = value.to_string();
+            }
+        }
     }
 
     /// The members are others now.
@@ -406,7 +410,9 @@ impl ReplicaReport {
         if self.is_read_only {
             return Some(READ_ONLY);
         }
-        Some(match self.state?.0 {
+
+        let (role, _) = self.state?;
+        Some(match role {
             _ if self.is_standalone => "standalone",
             PeerState::Leading => "leader",
             PeerState::Following => "follower",
@@ -418,7 +424,9 @@ impl ReplicaReport {
     /// Changes an earlier report of a member that waits for slow work on its history. A member waits only while it is
     /// synchronized, or starts an epoch. So it serves nobody now, whatever it did when it made the report.
     pub fn waits(&mut self) {
-        (self.state, self.is_read_only, self.takes_clients) = (None, false, false);
+        self.state = None;
+        self.is_read_only = false;
+        self.takes_clients = false;
         self.phase = "synchronization";
         self.learners.clear();
     }
@@ -452,7 +460,9 @@ impl ServerReport {
     /// Latencies of writes in each stage, over all cores.
     pub fn stages(&self) -> Stages {
         let mut all = Stages::default();
-        self.cores.iter().for_each(|core| all.add(&core.stages));
+        for core in &self.cores {
+            all.add(&core.stages);
+        }
         all
     }
 
@@ -478,7 +488,9 @@ impl ServerReport {
     /// Other statistics, summed over all cores.
     pub fn stats(&self) -> WorkerStats {
         let mut all = WorkerStats::default();
-        self.cores.iter().for_each(|core| all.add(&core.stats));
+        for core in &self.cores {
+            all.add(&core.stats);
+        }
         all
     }
 
@@ -526,9 +538,11 @@ impl ServerReport {
 
     /// How many connections watch data, how many paths they watch, and the number of these watches.
     pub fn watch_summary(&self) -> [usize; 3] {
-        let all = || self.cores.iter().map(|core| &core.lists.watch_summary);
-        let paths: BTreeSet<u64> = all().flat_map(|summary| summary.paths.iter().copied()).collect();
-        [all().map(|summary| summary.conns).sum(), paths.len(), all().map(|summary| summary.paths.len()).sum()]
+        let summaries = || self.cores.iter().map(|core| &core.lists.watch_summary);
+        let conns = summaries().map(|summary| summary.conns).sum();
+        let paths: BTreeSet<u64> = summaries().flat_map(|summary| summary.paths.iter().copied()).collect();
+        let watches = summaries().map(|summary| summary.paths.len()).sum();
+        [conns, paths.len(), watches]
     }
 
     /// The connections of all cores.

@@ -15,16 +15,19 @@ use jiff::Timestamp;
 /// The output of `slow`.
 pub(super) fn slow(report: &ServerReport) -> String {
     let stages = Stage::ALL.map(|stage| format!("{}_us", stage.name())).join("\t");
-    let head = format!("answered\ttotal_us\t{stages}\top\tbytes\tzxid\tbatch_txns\tbatch_bytes\tbeside\n");
+    let mut out = format!("answered\ttotal_us\t{stages}\top\tbytes\tzxid\tbatch_txns\tbatch_bytes\tbeside\n");
+    for write in &report.slowest_writes() {
+        out.push_str(&line(write, report));
+    }
+    out
+}
+
+fn line(write: &TimedWrite, report: &ServerReport) -> String {
     let us = |time: std::time::Duration| format!("{:.1}", time.as_nanos() as f64 / 1e3);
-    let line = |write: &TimedWrite| {
-        let answered = Timestamp::from_millisecond(report.wall_ms_of(write.until)).unwrap_or_default();
-        let (total, stages) = (us(write.total()), write.times.map(us).join("\t"));
-        let TimedWrite { zxid, op, bytes, batch, beside, .. } = write;
-        format!(
-            "{answered:.3}\t{total}\t{stages}\t{op:?}\t{bytes}\t{zxid}\t{}\t{}\t{beside}\n",
-            batch.txns, batch.bytes
-        )
-    };
-    head + &report.slowest_writes().iter().map(line).collect::<String>()
+    let answered = Timestamp::from_millisecond(report.wall_ms_of(write.until)).unwrap_or_default();
+    let total = us(write.total());
+    let stages = write.times.map(us).join("\t");
+
+    let TimedWrite { zxid, op, bytes, batch, beside, .. } = write;
+    format!("{answered:.3}\t{total}\t{stages}\t{op:?}\t{bytes}\t{zxid}\t{}\t{}\t{beside}\n", batch.txns, batch.bytes)
 }

@@ -11,7 +11,7 @@
 mod chart;
 mod time_series;
 
-use super::report::{READ_ONLY, ReplicaReport, ServerInfo, ServerReport};
+use super::report::{LearnerReport, READ_ONLY, ReplicaReport, ServerInfo, ServerReport};
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
@@ -80,7 +80,8 @@ impl StageTimes {
 
 impl Reading {
     fn new(report: &ServerReport) -> Reading {
-        let (replica, totals) = (report.replica(), report.totals());
+        let replica = report.replica();
+        let totals = report.totals();
         Reading {
             at_ms: report.uptime_ms,
             stages: report.stages(),
@@ -114,6 +115,7 @@ impl Readings {
 pub(super) fn page(info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> String {
     let title = headline(info, report);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
+
     let html = html! {
         (DOCTYPE)
         html lang="en" {
@@ -140,14 +142,14 @@ pub(super) fn page(info: &ServerInfo, report: &ServerReport, readings: &mut Read
 }
 
 fn headline(info: &ServerInfo, report: &ServerReport) -> String {
-    let (replica, members) = (report.replica(), info.members.as_ref().map_or(1, |members| members.all.len()));
+    let replica = report.replica();
+    let members = info.members.as_ref().map_or(1, |members| members.all.len());
     match (replica.mode(), replica.leader) {
         (None, _) => "No leader: clients are not served".to_owned(),
         (Some(READ_ONLY), _) => "No quorum: only read-only clients are served".to_owned(),
         (Some("leader"), _) => format!("Leader of {members} servers"),
-        (Some(mode), Some(leader)) => {
-            format!("{} of server {}", if mode == "observer" { "Observer" } else { "Follower" }, leader.0)
-        }
+        (Some("observer"), Some(leader)) => format!("Observer of server {}", leader.0),
+        (Some(_), Some(leader)) => format!("Follower of server {}", leader.0),
         (Some(_), None) => "Standalone server".to_owned(),
     }
 }
@@ -160,25 +162,32 @@ fn warnings(info: &ServerInfo, report: &ServerReport) -> Vec<String> {
         all.push(format!("The log disk has completed no write for {}.", duration(replica.oldest_batch_wait_ms / 1000)));
     }
     let waits = report.storage.waits(Duration::from_millis(report.uptime_ms)).as_secs();
-    if let Some((dir, _)) = report.storage.reading.as_ref().filter(|_| waits > 0) {
+    if waits > 0
+        && let Some((dir, _)) = &report.storage.reading
+    {
         all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
     }
-    if let Some(missing) = missing_voters(info, replica).filter(|_| replica.mode() == Some("leader")) {
+
+    if replica.mode() == Some("leader")
+        && let Some(missing) = missing_voters(info, replica)
+    {
         all.push(missing);
     }
+
     let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));
     let of_peers = report.peer_certificate.as_ref().map(|certificate| ("other servers", certificate));
     for (what, certificate) in of_clients.into_iter().chain(of_peers) {
         if certificate.is_reload_rejected {
             all.push(format!("The changed certificate files for {what} were rejected; see the log messages."));
         }
-        all.push(match certificate.days_left(report.wall_ms) {
-            WARN_DAYS.. => continue,
-            ..0 => format!("The certificate for {what} has expired."),
-            0 => format!("The certificate for {what} expires within a day."),
-            days => format!("The certificate for {what} expires in {days} days."),
-        });
+        match certificate.days_left(report.wall_ms) {
+            WARN_DAYS.. => {}
+            ..0 => all.push(format!("The certificate for {what} has expired.")),
+            0 => all.push(format!("The certificate for {what} expires within a day.")),
+            days => all.push(format!("The certificate for {what} expires in {days} days.")),
+        }
     }
+
     if replica.snapshot_failures > 0 {
         all.push(format!("{} snapshots have failed since startup.", replica.snapshot_failures));
     }
@@ -194,6 +203,7 @@ fn missing_voters(info: &ServerInfo, replica: &ReplicaReport) -> Option<String> 
     let follows = |id: &ServerId| replica.learners.iter().any(|learner| learner.is_synchronized && learner.sid == *id);
     let voters = members.all.iter().filter(|(id, member)| !member.is_observer && **id != members.me);
     let missing = voters.filter(|(id, _)| !follows(id)).map(|(id, _)| id.to_string()).collect::<Vec<_>>();
+
     match &missing[..] {
         [] => None,
         [one] => Some(format!("Server {one} is not following.")),
@@ -202,24 +212,32 @@ fn missing_voters(info: &ServerInfo, replica: &ReplicaReport) -> Option<String> 
 }
 
 fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> Markup {
-    let (now, replica, warnings) = (Reading::new(report), report.replica(), warnings(info, report));
+    let replica = report.replica();
+    let warnings = warnings(info, report);
+
+    let now = Reading::new(report);
     let earlier = readings.next(&now);
     let grown = |of: fn(&Reading) -> u64| of(&now).saturating_sub(earlier.as_ref().map_or(0, of));
     let window_ms = now.at_ms - earlier.as_ref().map_or(0, |earlier| earlier.at_ms);
-    let a_second = |count: u64| short(count as f64 * 1e3 / window_ms.max(1) as f64);
+    let per_second = |count: u64| short(count as f64 * 1e3 / window_ms.max(1) as f64);
+
     let device = growth(&now.log_write, earlier.as_ref().map(|earlier| &earlier.log_write));
+    let txns_per_batch = grown(|reading| reading.txns) as f64 / grown(|reading| reading.batches).max(1) as f64;
+
     let before = |stage| earlier.as_ref().map(|earlier| earlier.stages.of(stage));
     let writes = StageTimes(Stage::ALL.map(|stage| (stage, growth(now.stages.of(stage), before(stage)))));
     if writes.count() > 0 {
         readings.last_writes = Some(writes);
     }
+
     let when = match &earlier {
         Some(_) => format!("in the last {}", duration(window_ms.div_ceil(1000))),
         None => "since startup".to_owned(),
     };
     let quiet_ms = now.at_ms - readings.time_series.quiet_since(now.at_ms - window_ms);
-    let snapshot = report.storage.newest_snapshot;
+    let mean_latency = if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) };
     let client_address = info.client_address.map(|address| address.to_string()).unwrap_or_default();
+
     html! {
         header {
             p.origin { "Corral " (env!("CARGO_PKG_VERSION")) " at " (client_address) ", up for " (duration(report.uptime_ms / 1000)) }
@@ -227,11 +245,11 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
             @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
         }
         dl.figures {
-            (figure("writes per second", &a_second(grown(|reading| reading.writes))))
-            (figure("reads per second", &a_second(grown(|reading| reading.reads))))
-            (figure("mean write latency", &if writes.count() == 0 { "–".to_owned() } else { time(writes.whole()) }))
-            (figure("connections", &short(report.conn_count() as f64)))
-            (figure("nodes", &short(replica.nodes as f64)))
+            (key_metric("writes per second", &per_second(grown(|reading| reading.writes))))
+            (key_metric("reads per second", &per_second(grown(|reading| reading.reads))))
+            (key_metric("mean write latency", &mean_latency))
+            (key_metric("connections", &short(report.conn_count() as f64)))
+            (key_metric("nodes", &short(replica.nodes as f64)))
         }
         (chart::last_hour(&readings.time_series, report))
         section aria-labelledby="stages" {
@@ -251,7 +269,16 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                 }
             }
         }
-        @let slowest = report.slowest_writes();
+        (slowest_writes_section(report))
+        (disks_section(info, report, &device, txns_per_batch, &when))
+        (tls_sections(report))
+        @if info.members.is_some() { (ensemble_section(replica)) }
+    }
+}
+
+fn slowest_writes_section(report: &ServerReport) -> Markup {
+    let slowest = report.slowest_writes();
+    html! {
         @if !slowest.is_empty() {
             section aria-labelledby="slowest" {
                 h2 id="slowest" { "Slowest writes of the last hour" }
@@ -268,6 +295,19 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                 }
             }
         }
+    }
+}
+
+/// `device` summarizes the latencies of the log writes in the period that `when` describes.
+fn disks_section(
+    info: &ServerInfo,
+    report: &ServerReport,
+    device: &Summary,
+    txns_per_batch: f64,
+    when: &str,
+) -> Markup {
+    let snapshot = report.storage.newest_snapshot;
+    html! {
         section aria-labelledby="disks" {
             h2 id="disks" { "Disks" }
             dl.facts {
@@ -276,8 +316,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                     @if device.count == 0 { "none " (when) }
                     @else {
                         (time(device.p50 as f64)) " median, " (time(device.p99 as f64)) " p99, "
-                        (short(grown(|reading| reading.txns) as f64 / grown(|reading| reading.batches).max(1) as f64))
-                        " transactions each"
+                        (short(txns_per_batch)) " transactions each"
                     }
                 }
                 dt { "log" }
@@ -293,6 +332,11 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                 }
             }
         }
+    }
+}
+
+fn tls_sections(report: &ServerReport) -> Markup {
+    html! {
         @if let Some(tls) = &report.tls {
             section aria-labelledby="tls" {
                 h2 id="tls" { "TLS" }
@@ -313,31 +357,45 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                 }
             }
         }
-        @if info.members.is_some() {
-            section aria-labelledby="members" {
-                h2 id="members" { "Ensemble" }
-                p.about {
-                    @let elections = &replica.elections;
-                    "Elections since startup: " (elections.count) ". The longest took "
-                    (time(elections.times.summary().max as f64)) "."
-                }
-                @let learners = BTreeMap::from_iter(replica.learners.iter().map(|learner| (learner.sid, learner)));
-                @if !learners.is_empty() {
-                    table {
-                        thead { tr { th { "server" } th { "role" } th { "lag (proposals)" } th { "send queue" } } }
-                        tbody {
-                            @for learner in learners.values() {
-                                tr {
-                                    th scope="row" { (learner.sid.0) }
-                                    td { (if !learner.is_synchronized { "synchronizing" } else if learner.is_observer { "observer" } else { "follower" }) }
-                                    td { (learner.lag.map_or("–".to_owned(), |lag| short(lag as f64))) }
-                                    td { (bytes(learner.queued_bytes)) }
-                                }
-                            }
-                        }
-                    }
+    }
+}
+
+fn ensemble_section(replica: &ReplicaReport) -> Markup {
+    let elections = &replica.elections;
+    let learners = BTreeMap::from_iter(replica.learners.iter().map(|learner| (learner.sid, learner)));
+
+    html! {
+        section aria-labelledby="members" {
+            h2 id="members" { "Ensemble" }
+            p.about {
+                "Elections since startup: " (elections.count) ". The longest took "
+                (time(elections.times.summary().max as f64)) "."
+            }
+            @if !learners.is_empty() {
+                table {
+                    thead { tr { th { "server" } th { "role" } th { "lag (proposals)" } th { "send queue" } } }
+                    tbody { @for learner in learners.values() { (learner_row(learner)) } }
                 }
             }
+        }
+    }
+}
+
+fn learner_row(learner: &LearnerReport) -> Markup {
+    let role = if !learner.is_synchronized {
+        "synchronizing"
+    } else if learner.is_observer {
+        "observer"
+    } else {
+        "follower"
+    };
+
+    html! {
+        tr {
+            th scope="row" { (learner.sid.0) }
+            td { (role) }
+            td { (learner.lag.map_or("–".to_owned(), |lag| short(lag as f64))) }
+            td { (bytes(learner.queued_bytes)) }
         }
     }
 }
@@ -363,13 +421,17 @@ fn stage_table(writes: &StageTimes) -> Markup {
 
 /// A summary of what was recorded since an earlier reading.
 fn growth(now: &Histogram, earlier: Option<&Histogram>) -> Summary {
-    earlier.map_or_else(|| now.summary(), |earlier| now.since(earlier).summary())
+    match earlier {
+        Some(earlier) => now.since(earlier).summary(),
+        None => now.summary(),
+    }
 }
 
 fn slow_write(write: &TimedWrite, report: &ServerReport) -> Markup {
     let answered = Timestamp::from_millisecond(report.wall_ms_of(write.until)).unwrap_or_default();
     let stages = Stage::ALL.into_iter().zip(write.times);
     let (stage, longest) = stages.max_by_key(|(_, time)| *time).expect("there are stages");
+
     html! {
         tr {
             th scope="row" { (answered.strftime("%H:%M:%S")) }
@@ -382,7 +444,7 @@ fn slow_write(write: &TimedWrite, report: &ServerReport) -> Markup {
     }
 }
 
-fn figure(name: &str, value: &str) -> Markup {
+fn key_metric(name: &str, value: &str) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
@@ -411,6 +473,7 @@ fn short(value: f64) -> String {
         let text = format!("{value:.*}", if value < 9.995 { 2 } else { 1 });
         return text.trim_end_matches('0').trim_end_matches('.').to_owned();
     }
+
     let digits = format!("{value:.0}");
     let mut out = String::new();
     for (nth, digit) in digits.chars().enumerate() {

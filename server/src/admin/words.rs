@@ -73,17 +73,22 @@ fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -
 }
 
 fn srvr(report: &ServerReport, mode: &str, clients: bool) -> String {
-    let (all, replica) = (report.totals(), report.replica());
-    let latency = all.latency();
+    let totals = report.totals();
+    let replica = report.replica();
+    let latency = totals.latency();
+
     let mut out = format!("Zookeeper version: {VERSION}\n");
     if mode == READ_ONLY {
         out.push_str("READ-ONLY mode; serving only read-only clients\n");
     }
     if clients {
         out.push_str("Clients:\n");
-        report.conns().for_each(|conn| out.push_str(&brief_line(conn)));
+        for conn in report.conns() {
+            out.push_str(&brief_line(conn));
+        }
         out.push('\n');
     }
+
     let _ = write!(
         out,
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: {}\nZxid: {}\n\
@@ -92,13 +97,14 @@ fn srvr(report: &ServerReport, mode: &str, clients: bool) -> String {
         average_ms(latency.sum_us, latency.count),
         // Rounded up: the mean next to it has decimals, and the maximum must not be below it.
         latency.max_us.div_ceil(1000),
-        all.received,
-        all.sent,
+        totals.received,
+        totals.sent,
         report.conn_count(),
         report.outstanding(),
         replica.zxid,
         replica.nodes,
     );
+
     if mode == "leader" {
         let [last, min, max] = replica.proposal_sizes();
         let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
@@ -119,13 +125,19 @@ fn dump(info: &ServerInfo, report: &ServerReport, mode: &str) -> String {
         out += &expiries("Session", report, sets.collect());
     } else {
         let _ = writeln!(out, "Global Sessions({}):", lists.sessions.len());
-        lists.sessions.iter().for_each(|(session, timeout_ms)| _ = writeln!(out, "{session}\t{timeout_ms}ms"));
+        for (session, timeout_ms) in &lists.sessions {
+            let _ = writeln!(out, "{session}\t{timeout_ms}ms");
+        }
     }
+
     let _ = writeln!(out, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", lists.ephemerals.len());
     for (session, paths) in &lists.ephemerals {
         let _ = writeln!(out, "{session}:");
-        paths.iter().for_each(|path| _ = writeln!(out, "\t{path}"));
+        for path in paths {
+            let _ = writeln!(out, "\t{path}");
+        }
     }
+
     let mut sets: BTreeMap<Duration, Vec<String>> = BTreeMap::new();
     for conn in report.conns() {
         let Some((session, timeout_ms)) = conn.session else { continue };
@@ -142,7 +154,9 @@ fn expiries(what: &str, report: &ServerReport, sets: BTreeMap<Duration, Vec<Stri
     for (at, all) in &sets {
         let date = Timestamp::from_millisecond(report.wall_ms_of(*at)).unwrap_or_default().to_zoned(TimeZone::UTC);
         let _ = writeln!(out, "{} expire at {}:", all.len(), date.strftime("%a %b %d %H:%M:%S UTC %Y"));
-        all.iter().for_each(|one| _ = writeln!(out, "\t{one}"));
+        for entry in all {
+            let _ = writeln!(out, "\t{entry}");
+        }
     }
     out
 }
@@ -162,11 +176,16 @@ fn watch_summary(report: &ServerReport) -> String {
 /// it.
 fn listed(pairs: impl Iterator<Item = (String, String)>) -> String {
     let mut lists: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    pairs.for_each(|(first, second)| _ = lists.entry(first).or_default().insert(second));
+    for (key, value) in pairs {
+        lists.entry(key).or_default().insert(value);
+    }
+
     let mut out = String::new();
-    for (first, seconds) in lists {
-        let _ = writeln!(out, "{first}");
-        seconds.iter().for_each(|second| _ = writeln!(out, "\t{second}"));
+    for (key, values) in lists {
+        let _ = writeln!(out, "{key}");
+        for value in values {
+            let _ = writeln!(out, "\t{value}");
+        }
     }
     out + "\n"
 }
@@ -181,13 +200,16 @@ fn envi(info: &ServerInfo) -> String {
 
 fn brief_line(conn: &ConnReport) -> String {
     let interest = u8::from(conn.session.is_some());
-    let (waiting, received, sent) = (conn.outstanding, conn.counters.received, conn.counters.sent);
+    let waiting = conn.outstanding;
+    let received = conn.counters.received;
+    let sent = conn.counters.sent;
     format!(" /{}[{interest}](queued={waiting},recved={received},sent={sent})\n", conn.remote)
 }
 
 fn full_line(conn: &ConnReport) -> String {
     let Some((session, timeout_ms)) = conn.session else { return brief_line(conn) };
     let counters = &conn.counters;
+
     let mut out = brief_line(conn).trim_end_matches(")\n").to_owned();
     let op = counters.last_op.map_or("NA", OpCode::short_name);
     let _ = write!(out, ",sid={session},lop={op},est={},to={timeout_ms}", conn.since_ms);
@@ -221,7 +243,10 @@ fn conf(info: &ServerInfo, report: &ServerReport) -> String {
             _ => {}
         }
     }
-    info.members.iter().for_each(|members| _ = write!(out, "membership: \n{}", members.config_text));
+
+    if let Some(members) = &info.members {
+        let _ = write!(out, "membership: \n{}", members.config_text);
+    }
     out
 }
 

@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 /// How often the files are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// After this many polls, files that could not be used are tried again although they are the same.
-const TRY_AGAIN: u32 = 30;
+const RETRY_POLLS: u32 = 30;
 /// The seconds of a day.
 const DAY: i64 = 86_400;
 /// This many days before a certificate expires, a warning is logged every day.
@@ -45,11 +45,27 @@ pub(crate) struct Certificates<S: Stores> {
     has_rejected: AtomicBool,
 }
 
-/// What tells a file from the same file before a change: device, inode, size, and time of the change.
-type Stamp = Vec<Option<(u64, u64, u64, i64, i64)>>;
+/// What tells a file from the same file before a change.
+#[derive(Clone, PartialEq, Eq)]
+struct FileStamp {
+    device: u64,
+    inode: u64,
+    size: u64,
+    mtime: i64,
+    mtime_nsec: i64,
+}
+
+/// The stamp of each file, or `None` if its metadata cannot be read.
+type Stamp = Vec<Option<FileStamp>>;
 
 fn stamp(options: &impl Stores) -> Stamp {
-    let stamp = |file: Metadata| (file.dev(), file.ino(), file.size(), file.mtime(), file.mtime_nsec());
+    let stamp = |file: Metadata| FileStamp {
+        device: file.dev(),
+        inode: file.ino(),
+        size: file.size(),
+        mtime: file.mtime(),
+        mtime_nsec: file.mtime_nsec(),
+    };
     options.files().into_iter().map(|path| path.metadata().ok().map(stamp)).collect()
 }
 
@@ -63,7 +79,8 @@ fn now() -> i64 {
 /// # Errors
 /// They cannot be used.
 pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
-    let (clients, peers) = (for_clients(config)?, for_peers(config)?);
+    let clients = for_clients(config)?;
+    let peers = for_peers(config)?;
     Ok([clients.map(|certificates| certificates.describe()), peers.map(|certificates| certificates.describe())])
 }
 
@@ -72,8 +89,9 @@ pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
 /// # Errors
 /// They cannot be used.
 pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<ServerOptions>>>, TlsError> {
-    let load = |options: &ServerOptions| Certificates::load_at(options.clone(), "", now());
-    config.tls.as_ref().map(|tls| load(&tls.options).map(Arc::new)).transpose()
+    let Some(tls) = &config.tls else { return Ok(None) };
+    let certificates = Certificates::load_at(tls.options.clone(), "", now())?;
+    Ok(Some(Arc::new(certificates)))
 }
 
 /// Reads the files for other servers and for operators. `None` without TLS for them.
@@ -81,8 +99,9 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<Ser
 /// # Errors
 /// They cannot be used.
 pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerOptions>>>, TlsError> {
-    let load = |options: &PeerOptions| Certificates::load_at(options.clone(), " for other servers", now());
-    config.peer_tls.as_ref().map(|tls| load(&tls.options).map(Arc::new)).transpose()
+    let Some(tls) = &config.peer_tls else { return Ok(None) };
+    let certificates = Certificates::load_at(tls.options.clone(), " for other servers", now())?;
+    Ok(Some(Arc::new(certificates)))
 }
 
 /// Reads the settings file of a client for a program between clients and servers. It shows its certificate to both sides, and takes only clients
@@ -100,8 +119,14 @@ pub fn of_proxy(path: &Path) -> Result<Arc<ServerConfig>, String> {
             path.display()
         ));
     };
-    let (trust_store, client_auth) = (Some(options.trust_store), ClientAuth::Need);
-    let options = ServerOptions { key_store, trust_store, revoked: None, client_auth, offer: options.offer };
+
+    let options = ServerOptions {
+        key_store,
+        trust_store: Some(options.trust_store),
+        revoked: None,
+        client_auth: ClientAuth::Need,
+        offer: options.offer,
+    };
     options.load(now()).map(|tls| tls.config).map_err(|error| error.to_string())
 }
 
@@ -157,14 +182,15 @@ impl<S: Stores> Certificates<S> {
                 watch.poll(&certificates, now());
             }
         };
-        spawn("certificates", body).map(|_| owner)
+        spawn("certificates", body)?;
+        Ok(owner)
     }
 }
 
 /// What the thread remembers.
 struct Watch {
     /// The files that are in use.
-    taken: Stamp,
+    applied: Stamp,
     /// Files that could not be used, and how many polls ago.
     failed: Option<(Stamp, u32)>,
     /// The day of the last warning.
@@ -173,7 +199,7 @@ struct Watch {
 
 impl Watch {
     fn new<S: Stores>(certificates: &Certificates<S>) -> Watch {
-        Watch { taken: certificates.first.clone(), failed: None, warned: 0 }
+        Watch { applied: certificates.first.clone(), failed: None, warned: 0 }
     }
 
     fn poll<S: Stores<Config: Clone>>(&mut self, certificates: &Certificates<S>, now: i64) {
@@ -182,24 +208,33 @@ impl Watch {
         let is_old = match &mut self.failed {
             Some((failed, polls)) if *failed == found => {
                 *polls += 1;
-                *polls % TRY_AGAIN != 0
+                *polls % RETRY_POLLS != 0
             }
-            _ => found == self.taken,
+            _ => found == self.applied,
         };
+
         if !is_old {
             let loaded = options.load(now).and_then(|new| {
-                let checked = new.may_replace(&certificates.current.lock());
-                checked.map(|()| new)
+                new.may_replace(&certificates.current.lock())?;
+                Ok(new)
             });
             // Files that change while they are read may not fit together.
             if stamp(options) == found {
-                self.take(certificates, found, loaded, now);
+                match loaded {
+                    Ok(loaded) => self.apply(certificates, found, loaded),
+                    Err(error) => self.reject(certificates, found, &error, now),
+                }
             }
-        } else if found == self.taken {
+        } else if found == self.applied {
             // The old files are back.
             self.failed = None;
         }
+
         certificates.has_rejected.store(self.failed.is_some(), Ordering::Relaxed);
+        self.warn_of_expiry(certificates, now);
+    }
+
+    fn warn_of_expiry<S: Stores>(&mut self, certificates: &Certificates<S>, now: i64) {
         let (subject, not_after) = certificates.own();
         let days = (not_after - now).div_euclid(DAY);
         if days < WARN_BEFORE && self.warned != now / DAY {
@@ -208,38 +243,42 @@ impl Watch {
         }
     }
 
-    fn take<S: Stores<Config: Clone>>(
+    /// Puts the files that were loaded into use.
+    fn apply<S: Stores>(&mut self, certificates: &Certificates<S>, found: Stamp, loaded: Loaded<S::Config>) {
+        let whom = certificates.whom;
+        let expiry = date(loaded.not_after);
+        tracing::info!("the certificates{whom} have changed: {}, valid until {expiry}", loaded.subject);
+        for warning in &loaded.warnings {
+            tracing::warn!("{warning}");
+        }
+
+        *certificates.current.lock() = loaded;
+        self.applied = found;
+        self.failed = None;
+    }
+
+    /// Keeps the old certificates, but applies the new revocation lists if they can be used.
+    fn reject<S: Stores<Config: Clone>>(
         &mut self,
         certificates: &Certificates<S>,
         found: Stamp,
-        loaded: Result<Loaded<S::Config>, TlsError>,
+        error: &TlsError,
         now: i64,
     ) {
-        let whom = certificates.whom;
-        match loaded {
-            Ok(loaded) => {
-                let (subject, day) = (&loaded.subject, date(loaded.not_after));
-                tracing::info!("the certificates{whom} have changed: {subject}, valid until {day}");
-                loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-                *certificates.current.lock() = loaded;
-                (self.taken, self.failed) = (found, None);
-            }
-            Err(error) => {
-                // The lists are read without the lock, which handshakes need.
-                let old = certificates.current.lock().clone();
-                let except = certificates.options.load_revocations(&old, now).map_or("", |with_new_lists| {
-                    *certificates.current.lock() = with_new_lists;
-                    // The files in use are no longer those of any one moment.
-                    self.taken.clear();
-                    ", with the new revocation lists"
-                });
-                if self.failed.as_ref().is_none_or(|(failed, _)| *failed != found) {
-                    tracing::warn!(
-                        "the certificates{whom} have changed, but the old ones stay in use{except}: {error}"
-                    );
-                    self.failed = Some((found, 0));
-                }
-            }
+        // The lists are read without the lock, which handshakes need.
+        let old = certificates.current.lock().clone();
+        let mut except = "";
+        if let Some(with_new_lists) = certificates.options.load_revocations(&old, now) {
+            *certificates.current.lock() = with_new_lists;
+            // The files in use are no longer those of any one moment.
+            self.applied.clear();
+            except = ", with the new revocation lists";
+        }
+
+        if self.failed.as_ref().is_none_or(|(failed, _)| *failed != found) {
+            let whom = certificates.whom;
+            tracing::warn!("the certificates{whom} have changed, but the old ones stay in use{except}: {error}");
+            self.failed = Some((found, 0));
         }
     }
 }

@@ -22,6 +22,7 @@ const SUPER: &str = "super";
 pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option<LoginOptions>, String> {
     let Some(file) = &config.jaas else { return Ok(None) };
     let SaslConfig { section, is_needed, super_password, rules, tolerates_failures } = &config.sasl;
+
     let jaas = file.read()?;
     let mut login = match jaas.needs(section) {
         Ok(login) => login.clone(),
@@ -36,6 +37,7 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
         }
         Err(error) => return Err(error.to_string()),
     };
+
     if let Password::Text(password) = super_password
         && !login.set_password(SUPER, password)
     {
@@ -43,6 +45,7 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
         warnings.push(format!("SASLAuthenticationProvider.superPassword has no effect: {file} has no user {SUPER}"));
     }
     warnings.extend(login.idle_users());
+
     let acceptors = Acceptors::with_replay_cache(&login, Names::CLIENTS, Some(&replay_cache(config)));
     let acceptors = acceptors.map_err(|error| error.to_string())?;
     Ok(Some(LoginOptions {
@@ -80,6 +83,7 @@ pub(crate) fn try_replay_cache(config: &Config) -> Result<(), String> {
         Err(error) if error.kind() == ErrorKind::PermissionDenied && std::fs::remove_file(&path).is_ok() => open(),
         opened => opened,
     };
+
     let advice = "every Kerberos login would fail; give the server's user write access to it";
     opened.map(drop).map_err(|error| format!("{}: cannot write the replay cache: {error}; {advice}", path.display()))
 }

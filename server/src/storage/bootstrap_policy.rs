@@ -13,8 +13,11 @@ pub(crate) fn bootstrap_policy(config: &Config, history: &History, epochs: &Epoc
     if epochs.current() > 0 {
         return BootstrapPolicy::Unknown;
     }
+    if history.initialize_files().next().is_some() {
+        return BootstrapPolicy::IsNew;
+    }
+
     match config.db_autocreate {
-        _ if history.initialize_files().next().is_some() => BootstrapPolicy::IsNew,
         Some(true) => BootstrapPolicy::IsNew,
         None => BootstrapPolicy::Unknown,
         Some(false) => {

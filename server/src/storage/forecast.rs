@@ -32,16 +32,27 @@ impl Forecast {
     /// the estimate has halved.
     pub(crate) fn observe(&mut self, now: Duration, free: u64) -> Option<Duration> {
         let (since, before) = *self.base.get_or_insert((now, free));
-        let (lost, enough) = (before.saturating_sub(free), (SEGMENTS * self.segment_bytes).max(before / 100));
+        let lost = before.saturating_sub(free);
+        let enough = (SEGMENTS * self.segment_bytes).max(before / 100);
+
         // On an almost full volume, a rough warning is better than none.
         let is_measured = lost > 0 && lost >= enough.min(before / 2);
         if is_measured || free > before {
             self.base = Some((now, free));
         }
+        if !is_measured {
+            return None;
+        }
+
         let seconds = (now - since).as_secs_f64() * free as f64 / lost as f64;
-        let left = Duration::try_from_secs_f64(seconds).ok().filter(|left| is_measured && *left < HORIZON)?;
+        let left = Duration::try_from_secs_f64(seconds).ok()?;
         let is_due = self.warned.is_none_or(|(at, estimate)| now >= at + HOUR || left < estimate / 2);
-        is_due.then(|| self.warned.insert((now, left)).1)
+        if left >= HORIZON || !is_due {
+            return None;
+        }
+
+        self.warned = Some((now, left));
+        Some(left)
     }
 }
 

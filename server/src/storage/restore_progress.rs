@@ -16,14 +16,21 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the progress callback for a restore from the log in `log_dir`.
 pub(crate) fn logger(log_dir: PathBuf) -> impl FnMut(Progress<'_>) + Send {
-    let (mut timer, mut from) = (ProgressTimer::start(INTERVAL), Zxid::ZERO);
-    let (mut is_replaying, mut estimate) = (false, None);
+    let mut timer = ProgressTimer::start(INTERVAL);
+    let mut from = Zxid::ZERO;
+    let mut is_replaying = false;
+    let mut estimate = None;
+
     move |progress| match progress {
         Progress::Snapshot(path, ReadProgress { bytes: 0, .. }) => {
-            (timer, from) = (ProgressTimer::start(INTERVAL), snapshot::start(path).unwrap_or(Zxid::ZERO));
-            tracing::info!("Reading snapshot {}", path.display())
+            timer = ProgressTimer::start(INTERVAL);
+            from = snapshot::start(path).unwrap_or(Zxid::ZERO);
+            tracing::info!("Reading snapshot {}", path.display());
         }
-        Progress::Replayed(_) if !is_replaying => (timer, is_replaying) = (ProgressTimer::start(INTERVAL), true),
+        Progress::Replayed(_) if !is_replaying => {
+            timer = ProgressTimer::start(INTERVAL);
+            is_replaying = true;
+        }
         _ if !timer.is_due() => {}
         Progress::Snapshot(_, ReadProgress { bytes, of, nodes }) => {
             tracing::info!("read {nodes} nodes of the snapshot so far: {}", timer.describe(bytes, of));
@@ -31,7 +38,8 @@ pub(crate) fn logger(log_dir: PathBuf) -> impl FnMut(Progress<'_>) + Send {
         Progress::Replayed(records) => {
             // The replay reads the same files, and reports an error in them.
             let total = *estimate.get_or_insert_with(|| estimate_records_after(&log_dir, from).unwrap_or(0));
-            let (total, left) = (total.max(records), timer.seconds_left(records, total));
+            let left = timer.seconds_left(records, total);
+            let total = total.max(records);
             tracing::info!("replayed {records} transactions of the log so far, of about {total}: about {left} s left");
         }
     }

@@ -66,11 +66,16 @@ impl Store {
 
 /// Deletes files in a thread, because other servers may use the disk.
 fn delete(files: Vec<PathBuf>) {
-    if !files.is_empty() {
-        let delete = |path: &PathBuf| removal::remove_gently(&RealFiles, path, &AtomicBool::new(false));
-        // What is left after an error is found at the next start.
-        let _ = spawn("clean-up", move || files.iter().for_each(|path| _ = delete(path)));
+    if files.is_empty() {
+        return;
     }
+
+    // What is left after an error is found at the next start.
+    let _ = spawn("clean-up", move || {
+        for path in &files {
+            let _ = removal::remove_gently(&RealFiles, path, &AtomicBool::new(false));
+        }
+    });
 }
 
 /// How a log is written, and how that was chosen.
@@ -134,7 +139,12 @@ impl ChosenMode {
         if config.log.io == Choice::Auto && mode.io == LogIo::Pwrite && !has_measured_io_uring {
             tracing::warn!("the log is written with pwrite, not with io_uring: {}", mode.why);
         }
-        let Some(trial) = self.trial.as_ref().filter(|_| self.is_new) else { return };
+
+        let Some(trial) = &self.trial else { return };
+        if !self.is_new {
+            return;
+        }
+
         let chosen = (mode.io, mode.sync);
         let others = if chosen == trial.default_mode() {
             "; no other mode is clearly faster"

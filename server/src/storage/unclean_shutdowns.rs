@@ -27,8 +27,10 @@ pub(crate) fn begin(dir: &Path) -> u64 {
         },
         Err(_) => 0,
     };
-    let recorded = record(dir, &format!("{before}{RUNNING}\n"));
-    recorded.unwrap_or_else(|error| tracing::warn!("{}: {error}", dir.join(FILE).display()));
+
+    if let Err(error) = record(dir, &format!("{before}{RUNNING}\n")) {
+        tracing::warn!("{}: {error}", dir.join(FILE).display());
+    }
     before
 }
 

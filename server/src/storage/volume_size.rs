@@ -32,17 +32,27 @@ pub(super) fn for_defaults(layout: &DataLayout) -> Option<u64> {
     Some(available(layout, &dir)?.max(SCALED_MIN).min(volume_bytes(&dir)?))
 }
 
+fn newest_snapshot_bytes(dir: &Path) -> Option<u64> {
+    let snapshots = snapshot::list(dir).ok()?;
+    let (_, path) = snapshots.first()?;
+    Some(path.metadata().ok()?.len())
+}
+
 /// Warns if a volume is so small that purging may not keep writes going.
 pub(crate) fn check(layout: &DataLayout, segment_bytes: u64) {
-    let (snapshots, log) = (layout.snapshot_dir(), layout.log_dir());
-    let newest =
-        snapshot::list(&snapshots).ok().and_then(|all| all.first()?.1.metadata().ok()).map_or(0, |file| file.len());
-    let needs = match is_same_volume(&snapshots, &log) {
-        true => vec![(&log, Bounds::volume_min(newest, segment_bytes))],
-        false => vec![(&snapshots, Bounds::volume_min(newest, 0)), (&log, Bounds::volume_min(0, segment_bytes))],
+    let snapshots = layout.snapshot_dir();
+    let log = layout.log_dir();
+    let newest = newest_snapshot_bytes(&snapshots).unwrap_or(0);
+    let needs = if is_same_volume(&snapshots, &log) {
+        vec![(&log, Bounds::volume_min(newest, segment_bytes))]
+    } else {
+        vec![(&snapshots, Bounds::volume_min(newest, 0)), (&log, Bounds::volume_min(0, segment_bytes))]
     };
+
     for (dir, needed) in needs {
-        if let Some(available) = available(layout, dir).filter(|available| *available < needed) {
+        if let Some(available) = available(layout, dir)
+            && available < needed
+        {
             tracing::warn!(
                 "{}: this server needs {} MiB on this volume, but only {} MiB are free or its own, so writes may block. Enlarge the \
                  volume, or lower preAllocSize",

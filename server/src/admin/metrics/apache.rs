@@ -12,8 +12,10 @@ use corral_proto::peer::PeerState;
 
 /// The metrics of every server.
 pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
-    let (stats, counters) = (report.stats(), &replica.counters);
+    let stats = report.stats();
+    let counters = &replica.counters;
     let notified = |kind| Aggregate::numbers(&stats.notified_of(kind));
+
     vec![
         counter(
             "unrecoverable_error_count",
@@ -74,13 +76,18 @@ pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaRep
 
 /// The metrics of the members of an ensemble.
 pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<Metric> {
-    let (counters, times) = (&replica.counters, &replica.counters.times);
+    let counters = &replica.counters;
+    let times = &counters.times;
     let me = info.members.as_ref().and_then(|members| members.all.get(&members.me));
     let is_observer = me.is_some_and(|me| me.is_observer);
-    let synchronized = |as_observer| match as_observer == is_observer {
-        true => Aggregate::tally_of_times(&counters.synchronized),
-        false => Aggregate::default(),
+    let synchronized = |as_observer| {
+        if as_observer == is_observer {
+            Aggregate::tally_of_times(&counters.synchronized)
+        } else {
+            Aggregate::default()
+        }
     };
+
     let mut all = vec![
         summary(
             "unavailable_time",
@@ -128,6 +135,7 @@ pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<Metric>
             counters.leaderships_abandoned,
         ),
     ];
+
     match (replica.state, replica.leader) {
         (Some((PeerState::Leading, _)), _) => all.push(acknowledgements(info, replica)),
         (Some((PeerState::Observing, _)), Some(leader)) => {
@@ -146,6 +154,7 @@ fn acknowledgements(info: &ServerInfo, replica: &ReplicaReport) -> Metric {
         let times = replica.counters.times.acknowledged.get(id);
         (id.to_string(), Aggregate::times(times.unwrap_or(&none)))
     });
+
     Metric {
         name: "ack_latency",
         help: "Time from the creation of a transaction until this voter has acknowledged it, in ms.",

@@ -59,13 +59,19 @@ pub(super) enum Unit {
     Bytes,
 }
 
+/// The unit in the name of a metric, for each output.
+pub(super) struct Suffixes {
+    mntr: &'static str,
+    hist: &'static str,
+    pub(super) prometheus: &'static str,
+}
+
 impl Unit {
-    /// The unit in the names of summaries (`mntr`), in the names of histograms (`hist`), and in Prometheus.
-    pub(super) const fn suffixes(self) -> (&'static str, &'static str, &'static str) {
+    pub(super) const fn suffixes(self) -> Suffixes {
         match self {
-            Unit::Time => ("us", "ns", "seconds"),
-            Unit::Records => ("records", "records", "records"),
-            Unit::Bytes => ("bytes", "bytes", "bytes"),
+            Unit::Time => Suffixes { mntr: "us", hist: "ns", prometheus: "seconds" },
+            Unit::Records => Suffixes { mntr: "records", hist: "records", prometheus: "records" },
+            Unit::Bytes => Suffixes { mntr: "bytes", hist: "bytes", prometheus: "bytes" },
         }
     }
 }
@@ -81,21 +87,35 @@ pub(super) struct Aggregate {
     pub(super) quantiles: Option<[f64; 5]>,
 }
 
-/// The quantiles that Apache's metrics have: their names in `mntr` and in Prometheus. Each output has some of them.
-pub(super) const QUANTILES: [(f64, Option<&str>, Option<&str>); 5] = [
-    (0.5, Some("p50"), Some("0.5")),
-    (0.9, None, Some("0.9")),
-    (0.95, Some("p95"), None),
-    (0.99, Some("p99"), Some("0.99")),
-    (0.999, Some("p999"), None),
+/// A quantile, with its name in each output that has it.
+pub(super) struct Quantile {
+    fraction: f64,
+    mntr: Option<&'static str>,
+    pub(super) prometheus: Option<&'static str>,
+}
+
+/// The quantiles that Apache's metrics have.
+pub(super) const QUANTILES: [Quantile; 5] = [
+    Quantile { fraction: 0.5, mntr: Some("p50"), prometheus: Some("0.5") },
+    Quantile { fraction: 0.9, mntr: None, prometheus: Some("0.9") },
+    Quantile { fraction: 0.95, mntr: Some("p95"), prometheus: None },
+    Quantile { fraction: 0.99, mntr: Some("p99"), prometheus: Some("0.99") },
+    Quantile { fraction: 0.999, mntr: Some("p999"), prometheus: None },
 ];
 
 impl Aggregate {
     /// From a histogram whose values are divided by `unit`.
     fn of(histogram: &Histogram, unit: f64) -> Aggregate {
-        let (all, at) = (histogram.summary(), |quantile| histogram.quantile(quantile) as f64 / unit);
-        let quantiles = Some(QUANTILES.map(|(quantile, ..)| at(quantile)));
-        Aggregate { count: all.count, sum: all.sum / unit, min: at(0.0), max: all.max as f64 / unit, quantiles }
+        let summary = histogram.summary();
+        let at = |fraction| histogram.quantile(fraction) as f64 / unit;
+        let quantiles = Some(QUANTILES.map(|quantile| at(quantile.fraction)));
+        Aggregate {
+            count: summary.count,
+            sum: summary.sum / unit,
+            min: at(0.0),
+            max: summary.max as f64 / unit,
+            quantiles,
+        }
     }
 
     /// From a single value.
@@ -105,7 +125,7 @@ impl Aggregate {
 
     /// From times in µs.
     fn times(times: &Distribution) -> Aggregate {
-        let quantiles = Some(QUANTILES.map(|(quantile, ..)| times.quantile(quantile) as f64 / 1e3));
+        let quantiles = Some(QUANTILES.map(|quantile| times.quantile(quantile.fraction) as f64 / 1e3));
         Aggregate { quantiles, ..Aggregate::tally_of_times(&times.all()) }
     }
 
@@ -115,9 +135,14 @@ impl Aggregate {
         Aggregate { count, sum: sum / 1e3, min: min / 1e3, max: max / 1e3, quantiles: None }
     }
 
-    fn numbers(all: &Tally) -> Aggregate {
-        let [sum, min, max] = [all.sum, all.min, all.max].map(|number| number as f64);
-        Aggregate { count: all.count, sum, min, max, quantiles: None }
+    fn numbers(tally: &Tally) -> Aggregate {
+        Aggregate {
+            count: tally.count,
+            sum: tally.sum as f64,
+            min: tally.min as f64,
+            max: tally.max as f64,
+            quantiles: None,
+        }
     }
 }
 
@@ -150,24 +175,19 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
         text("version", "The version of this server.", VERSION),
         text("server_state", "The role of this server, or none if it is not serving clients.", mode),
     ];
+    if info.members.is_some() {
+        all.push(text("peer_state", "The role and the phase of the protocol.", &peer_state(replica)));
+    }
+
     all.extend(clients(report, replica));
     all.extend([
         gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", info.host.processors.len()),
         gauge("busy_poll_us", "How long a core polls before it sleeps, in us.", info.host.busy_poll.as_micros()),
         gauge("memory_locked", "1 if memory is locked (memory.lock).", u8::from(info.host.locks_memory)),
     ]);
+
     if let Some(members) = &info.members {
         let voters = members.all.values().filter(|member| !member.is_observer).count();
-        let verb = match replica.state {
-            Some((PeerState::Leading, _)) => "leading",
-            Some((PeerState::Observing, _)) => "observing",
-            Some(_) => "following",
-            None => "looking",
-        };
-        all.insert(
-            2,
-            text("peer_state", "The role and the phase of the protocol.", &format!("{verb} - {}", replica.phase)),
-        );
         all.push(gauge("quorum_size", "Members that vote.", voters));
         all.push(gauge(
             "member_list_mismatch",
@@ -175,23 +195,17 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
             u8::from(info.is_member_list_stale),
         ));
     }
+
     // As with ZooKeeper, a standalone server reports these as zero.
     let as_member = if info.members.is_some() { replica } else { &ReplicaReport::default() };
     all.extend(ensemble(as_member, report.uptime_ms));
     all.extend(apache::members(info, as_member));
+
     all.extend(tls(report.tls.as_ref(), report.wall_ms));
-    all.extend(report.peer_certificate.iter().map(|certificate| {
-        let help = "Days until the certificate for peer TLS and admin HTTPS expires.";
-        gauge("quorum_tls_certificate_days_left", help, certificate.days_left(report.wall_ms))
-    }));
-    let certificates: Vec<_> = report.tls.iter().map(|tls| &tls.certificate).chain(&report.peer_certificate).collect();
-    all.extend(certificates.first().map(|_| {
-        let help =
-            "Key and trust stores whose changed files were rejected, so that the old certificates are still in use.";
-        gauge("tls_reload_rejected", help, certificates.iter().filter(|it| it.is_reload_rejected).count())
-    }));
+    all.extend(certificates(report));
     all.extend(storage(info, report, replica));
     all.extend(apache::all(info, report, replica));
+
     let stages = report.stages();
     all.extend(apache::stages(&stages));
     all.extend(Stage::ALL.map(|stage| Metric {
@@ -202,9 +216,22 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     all
 }
 
+fn peer_state(replica: &ReplicaReport) -> String {
+    let role = match replica.state {
+        Some((PeerState::Leading, _)) => "leading",
+        Some((PeerState::Observing, _)) => "observing",
+        Some(_) => "following",
+        None => "looking",
+    };
+    format!("{role} - {}", replica.phase)
+}
+
 fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let all = report.totals();
-    let (latency, process, stats) = (all.latency(), process(), report.stats());
+    let latency = all.latency();
+    let process = process();
+    let stats = report.stats();
+
     vec![
         gauge("avg_latency", "Mean latency of all requests, in ms.", average_ms(latency.sum_us, latency.count)),
         gauge("max_latency", "Maximum request latency, in ms.", latency.max_us.div_ceil(1000)),
@@ -280,35 +307,56 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
 }
 
 fn tls(report: Option<&TlsReport>, wall_ms: i64) -> Vec<Metric> {
-    let (in_progress, failed, aborted) = report.map(|it| (it.in_progress, it.failed, it.aborted)).unwrap_or_default();
+    let TlsReport { in_progress, failed, aborted, .. } = match report {
+        Some(report) => report,
+        None => &TlsReport::default(),
+    };
     let mut all = vec![
         gauge("outstanding_tls_handshake", "TLS handshakes in progress.", in_progress),
         counter("unsuccessful_handshake", "TLS handshakes that failed.", failed),
         counter("tls_handshake_exceeded", "TLS handshakes aborted at the concurrency limit.", aborted),
     ];
-    all.extend(report.map(|it| {
-        gauge(
-            "tls_certificate_days_left",
-            "Days until the server's certificate expires.",
-            it.certificate.days_left(wall_ms),
-        )
-    }));
+
+    if let Some(report) = report {
+        let days_left = report.certificate.days_left(wall_ms);
+        all.push(gauge("tls_certificate_days_left", "Days until the server's certificate expires.", days_left));
+    }
+    all
+}
+
+/// The expiry of the certificate for peers, and the rejected reloads of all certificates.
+fn certificates(report: &ServerReport) -> Vec<Metric> {
+    let mut all = Vec::new();
+    if let Some(certificate) = &report.peer_certificate {
+        let help = "Days until the certificate for peer TLS and admin HTTPS expires.";
+        all.push(gauge("quorum_tls_certificate_days_left", help, certificate.days_left(report.wall_ms)));
+    }
+
+    if report.tls.is_some() || report.peer_certificate.is_some() {
+        let certificates = report.tls.iter().map(|tls| &tls.certificate).chain(&report.peer_certificate);
+        let rejected = certificates.filter(|certificate| certificate.is_reload_rejected).count();
+        let help =
+            "Key and trust stores whose changed files were rejected, so that the old certificates are still in use.";
+        all.push(gauge("tls_reload_rejected", help, rejected));
+    }
     all
 }
 
 fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
+    let (diff_syncs, snapshot_syncs) = replica.synchronized;
     let mut all = vec![
         counter("proposal_count", "Proposals that this server has made as a leader.", replica.proposed),
-        counter("diff_count", "Learners that this server has synchronized from its log.", replica.synchronized.0),
-        counter("snap_count", "Learners that this server has synchronized by snapshot.", replica.synchronized.1),
+        counter("diff_count", "Learners that this server has synchronized from its log.", diff_syncs),
+        counter("snap_count", "Learners that this server has synchronized by snapshot.", snapshot_syncs),
         counter("looking_count", "Elections in which this server took part.", replica.elections.count),
         summary("election_time", "Time to elect a leader, in ms.", Aggregate::of(&replica.elections.times, 1e6)),
     ];
+
     if let Some((PeerState::Leading, (followers, observers))) = replica.state {
         let [last, min, max] = replica.proposal_sizes();
         let each = |of: fn(&super::report::LearnerReport) -> Option<u64>| {
             let learners = replica.learners.iter();
-            Value::Each("sid", learners.filter_map(|it| Some((it.sid.0.to_string(), of(it)?))).collect())
+            Value::Each("sid", learners.filter_map(|learner| Some((learner.sid.0.to_string(), of(learner)?))).collect())
         };
         all.extend([
             gauge(
@@ -341,8 +389,10 @@ fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
 }
 
 fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
-    let (log, times) = (replica.log, &replica.histograms);
+    let log = replica.log;
+    let times = &replica.histograms;
     let snapshot = report.storage.newest_snapshot.unwrap_or_default();
+
     vec![
         summary("dbinittime", "Time to restore the tree at startup, in ms.", Aggregate::one(info.restored_ms as f64)),
         summary(
@@ -437,7 +487,7 @@ fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) ->
 /// The output of `hist`.
 pub(super) fn hist(info: &ServerInfo, report: &ServerReport) -> String {
     let line = |Metric { name, value, .. }: Metric| match value {
-        Value::Histogram(unit, histogram) => Some(format!("zk_{name}_{}\t{histogram}\n", unit.suffixes().1)),
+        Value::Histogram(unit, histogram) => Some(format!("zk_{name}_{}\t{histogram}\n", unit.suffixes().hist)),
         Value::Stage(stage, histogram) => Some(format!("zk_{name}_{}_ns\t{histogram}\n", stage.name())),
         _ => None,
     };
@@ -460,7 +510,9 @@ pub(super) fn lines(info: &ServerInfo, report: &ServerReport) -> Vec<(String, St
             Value::Summary(all) => aggregate(name, &Aggregate { quantiles: None, ..all }, &mut put),
             Value::Percentiles(all) => aggregate(name, &all, &mut put),
             Value::PercentilesOf(each) => {
-                each.iter().for_each(|(key, all)| aggregate(&format!("{key}_{name}"), all, &mut put));
+                for (key, all) in &each {
+                    aggregate(&format!("{key}_{name}"), all, &mut put);
+                }
             }
             Value::Histogram(unit, histogram) => quantiles(name, unit, &histogram, &mut put),
             Value::Stage(stage, histogram) => {
@@ -477,16 +529,28 @@ fn aggregate(name: &str, all: &Aggregate, put: &mut dyn FnMut(String, &dyn Displ
     put(format!("max_{name}"), &(all.max as u64));
     put(format!("cnt_{name}"), &all.count);
     put(format!("sum_{name}"), &(all.sum as u64));
-    for ((_, quantile, _), value) in QUANTILES.into_iter().zip(all.quantiles.into_iter().flatten()) {
-        quantile.into_iter().for_each(|quantile| put(format!("{quantile}_{name}"), &(value.round() as u64)));
+
+    let Some(values) = all.quantiles else { return };
+    for (quantile, value) in QUANTILES.iter().zip(values) {
+        if let Some(prefix) = quantile.mntr {
+            put(format!("{prefix}_{name}"), &(value.round() as u64));
+        }
     }
 }
 
 fn quantiles(name: &str, unit: Unit, histogram: &Histogram, put: &mut dyn FnMut(String, &dyn Display)) {
-    let (all, suffix) = (histogram.summary(), unit.suffixes().0);
-    let values = [all.mean(), all.p50 as f64, all.p99 as f64, all.p99_9 as f64, all.max as f64];
-    for (of, value) in ["mean", "p50", "p99", "p99_9", "max"].into_iter().zip(values) {
-        let name = format!("{name}_{suffix}_{of}");
+    let summary = histogram.summary();
+    let suffix = unit.suffixes().mntr;
+    let statistics = [
+        ("mean", summary.mean()),
+        ("p50", summary.p50 as f64),
+        ("p99", summary.p99 as f64),
+        ("p99_9", summary.p99_9 as f64),
+        ("max", summary.max as f64),
+    ];
+
+    for (statistic, value) in statistics {
+        let name = format!("{name}_{suffix}_{statistic}");
         match unit {
             Unit::Time => put(name, &format_args!("{:.3}", value / 1e3)),
             _ => put(name, &format_args!("{value:.1}")),

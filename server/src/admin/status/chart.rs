@@ -31,11 +31,20 @@ pub(super) fn last_hour(time_series: &TimeSeries, report: &ServerReport) -> Mark
     let rates = samples().map(|sample| (sample, Some(HEIGHT * (1.0 - sample.rate / top))));
     let latencies = Decades::of(samples().filter_map(|sample| sample.p99_us));
     let p99 = samples().map(|sample| (sample, sample.p99_us.map(|us| latencies.height(us))));
-    let ended = |sample: &Sample, ms: u64| (sample.until_ms.saturating_sub(ms), sample.until_ms, span(ms));
-    let elections = samples().filter(|sample| sample.has_election);
-    let elections = elections.map(|sample| (sample.from_ms, sample.until_ms, "an election, or no leader".to_owned()));
-    let snapshots = samples().filter(|sample| sample.snapshot_ms > 0).map(|it| ended(it, it.snapshot_ms));
-    let stalls = samples().filter(|sample| sample.stall_ms > 0).map(|it| ended(it, it.stall_ms));
+
+    let ended = |sample: &Sample, ms: u64| Event {
+        from_ms: sample.until_ms.saturating_sub(ms),
+        until_ms: sample.until_ms,
+        label: span(ms),
+    };
+    let elections = samples().filter(|sample| sample.has_election).map(|sample| Event {
+        from_ms: sample.from_ms,
+        until_ms: sample.until_ms,
+        label: "an election, or no leader".to_owned(),
+    });
+    let snapshots = samples().filter(|sample| sample.snapshot_ms > 0).map(|sample| ended(sample, sample.snapshot_ms));
+    let stalls = samples().filter(|sample| sample.stall_ms > 0).map(|sample| ended(sample, sample.stall_ms));
+
     let length = match axis.length / 60 {
         60 => "hour".to_owned(),
         minutes => format!("{minutes} minutes"),
@@ -65,8 +74,12 @@ pub(super) fn last_hour(time_series: &TimeSeries, report: &ServerReport) -> Mark
     }
 }
 
-/// From when until when, as time since the server's start, and what it was.
-type Event = (u64, u64, String);
+/// A mark below the charts. Its times count from the server's start.
+struct Event {
+    from_ms: u64,
+    until_ms: u64,
+    label: String,
+}
 
 /// The axis of time, which ends now.
 struct Axis<'a> {
@@ -97,7 +110,8 @@ impl Axis<'_> {
 
     /// A path with a step for each sample. Samples without a value leave a gap.
     fn line<'a>(&self, heights: impl Iterator<Item = (&'a Sample, Option<f64>)>) -> String {
-        let (mut path, mut before) = (String::new(), None);
+        let mut path = String::new();
+        let mut before = None;
         for (sample, height) in heights {
             let height = height.map(|height| height.round() as i64);
             if let Some(height) = height {
@@ -116,12 +130,15 @@ impl Axis<'_> {
     /// A row of marks with their number. Events without a pause between them are one.
     fn lane(&self, name: &str, all: impl Iterator<Item = Event>) -> Markup {
         let mut events: Vec<Event> = Vec::new();
-        for (from_ms, until_ms, what) in all {
+        for event in all {
             match events.last_mut() {
-                Some(last) if from_ms <= last.1 => *last = (last.0.min(from_ms), until_ms, what),
-                _ => events.push((from_ms, until_ms, what)),
+                Some(last) if event.from_ms <= last.until_ms => {
+                    *last = Event { from_ms: last.from_ms.min(event.from_ms), ..event }
+                }
+                _ => events.push(event),
             }
         }
+
         let clock = |at_ms| {
             let at = self.report.wall_ms_of(Duration::from_millis(at_ms));
             Timestamp::from_millisecond(at).unwrap_or_default().strftime("%H:%M:%S").to_string()
@@ -130,10 +147,11 @@ impl Axis<'_> {
         html! {
             span { (name) }
             svg class={ "lane " (name) } viewBox={ "0 0 " (self.length) " 10" } preserveAspectRatio="none" role="img" aria-label={ (events.len()) " " (name) } {
-                @for (from_ms, until_ms, what) in &events {
-                    @let from = self.position(*from_ms).min(self.length - shortest);
-                    rect x=(from) width=((self.position(*until_ms).saturating_sub(from)).max(shortest)) height="10" {
-                        title { (clock(*until_ms)) " UTC: " (what) }
+                @for event in &events {
+                    @let from = self.position(event.from_ms).min(self.length - shortest);
+                    @let width = self.position(event.until_ms).saturating_sub(from).max(shortest);
+                    rect x=(from) width=(width) height="10" {
+                        title { (clock(event.until_ms)) " UTC: " (event.label) }
                     }
                 }
             }
@@ -151,10 +169,12 @@ struct Decades {
 
 impl Decades {
     fn of(values: impl Iterator<Item = u64>) -> Decades {
-        let (mut from, mut to) = (i32::MAX, i32::MIN);
+        let mut from = i32::MAX;
+        let mut to = i32::MIN;
         for value in values {
             let power = value.max(1).ilog10() as i32;
-            (from, to) = (from.min(power), to.max(power + 1));
+            from = from.min(power);
+            to = to.max(power + 1);
         }
         if from > to { Decades { from: 2, to: 4 } } else { Decades { from, to } }
     }
@@ -212,7 +232,7 @@ mod tests {
         let samples: Vec<Sample> = (0..6).map(|nth| sample(15_000 + nth * 5000, None)).collect();
         let heights = [Some(90.2), Some(89.8), Some(10.0), None, Some(50.0), Some(0.0)];
         assert_eq!(axis.line(samples.iter().zip(heights)), "M0 90H0H5V10H10M15 50H20V0H25");
-        let event = |from_ms, until_ms, what: &str| (from_ms, until_ms, what.to_owned());
+        let event = |from_ms, until_ms, label: &str| Event { from_ms, until_ms, label: label.to_owned() };
         let events = [event(0, 50_000, ""), event(50_000, 90_000, "both"), event(3_619_000, 3_619_500, "x < y")];
         let lane = axis.lane("stalls", events.into_iter()).into_string();
         assert!(lane.contains("<rect x=\"3570\" width=\"30\"") && lane.contains("01:00:19 UTC: x &lt; y"), "{lane}");

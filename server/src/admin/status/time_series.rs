@@ -44,8 +44,9 @@ struct Totals {
     writes: Distribution,
     syncs: Histogram,
     elections: u64,
-    /// How many there were, and how long they took in ms.
-    snapshots: (u64, f64),
+    snapshots: u64,
+    /// How long these snapshots took.
+    snapshot_ms: f64,
 }
 
 /// The samples of the last hour.
@@ -65,16 +66,18 @@ impl TimeSeries {
     pub(super) fn quiet_since(&self, from_ms: u64) -> u64 {
         // Something may have come between the last sample and that moment.
         let is_covered = self.samples.back().is_some_and(|newest| newest.until_ms >= from_ms);
-        let last = self.samples.iter().rev().find(|sample| sample.p99_us.is_some()).map(|sample| sample.until_ms);
-        match is_covered {
-            true => last.unwrap_or(self.samples[0].from_ms).min(from_ms),
-            false => from_ms,
+        if !is_covered {
+            return from_ms;
         }
+
+        let last = self.samples.iter().rev().find(|sample| sample.p99_us.is_some()).map(|sample| sample.until_ms);
+        last.unwrap_or(self.samples[0].from_ms).min(from_ms)
     }
 
     /// Adds what has happened since the last report, or since the start.
     pub(super) fn add(&mut self, report: &ServerReport) {
-        let (replica, totals) = (report.replica(), report.totals());
+        let replica = report.replica();
+        let totals = report.totals();
         let snapshots = replica.snapshots.summary();
         let now = Totals {
             at_ms: report.uptime_ms,
@@ -82,11 +85,13 @@ impl TimeSeries {
             writes: report.stats().writes,
             syncs: replica.syncs.clone(),
             elections: replica.elections.count,
-            snapshots: (snapshots.count, snapshots.sum / 1e6),
+            snapshots: snapshots.count,
+            snapshot_ms: snapshots.sum / 1e6,
         };
         if now.at_ms <= self.before.at_ms {
             return;
         }
+
         let before = std::mem::replace(&mut self.before, now);
         let now = &self.before;
         // `srst` sets the counters of requests to 0.
@@ -98,12 +103,14 @@ impl TimeSeries {
             rate: requests as f64 * 1e3 / (now.at_ms - before.at_ms) as f64,
             p99_us: now.writes.quantile_since(&before.writes, 0.99),
             has_election: now.elections > before.elections || replica.state.is_none(),
-            snapshot_ms: match now.snapshots.0 > before.snapshots.0 {
-                true => (now.snapshots.1 - before.snapshots.1).max(1.0) as u64,
-                false => 0,
+            snapshot_ms: if now.snapshots > before.snapshots {
+                (now.snapshot_ms - before.snapshot_ms).max(1.0) as u64
+            } else {
+                0
             },
             stall_ms: if longest_ms >= STALL_MS { longest_ms } else { 0 },
         };
+
         self.samples.push_back(sample);
         while self.samples.len() > SAMPLES_MAX || self.samples[0].until_ms + KEPT_MS < report.uptime_ms {
             self.samples.pop_front();
