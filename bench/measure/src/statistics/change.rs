@@ -31,12 +31,15 @@ impl Change {
     /// Compares the repeats of both sides. Figures that are not above 0 do not count. `None` if one side has no other.
     pub fn between(before: &[f64], after: &[f64]) -> Option<Change> {
         let logs = |repeats: &[f64]| -> Vec<f64> {
-            repeats.iter().filter(|figure| **figure > 0.0).take(REPEATS_MAX).map(|figure| figure.ln()).collect()
+            repeats.iter().filter(|value| **value > 0.0).take(REPEATS_MAX).map(|value| value.ln()).collect()
         };
-        let (before, after) = (logs(before), logs(after));
+        let before = logs(before);
+        let after = logs(after);
+
         let mut ratios: Vec<f64> = after.iter().flat_map(|a| before.iter().map(move |b| a - b)).collect();
         ratios.sort_by(f64::total_cmp);
         let last = ratios.len().checked_sub(1)?;
+
         let skip = |deviations| ranks_to_skip(before.len(), after.len(), deviations);
         let ends = |skip: usize| (ratios[skip].exp(), ratios[last - skip].exp());
         let interval = skip(DEVIATIONS).map(ends);
@@ -53,7 +56,8 @@ impl Change {
 /// The number of ratios to leave out at each end of the sorted list: the critical value of the rank-sum test, from its
 /// normal approximation. `None` if there are too few repeats.
 fn ranks_to_skip(before: usize, after: usize, deviations: f64) -> Option<usize> {
-    let (m, n) = (before as f64, after as f64);
+    let m = before as f64;
+    let n = after as f64;
     let skip = m * n / 2.0 - 0.5 - deviations * (m * n * (m + n + 1.0) / 12.0).sqrt();
     (skip >= 0.0).then_some(skip as usize)
 }

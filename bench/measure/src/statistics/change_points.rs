@@ -25,10 +25,13 @@ pub fn change_points(values: &[f64], least: f64) -> Vec<usize> {
     let limits = Limits { deviations: deviations(values.len()), least };
     let mut found = Vec::new();
     add(values, 0, limits, &mut found);
+
     let mut found = settle(values, limits, found);
     for nth in 0..found.len() {
         let (from, until) = neighbours(&found, nth, values.len());
-        found[nth] = border(&values[from..until]).map_or(found[nth], |at| from + at);
+        if let Some(at) = border(&values[from..until]) {
+            found[nth] = from + at;
+        }
     }
     found
 }
@@ -40,8 +43,10 @@ fn deviations(count: usize) -> f64 {
     if count >= 4 * SIDE_MIN {
         return usual;
     }
+
     // In a short series, no sum is farther off than that of a whole side that is above the other one.
-    let (count, side) = (count as f64, SIDE_MIN as f64);
+    let count = count as f64;
+    let side = SIDE_MIN as f64;
     usual.min((3.0 * side * (count - side) / (count + 1.0)).sqrt() - 1e-9)
 }
 
@@ -68,6 +73,7 @@ fn in_shortest_part(values: &[f64], limits: Limits) -> Option<usize> {
     if values.len() < 2 * SIDE_MIN {
         return None;
     }
+
     let mut length = (2 * SIDE_MIN) as f64;
     loop {
         let whole = (length as usize).min(values.len());
@@ -80,6 +86,7 @@ fn in_shortest_part(values: &[f64], limits: Limits) -> Option<usize> {
         if let Some((_, at)) = begins.filter_map(change).max_by(|a, b| a.0.total_cmp(&b.0)) {
             return Some(at);
         }
+
         if last == 0 {
             return None;
         }
@@ -89,7 +96,9 @@ fn in_shortest_part(values: &[f64], limits: Limits) -> Option<usize> {
 
 /// The change points before and after the nth one, or the ends of the series.
 fn neighbours(found: &[usize], nth: usize, end: usize) -> (usize, usize) {
-    (nth.checked_sub(1).map_or(0, |before| found[before]), found.get(nth + 1).copied().unwrap_or(end))
+    let from = nth.checked_sub(1).map_or(0, |before| found[before]);
+    let until = found.get(nth + 1).copied().unwrap_or(end);
+    (from, until)
 }
 
 /// Moves each change point to where the values between its neighbours differ most, and leaves it out if they do not differ.
@@ -104,7 +113,9 @@ fn settle(values: &[f64], limits: Limits, mut found: Vec<usize>) -> Vec<usize> {
                     found[nth] = from + at;
                     nth += 1;
                 }
-                None => drop(found.remove(nth)),
+                None => {
+                    found.remove(nth);
+                }
             }
         }
         if found == before {
@@ -116,23 +127,34 @@ fn settle(values: &[f64], limits: Limits, mut found: Vec<usize>) -> Vec<usize> {
 
 /// The place at which the values before and after differ most, and by how many standard deviations; `None` if that is no change.
 fn clearest(values: &[f64], limits: Limits) -> Option<(f64, usize)> {
-    let (ranks, all) = (ranks(values), values.len() as f64);
-    let (mut sum, mut clearest) = (0.0, (0.0, 0));
-    for (nth, rank) in ranks.iter().enumerate() {
+    let count = values.len() as f64;
+    let mut rank_sum = 0.0;
+    let mut clearest = (0.0, 0);
+    for (nth, rank) in ranks(values).iter().enumerate() {
         let at = nth + 1;
-        sum += rank;
-        if at >= SIDE_MIN && at + SIDE_MIN <= values.len() {
-            let (before, after) = (at as f64, all - at as f64);
-            let off = (sum - before * (all + 1.0) / 2.0).abs() / (before * after * (all + 1.0) / 12.0).sqrt();
-            clearest = if off > clearest.0 { (off, at) } else { clearest };
+        rank_sum += rank;
+        if at < SIDE_MIN || at + SIDE_MIN > values.len() {
+            continue;
+        }
+
+        let before = at as f64;
+        let after = count - before;
+        let expected = before * (count + 1.0) / 2.0;
+        let variance = before * after * (count + 1.0) / 12.0;
+        let z_score = (rank_sum - expected).abs() / variance.sqrt();
+        if z_score > clearest.0 {
+            clearest = (z_score, at);
         }
     }
-    let (off, at) = clearest;
-    if off < limits.deviations {
+
+    let (z_score, at) = clearest;
+    if z_score < limits.deviations {
         return None;
     }
+
     let (before, after) = values.split_at(at);
-    let [before, after] = [before, after].map(|side| median(side.to_vec()));
+    let before = median(before.to_vec());
+    let after = median(after.to_vec());
     (before.max(after) >= before.min(after) * limits.least).then_some(clearest)
 }
 
@@ -144,6 +166,7 @@ fn border(values: &[f64]) -> Option<usize> {
         let middle = median(side.to_vec());
         side.iter().map(|log| (log - middle).abs()).sum::<f64>()
     };
+
     let last = logs.len().checked_sub(SIDE_MIN)?;
     let fits = (SIDE_MIN..=last).map(|at| (distance(&logs[..at]) + distance(&logs[at..]), at));
     fits.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, at)| at)
@@ -153,11 +176,14 @@ fn border(values: &[f64]) -> Option<usize> {
 pub fn ranks(values: &[f64]) -> Vec<f64> {
     let mut order: Vec<usize> = (0..values.len()).collect();
     order.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
+
     let mut ranks = vec![0.0; values.len()];
     let mut counted = 0;
     for equal in order.chunk_by(|a, b| values[*a] == values[*b]) {
         let rank = counted as f64 + (equal.len() + 1) as f64 / 2.0;
-        equal.iter().for_each(|at| ranks[*at] = rank);
+        for &at in equal {
+            ranks[at] = rank;
+        }
         counted += equal.len();
     }
     ranks

@@ -17,27 +17,30 @@ pub(crate) struct FewRounds {
     /// The standard error of a mean difference, if all candidates vary alike.
     error: f64,
     /// How many standard errors the true difference can be away.
-    reach: f64,
+    critical_value: f64,
 }
 
 impl FewRounds {
     /// From the times of all candidates in the same rounds. A difference is too high by more than its margin with this chance, and too
     /// low with the same chance. `None` if there is only one round or one candidate.
     pub(super) fn of(candidates: &[&[f64]], chance: f64) -> Option<FewRounds> {
-        let (count, rounds) = (candidates.len(), candidates.first()?.len());
+        let count = candidates.len();
+        let rounds = candidates.first()?.len();
         if count < 2 || rounds < 2 {
             return None;
         }
+
         let logs: Vec<Vec<f64>> = candidates.iter().map(|times| times.iter().map(|time| time.ln()).collect()).collect();
-        let of_rounds = (0..rounds).map(|round| logs.iter().map(|logs| logs[round]).sum::<f64>() / count as f64);
-        let of_rounds: Vec<f64> = of_rounds.collect();
+        let round_means = (0..rounds).map(|round| logs.iter().map(|logs| logs[round]).sum::<f64>() / count as f64);
+        let round_means: Vec<f64> = round_means.collect();
         // What is left of a candidate's times without what its round has in common.
-        let own =
-            logs.iter().map(|logs| logs.iter().zip(&of_rounds).map(|(log, round)| log - round).collect::<Vec<_>>());
-        let squares: f64 = own.map(|own| squares(&own)).sum();
+        let residuals =
+            logs.iter().map(|logs| logs.iter().zip(&round_means).map(|(log, round)| log - round).collect::<Vec<_>>());
+        let squares: f64 = residuals.map(|residuals| squares(&residuals)).sum();
+
         let freedom = (count - 1) * (rounds - 1);
         let error = (squares / freedom as f64 * 2.0 / rounds as f64).sqrt();
-        Some(FewRounds { error, reach: student(chance, freedom) })
+        Some(FewRounds { error, critical_value: student(chance, freedom) })
     }
 
     /// How far the mean difference of two candidates can be from the true one, as the logarithm of the ratio of their times.
@@ -45,7 +48,7 @@ impl FewRounds {
         let logs: Vec<f64> = times.iter().zip(to).map(|(a, b)| (a / b).ln()).collect();
         // If one of the two was disturbed, they vary more than the others.
         let own = (squares(&logs) / (logs.len() - 1) as f64 / logs.len() as f64).sqrt();
-        self.reach * self.error.max(own)
+        self.critical_value * self.error.max(own)
     }
 }
 
@@ -58,10 +61,15 @@ fn squares(values: &[f64]) -> f64 {
 /// The value that Student's distribution exceeds with this chance.
 pub(super) fn student(chance: f64, freedom: usize) -> f64 {
     let freedom = freedom.min(FREEDOM_MAX);
-    let (mut low, mut high) = (0.0, std::f64::consts::FRAC_PI_2);
+    let mut low = 0.0;
+    let mut high = std::f64::consts::FRAC_PI_2;
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
-        if within(middle, freedom) < 1.0 - 2.0 * chance { low = middle } else { high = middle }
+        if within(middle, freedom) < 1.0 - 2.0 * chance {
+            low = middle;
+        } else {
+            high = middle;
+        }
     }
     low.tan() * (freedom as f64).sqrt()
 }
@@ -73,6 +81,7 @@ fn within(angle: f64, freedom: usize) -> f64 {
     let is_odd = freedom % 2 == 1;
     let mut term = if is_odd { cos } else { 1.0 };
     let mut sum = if freedom == 1 { 0.0 } else { term };
+
     let first = if is_odd { 3 } else { 2 };
     for power in (first..freedom.saturating_sub(1)).step_by(2) {
         term *= cos * cos * (power - 1) as f64 / power as f64;

@@ -35,15 +35,19 @@ struct Bucket {
 impl Distribution {
     /// From the [`counts`] of at least one request.
     pub fn new(counts: &[(u64, u64)]) -> Distribution {
-        let sum = |above: &mut Bucket, &(ns, count): &(u64, u64)| {
-            *above = Bucket { ns, count: above.count + count, total_ns: above.total_ns + ns as f64 * count as f64 };
-            Some(*above)
-        };
-        let mut all =
-            Distribution { buckets: counts.iter().rev().scan(Bucket::default(), sum).collect(), median_ns: 0 };
-        all.buckets.reverse();
-        all.median_ns = all.quantile_ns(0.5);
-        all
+        let mut buckets = Vec::with_capacity(counts.len());
+        let mut tail = Bucket::default();
+        for &(ns, count) in counts.iter().rev() {
+            tail.ns = ns;
+            tail.count += count;
+            tail.total_ns += ns as f64 * count as f64;
+            buckets.push(tail);
+        }
+        buckets.reverse();
+
+        let mut distribution = Distribution { buckets, median_ns: 0 };
+        distribution.median_ns = distribution.quantile_ns(0.5);
+        distribution
     }
 
     fn at_least(&self, ns: u64) -> Bucket {
@@ -78,7 +82,8 @@ impl Distribution {
 
     fn mean_ns(&self, weight: Weight) -> f64 {
         let wait = |(ns, count): (u64, u64)| {
-            let (ns, usual) = (ns as f64, ns.min(self.median_ns) as f64);
+            let usual = ns.min(self.median_ns) as f64;
+            let ns = ns as f64;
             count as f64 * ((ns * ns - usual * usual) / 2.0 + usual * ns)
         };
         match weight {
@@ -109,7 +114,10 @@ pub fn p99_and_mean_us(rounds: &[Distribution], weight: Weight) -> (f64, f64) {
 pub fn corrected_p99_us<'a>(operations: impl IntoIterator<Item = &'a Histogram<u64>>) -> Option<f64> {
     let measured = operations.into_iter().filter(|latencies| !latencies.is_empty());
     let parts: Vec<Distribution> = measured.map(|latencies| Distribution::new(&counts(latencies))).collect();
-    (!parts.is_empty()).then(|| us(mixture_quantile_ns(&parts, |part| part.len() as f64, 0.99, Weight::Duration)))
+    if parts.is_empty() {
+        return None;
+    }
+    Some(us(mixture_quantile_ns(&parts, |part| part.len() as f64, 0.99, Weight::Duration)))
 }
 
 /// A quantile of these rounds.
@@ -127,7 +135,11 @@ fn mixture_quantile_ns(parts: &[Distribution], size: fn(&Distribution) -> f64, q
     while low < high {
         let middle = low.midpoint(high);
         let above: f64 = parts.iter().map(|part| size(part) * part.share_from(middle + 1, weight)).sum();
-        if above <= allowed { high = middle } else { low = middle + 1 }
+        if above <= allowed {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
     }
     low
 }
@@ -138,7 +150,7 @@ fn max_ns(rounds: &[Distribution]) -> u64 {
 
 /// The latencies in a histogram in ascending order, each with its number of requests. They take much less memory.
 pub fn counts(latencies: &Histogram<u64>) -> Vec<(u64, u64)> {
-    latencies.iter_recorded().map(|it| (it.value_iterated_to(), it.count_since_last_iteration())).collect()
+    latencies.iter_recorded().map(|step| (step.value_iterated_to(), step.count_since_last_iteration())).collect()
 }
 
 /// The latencies of all rounds together.
@@ -197,21 +209,35 @@ impl Latencies {
         if self.rounds.len() < ROUNDS_MIN {
             return None;
         }
-        let each = |value: &dyn Fn(&Distribution) -> f64| self.rounds.iter().map(value).collect::<Vec<f64>>();
-        let (ns, rounds, slower) = (self.quantile_ns(quantile), self.rounds.len() as f64, 1.0 - quantile);
+
+        let rounds = self.rounds.len() as f64;
         let errors = deviations(rounds - 1.0) / rounds.sqrt();
-        let (share, deviation) = mean_and_deviation(&each(&|round| round.share_from(ns, Weight::Count)));
+        let slower = 1.0 - quantile;
+
+        let ns = self.quantile_ns(quantile);
+        let (share, deviation) = mean_and_deviation(&self.per_round(|round| round.share_from(ns, Weight::Count)));
         let factor = (errors * deviation / share).exp();
-        let at = |slower: f64| self.quantile_ns((1.0 - slower).max(1e-9));
-        let mut by_round = each(&|round| round.quantile_ns(quantile) as f64);
+        let tail_ns = |slower: f64| self.quantile_ns((1.0 - slower).max(1e-9));
+        let woodruff_low = tail_ns(slower * factor);
+        let woodruff_high = tail_ns(slower / factor);
+
+        let mut by_round = self.per_round(|round| round.quantile_ns(quantile) as f64);
         by_round.sort_by(f64::total_cmp);
-        let (quartile_ns, typical_ns) = (by_round[by_round.len() / 4] as u64, median(by_round));
-        let (_, spread) = mean_and_deviation(&each(&|round| (round.median_ns.max(1) as f64).ln()));
+        let quartile_ns = by_round[by_round.len() / 4] as u64;
+        let typical_ns = median(by_round);
+        let (_, spread) = mean_and_deviation(&self.per_round(|round| (round.median_ns.max(1) as f64).ln()));
+
         // Tukey's approximation of the normal quantile, and then the upper tolerance bound of a normal sample.
         let normal = 4.91 * (quantile.powf(0.14) - slower.powf(0.14));
         let upper = normal + errors * (1.0 + normal * normal / 2.0).sqrt();
-        let [low, high] = [-errors, upper].map(|count| (typical_ns * (count * spread).exp()) as u64);
-        Some((us(at(slower * factor).min(low).min(quartile_ns)), us(at(slower / factor).max(high))))
+        let low = (typical_ns * (-errors * spread).exp()) as u64;
+        let high = (typical_ns * (upper * spread).exp()) as u64;
+
+        Some((us(woodruff_low.min(low).min(quartile_ns)), us(woodruff_high.max(high))))
+    }
+
+    fn per_round(&self, metric: impl Fn(&Distribution) -> f64) -> Vec<f64> {
+        self.rounds.iter().map(metric).collect()
     }
 
     /// The curve of all percentiles ([`super::percentiles`]).
@@ -227,7 +253,8 @@ impl Latencies {
 
 fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
     let mean = values.iter().sum::<f64>() / values.len() as f64;
-    (mean, (values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (values.len() - 1) as f64).sqrt())
+    let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (values.len() - 1) as f64;
+    (mean, variance.sqrt())
 }
 
 fn us(ns: u64) -> f64 {

@@ -64,7 +64,8 @@ impl StalledTime {
     pub fn warning(&self) -> Option<String> {
         let share = self.stalled_s / self.measured_s;
         (share >= MISLEADING_SHARE).then(|| {
-            let (percent, longest_ms) = (share * 100.0, self.longest_s * 1e3);
+            let percent = share * 100.0;
+            let longest_ms = self.longest_s * 1e3;
             format!("requests stalled for {percent:.0} % of the measured time, for up to {longest_ms:.0} ms")
         })
     }

@@ -25,11 +25,14 @@ pub(super) fn curve_of(count: u64, at: impl Fn(f64) -> Option<u64>) -> BTreeMap<
     let decades = [10_000, 1_000, 100, 10, 1].into_iter();
     let slower_ppm = decades.flat_map(|decade| STEPS.map(|step| step * decade)).chain([200_000, 300_000, 500_000]);
     let points = slower_ppm.filter(|ppm| count as f64 * f64::from(*ppm) / 1e6 >= ABOVE_MIN);
+
     let point = |ppm: u32| {
         let percentile = 100.0 - f64::from(ppm) / 1e4;
         let ns = at(percentile / 100.0)?;
         let name = format!("{percentile:.4}");
-        Some((name.trim_end_matches('0').trim_end_matches('.').to_owned(), (ns as f64 / 100.0).round() / 10.0))
+        let name = name.trim_end_matches('0').trim_end_matches('.');
+        let us = (ns as f64 / 100.0).round() / 10.0;
+        Some((name.to_owned(), us))
     };
     points.filter_map(point).collect()
 }

@@ -65,14 +65,15 @@ pub struct Ranking {
 
 /// Compares candidates that were measured in the same rounds. `None` if there are no rounds, or if none of them may win.
 pub fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
-    let able: Vec<usize> =
+    let eligible: Vec<usize> =
         (0..candidates.len()).filter(|at| candidates[*at].may_win && !candidates[*at].rounds.is_empty()).collect();
-    let mut best = able.iter().copied().min_by(|a, b| candidates[*a].time.total_cmp(&candidates[*b].time))?;
+    let mut best = eligible.iter().copied().min_by(|a, b| candidates[*a].time.total_cmp(&candidates[*b].time))?;
+
     let mut beaten = Vec::new();
     loop {
         let ratios: Vec<Ratio> = compare(candidates, best, ERROR).collect();
         // The lowest time over all rounds can belong to one that is slower in most of them.
-        let faster = able.iter().copied().filter(|at| ratios[*at].ratio < 1.0 && !beaten.contains(at));
+        let faster = eligible.iter().copied().filter(|at| ratios[*at].ratio < 1.0 && !beaten.contains(at));
         let Some(next) = faster.min_by(|a, b| ratios[*a].ratio.total_cmp(&ratios[*b].ratio)) else {
             return Some(Ranking { best, ratios });
         };
@@ -83,30 +84,38 @@ pub fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
 
 /// Compares each candidate with this one, in the rounds that both have completed. `error` is the family-wise error rate.
 pub fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> impl Iterator<Item = Ratio> {
-    let able = || candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds);
+    let eligible = || candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds);
     let to = candidates[to].rounds;
     // Each candidate can become a false winner, and the chances add up.
-    let error = error / able().count().max(2) as f64;
-    let test = move |rounds: &usize| match ranks_to_skip(*rounds, error) {
-        None => (None, FewRounds::of(&able().filter_map(|times| times.get(..*rounds)).collect::<Vec<_>>(), error)),
-        skip => (skip, None),
+    let error = error / eligible().count().max(2) as f64;
+
+    let test_for = move |&rounds: &usize| {
+        let skip = ranks_to_skip(rounds, error);
+        if skip.is_some() {
+            return (skip, None);
+        }
+        let times: Vec<_> = eligible().filter_map(|times| times.get(..rounds)).collect();
+        (None, FewRounds::of(&times, error))
     };
+
+    // The test depends only on the number of rounds, so it is cached.
     let mut tests = BTreeMap::new();
-    let compared = move |candidate: &Candidate<'_>| {
+    candidates.iter().map(move |candidate| {
         let rounds = candidate.rounds.len().min(to.len());
-        let (skip, few) = *tests.entry(rounds).or_insert_with_key(test);
+        let (skip, few) = *tests.entry(rounds).or_insert_with_key(test_for);
         ratio(&candidate.rounds[..rounds], &to[..rounds], skip, few)
-    };
-    candidates.iter().map(compared)
+    })
 }
 
 /// The ratio of two series of equal length. `skip` is the result of [`ranks_to_skip`]. If that is `None`, `few` decides.
 fn ratio(times: &[f64], to: &[f64], skip: Option<usize>, few: Option<FewRounds>) -> Ratio {
     assert_eq!(times.len(), to.len(), "every round measures everything");
+
     let logs: Vec<f64> = times.iter().zip(to).map(|(a, b)| (a / b).ln()).collect();
     let pairs = (0..logs.len()).flat_map(|i| (i..logs.len()).map(move |j| (i, j)));
     let mut means: Vec<f64> = pairs.map(|(i, j)| (logs[i] + logs[j]) / 2.0).collect();
     means.sort_unstable_by(f64::total_cmp);
+
     let by_ranks = skip.map(|skip| (means[skip], means[means.len() - 1 - skip]));
     let middle = median(means);
     let margin = few.map(|few| few.margin(times, to));
@@ -125,19 +134,27 @@ fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
         let deviation = (pairs * (2 * rounds + 1) as f64 / 12.0).sqrt();
         return Some((pairs / 2.0 - 0.5 - student(error, usize::MAX) * deviation) as usize);
     }
+
     let mut chance = vec![0.0; rounds * (rounds + 1) / 4 + 1];
     chance[0] = 1.0;
     for rank in 1..=rounds {
         for sum in (0..chance.len()).rev() {
-            chance[sum] = (chance[sum] + if sum >= rank { chance[sum - rank] } else { 0.0 }) / 2.0;
+            let with_rank = if sum >= rank { chance[sum - rank] } else { 0.0 };
+            chance[sum] = (chance[sum] + with_rank) / 2.0;
         }
     }
-    let mut total = 0.0;
-    let allowed = chance.iter().take_while(|chance| {
-        total += **chance;
-        total <= error
-    });
-    allowed.count().checked_sub(1)
+
+    let mut cumulative = 0.0;
+    let mut skip = None;
+    for (sum, chance) in chance.iter().enumerate() {
+        cumulative += chance;
+        if cumulative <= error {
+            skip = Some(sum);
+        } else {
+            break;
+        }
+    }
+    skip
 }
 
 #[cfg(test)]

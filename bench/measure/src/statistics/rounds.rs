@@ -17,12 +17,11 @@ pub fn seed(given: Option<u64>) -> u64 {
 /// The items in the order of each round.
 pub fn shuffled<T: Clone>(items: &[T], rounds: usize, seed: u64) -> Vec<Vec<T>> {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut round = || {
-        let mut items = items.to_vec();
-        items.shuffle(&mut random);
-        items
-    };
-    (0..rounds).map(|_| round()).collect()
+    let mut orders = vec![items.to_vec(); rounds];
+    for order in &mut orders {
+        order.shuffle(&mut random);
+    }
+    orders
 }
 
 #[cfg(test)]

@@ -20,8 +20,12 @@ pub fn drift(values: &[f64], least: f64) -> Option<(f64, f64)> {
     if values.len() < 2 * SIDE_MIN {
         return None;
     }
-    let (count, tenth) = (values.len() as f64, (values.len() / 10).max(SIDE_MIN - 1));
-    let [first, last] = [&values[..tenth], &values[values.len() - tenth..]].map(|part| median(part.to_vec()));
+
+    let tenth = (values.len() / 10).max(SIDE_MIN - 1);
+    let first = median(values[..tenth].to_vec());
+    let last = median(values[values.len() - tenth..].to_vec());
+
+    let count = values.len() as f64;
     let middle = (count + 1.0) / 2.0;
     let products = ranks(values).into_iter().zip(1..).map(|(rank, at)| (rank - middle) * (f64::from(at) - middle));
     let correlation = products.sum::<f64>() / (count * (count * count - 1.0) / 12.0);
@@ -42,11 +46,14 @@ pub struct Throughput {
 /// The number of times that the throughput of a closed loop fell below half of its usual level. That level is the upper quartile,
 /// so that it holds for a disk that is frozen half the time.
 pub fn collapses(intervals: &[Throughput]) -> usize {
-    let mut rates: Vec<f64> = intervals.iter().map(|it| it.ops_per_s).collect();
+    let mut rates: Vec<f64> = intervals.iter().map(|interval| interval.ops_per_s).collect();
     rates.sort_by(f64::total_cmp);
     let Some(usual) = rates.get(rates.len() * 3 / 4) else { return 0 };
-    let is_low = |it: &Throughput| it.ops_per_s < usual * COLLAPSED_SHARE;
-    let missing = |episode: &[Throughput]| episode.iter().map(|it| (usual - it.ops_per_s) * it.seconds).sum::<f64>();
+
+    let is_low = |interval: &Throughput| interval.ops_per_s < usual * COLLAPSED_SHARE;
+    let missing = |episode: &[Throughput]| {
+        episode.iter().map(|interval| (usual - interval.ops_per_s) * interval.seconds).sum::<f64>()
+    };
     let episodes = intervals.chunk_by(|a, b| is_low(a) == is_low(b));
     episodes.filter(|episode| is_low(&episode[0]) && missing(episode) >= MISSING_MIN).count()
 }
@@ -54,7 +61,7 @@ pub fn collapses(intervals: &[Throughput]) -> usize {
 /// The interval with the lowest throughput. A short rest at the end of a run does not count.
 pub fn slowest(intervals: &[Throughput]) -> Option<Throughput> {
     let length = intervals.first()?.seconds;
-    let whole = intervals.iter().filter(|it| it.seconds >= length / 2.0);
+    let whole = intervals.iter().filter(|interval| interval.seconds >= length / 2.0);
     whole.min_by(|a, b| a.ops_per_s.total_cmp(&b.ops_per_s)).copied()
 }
 
