@@ -3,8 +3,8 @@
 //! **Not here**: the typography of HTML reports (`report::html` in the program).
 
 /// Formats a figure with a comma between thousands; a dash if it does not exist.
-pub fn cell(figure: Option<f64>, decimals: usize) -> String {
-    figure.map_or_else(|| "-".to_owned(), |figure| grouped(figure, decimals))
+pub fn cell(value: Option<f64>, decimals: usize) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| grouped(value, decimals))
 }
 
 /// Formats a number with a comma between thousands.
@@ -12,6 +12,7 @@ pub fn grouped(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     // A small negative number, and the sum of nothing, would be "-0".
     let text = text.strip_prefix('-').filter(|rest| rest.trim_matches(['0', '.']).is_empty()).unwrap_or(&text);
+
     let first = usize::from(text.starts_with('-'));
     let whole = text.find('.').unwrap_or(text.len());
     let mut out = String::new();
@@ -35,6 +36,7 @@ pub fn short(value: f64) -> String {
     if value == 0.0 || !value.is_finite() {
         return grouped(value, 0);
     }
+
     let digits = 2 - value.abs().log10().floor() as i32;
     let scale = 10f64.powi(digits);
     let text = grouped((value * scale).round() / scale, digits.clamp(0, 9) as usize);
@@ -43,12 +45,12 @@ pub fn short(value: f64) -> String {
 
 /// A time in µs with a unit that keeps it short, such as `148 us` or `1.2 ms`.
 pub fn time(us: f64) -> String {
-    let (value, unit) = match us.abs() {
+    let (us_per_unit, unit) = match us.abs() {
         us if us < 999.5 => (1.0, "us"),
         us if us < 999_500.0 => (1e3, "ms"),
         _ => (1e6, "s"),
     };
-    format!("{} {unit}", short(us / value))
+    format!("{} {unit}", short(us / us_per_unit))
 }
 
 /// The names in a sentence: `a, b and c`.

@@ -59,10 +59,20 @@ impl Log {
             .name("capture-file".to_owned())
             .spawn(move || write(output, &queue))
             .map_err(|error| format!("cannot start a thread: {error}"))?;
+
         let block = head();
         let written = Written { bytes: block.len() as u64, ..Written::default() };
-        let (file, blocks, writer) = (file.to_owned(), Some(blocks), Some(writer));
-        Ok(Log { file, bytes_max, block, in_block: 0, dropped: 0, blocks, writer, error: None, written })
+        Ok(Log {
+            file: file.to_owned(),
+            bytes_max,
+            block,
+            in_block: 0,
+            dropped: 0,
+            blocks: Some(blocks),
+            writer: Some(writer),
+            error: None,
+            written,
+        })
     }
 
     /// True if nothing more is written.
@@ -75,6 +85,7 @@ impl Log {
         if self.has_ended() {
             return;
         }
+
         let before = self.block.len();
         record.put(&mut self.block);
         let bytes = self.written.bytes + (self.block.len() - before) as u64;
@@ -88,6 +99,7 @@ impl Log {
             ));
             return;
         }
+
         self.written.bytes = bytes;
         self.in_block += 1;
         if self.block.len() >= BLOCK {
@@ -105,8 +117,13 @@ impl Log {
 
     /// Sends all records to the disk, without waiting for it.
     pub fn flush(&mut self) {
-        let Some(blocks) = self.blocks.clone().filter(|_| !self.block.is_empty()) else { return };
-        let (bytes, records) = (self.block.len() as u64, std::mem::take(&mut self.in_block));
+        if self.block.is_empty() {
+            return;
+        }
+        let Some(blocks) = self.blocks.clone() else { return };
+
+        let bytes = self.block.len() as u64;
+        let records = std::mem::take(&mut self.in_block);
         match blocks.try_send(self.take_block()) {
             Ok(()) => {
                 self.written.records += records;
@@ -128,8 +145,8 @@ impl Log {
 
     fn close(&mut self) {
         self.blocks = None;
-        let ended = self.writer.take().map(|writer| writer.join().expect("the thread does not panic"));
-        if let Some(Err(error)) = ended {
+        let Some(writer) = self.writer.take() else { return };
+        if let Err(error) = writer.join().expect("the thread does not panic") {
             self.error = Some(cannot_write(&self.file, &error));
         }
     }
@@ -142,13 +159,20 @@ impl Log {
             let _ = blocks.send(block);
             self.written.records += self.in_block;
         }
+
         self.close();
-        self.error.map_or(Ok(self.written), Err)
+        match self.error {
+            Some(error) => Err(error),
+            None => Ok(self.written),
+        }
     }
 }
 
 fn write(mut file: File, queue: &Receiver<String>) -> io::Result<()> {
-    queue.iter().try_for_each(|block| file.write_all(block.as_bytes()))
+    for block in queue {
+        file.write_all(block.as_bytes())?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

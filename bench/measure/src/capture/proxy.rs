@@ -86,17 +86,17 @@ impl Proxy {
     ) -> io::Result<Proxy> {
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
-        let (links, scratch) = (Slab::new(), vec![0; SCRATCH]);
+
         Ok(Proxy {
             poll,
             listener,
             tls,
             servers,
-            links,
+            links: Slab::new(),
             accepted: 0,
             busy: Vec::new(),
             start: Instant::now(),
-            scratch,
+            scratch: vec![0; SCRATCH],
             book,
         })
     }
@@ -111,9 +111,17 @@ impl Proxy {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 other => other?,
             }
-            for token in std::mem::take(&mut self.busy).into_iter().chain(events.iter().map(|event| event.token().0)) {
-                if token == LISTENER.0 { self.accept() } else { self.serve(token) }
+
+            let busy = std::mem::take(&mut self.busy);
+            let ready = events.iter().map(|event| event.token().0);
+            for token in busy.into_iter().chain(ready) {
+                if token == LISTENER.0 {
+                    self.accept();
+                } else {
+                    self.serve(token);
+                }
             }
+
             if self.start.elapsed() >= next_tick {
                 next_tick = self.start.elapsed() + TICK;
                 self.book.log.flush();
@@ -140,39 +148,44 @@ impl Proxy {
             None => Stream::Plain(client),
         };
         let mut server = self.servers[server].start()?;
+
         let entry = self.links.vacant_entry();
-        let both = Interest::READABLE | Interest::WRITABLE;
-        for (stream, token) in [(&mut client, 2 * entry.key()), (&mut server, 2 * entry.key() + 1)] {
-            self.poll.registry().register(stream.socket_mut(), Token(token), both)?;
-        }
-        let (requests, replies) = (Flow::default(), Flow::default());
-        entry.insert(Link { client, server, requests, replies, tap: Tap::new() });
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        self.poll.registry().register(client.socket_mut(), Token(2 * entry.key()), interest)?;
+        self.poll.registry().register(server.socket_mut(), Token(2 * entry.key() + 1), interest)?;
+        entry.insert(Link { client, server, requests: Flow::default(), replies: Flow::default(), tap: Tap::new() });
         Ok(())
     }
 
     /// Forwards what a socket has sent, and what has waited for it.
     fn serve(&mut self, token: usize) {
         let Proxy { links, busy, scratch, book, start, .. } = self;
-        let (key, is_client) = (token / 2, token.is_multiple_of(2));
+        let key = token / 2;
+        let is_client = token.is_multiple_of(2);
         // An event may come after the end of its link.
         let Some(link) = links.get_mut(key) else { return };
         let was_handshaking = link.is_handshaking();
         let Link { client, server, requests, replies, tap } = link;
         let now = || start.elapsed().as_micros() as u64;
+
         let mut failed = false;
         if is_client || !requests.waiting.is_empty() {
             match forward(client, server, requests, scratch, |bytes| tap.sent(bytes, now(), book)) {
-                Ok(may_have_more) => busy.extend(may_have_more.then_some(2 * key)),
+                Ok(may_have_more) if may_have_more => busy.push(2 * key),
+                Ok(_) => {}
                 Err(_) => failed = true,
             }
         }
+
         // A server that has closed the connection may have sent its last replies just before.
         if !is_client || !replies.waiting.is_empty() || failed {
             match forward(server, client, replies, scratch, |bytes| tap.received(bytes, now(), book)) {
-                Ok(may_have_more) => busy.extend(may_have_more.then_some(2 * key + 1)),
+                Ok(may_have_more) if may_have_more => busy.push(2 * key + 1),
+                Ok(_) => {}
                 Err(_) => failed = true,
             }
         }
+
         if failed || replies.is_over {
             links.remove(key).tap.ended(now(), book);
         } else if was_handshaking && !link.is_handshaking() {
@@ -194,6 +207,7 @@ fn forward(
     for _ in 0..READS_MAX {
         let written = write(to, &flow.waiting)?;
         flow.waiting.drain(..written);
+
         // An end within the handshake would break that off.
         if !flow.waiting.is_empty() || flow.has_ended || flow.is_over && to.is_handshaking() {
             return Ok(false);
@@ -204,6 +218,7 @@ fn forward(
             to.socket().shutdown(Shutdown::Write)?;
             return Ok(false);
         }
+
         match from.read(scratch) {
             Ok(0) => flow.is_over = true,
             Ok(size) => {

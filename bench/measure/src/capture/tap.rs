@@ -81,9 +81,10 @@ impl Tap {
         if book.log.has_ended() {
             return;
         }
+
         let Some(mut frames) = self.requests.take() else { return };
-        let fed = feed(&mut frames, bytes, book, |frame, book| self.request(frame, at_us, book));
-        match fed {
+        let result = feed(&mut frames, bytes, book, |frame, book| self.on_request(frame, at_us, book));
+        match result {
             Ok(()) => self.requests = Some(frames),
             // A four-letter word has no session. The server closes the connection after its reply.
             Err(len) => {
@@ -99,15 +100,18 @@ impl Tap {
         if book.log.has_ended() {
             return;
         }
+
         let Some(mut frames) = self.replies.take() else { return };
-        if feed(&mut frames, bytes, book, |frame, book| self.reply(frame, at_us, book)).is_ok() {
+        if feed(&mut frames, bytes, book, |frame, book| self.on_reply(frame, at_us, book)).is_ok() {
             self.replies = Some(frames);
         }
     }
 
     /// The connection has ended.
     pub(crate) fn ended(&self, at_us: u64, book: &mut Book) {
-        book.kept -= [&self.requests, &self.replies].into_iter().flatten().map(|it| it.kept().len()).sum::<usize>();
+        for frames in self.requests.iter().chain(&self.replies) {
+            book.kept -= frames.kept().len();
+        }
         book.replies.on_close(&self.pending);
         if self.number > 0 {
             book.log.put(&Record { at_us, session: self.number, what: What::Disconnect });
@@ -115,29 +119,37 @@ impl Tap {
     }
 
     fn ignore_replies(&mut self, book: &mut Book) {
-        book.kept -= self.replies.take().map_or(0, |frames| frames.kept().len());
+        if let Some(frames) = self.replies.take() {
+            book.kept -= frames.kept().len();
+        }
         self.unnamed = VecDeque::new();
     }
 
-    fn request(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
+    fn on_request(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
         if self.number == 0 {
-            let asked = ConnectRequest::decode(frame).ok()?;
-            self.number = *book.numbers.get(&asked.session_id).unwrap_or(&(book.sessions + 1));
+            let handshake = ConnectRequest::decode(frame).ok()?;
+            self.number = book.numbers.get(&handshake.session_id).copied().unwrap_or(book.sessions + 1);
             book.sessions = book.sessions.max(self.number);
-            let what = What::Connect { timeout_ms: asked.timeout_ms };
+            let what = What::Connect { timeout_ms: handshake.timeout_ms };
             book.log.put(&Record { at_us, session: self.number, what });
             return Some(());
         }
+
         let header = RequestHeader::decode(&mut Decoder::new(frame)).ok()?;
         let request = OpCode::from_code(header.op).map(|op| Request::decode(op, &frame[RequestHeader::LEN..]));
         let (op, parts) = match &request {
             Some(Ok(request)) => describe(request),
             _ => (Op { code: header.op, ..Op::default() }, Vec::new()),
         };
+
         let is_sequential = |op: &Op<'_>| CreateMode::from_flags(op.flags).is_some_and(|mode| mode.sequential);
         if let Some(Ok(request)) = &request {
             match request.op() {
-                OpCode::CloseSession => self.granted.iter().for_each(|id| _ = book.numbers.remove(id)),
+                OpCode::CloseSession => {
+                    if let Some(id) = &self.granted {
+                        book.numbers.remove(id);
+                    }
+                }
                 // The flags of an addWatch are not those of a create, but never sequential.
                 code if parts.iter().chain([&op]).any(is_sequential) => self.unnamed.push_back((header.xid, code)),
                 _ => {}
@@ -146,6 +158,7 @@ impl Tap {
         if self.unnamed.len() > UNNAMED_MAX {
             self.ignore_replies(book);
         }
+
         let key = book.key.as_ref();
         let op = hide(key, op);
         let parts: Vec<_> = parts.into_iter().map(|part| hide(key, part)).collect();
@@ -158,17 +171,18 @@ impl Tap {
         Some(())
     }
 
-    fn reply(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
+    fn on_reply(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
         if self.granted.is_none() {
-            let answer = ConnectResponse::decode(frame).ok()?;
-            self.granted = Some(answer.session_id);
-            if answer.timeout_ms > 0 {
-                book.numbers.insert(answer.session_id, self.number);
+            let response = ConnectResponse::decode(frame).ok()?;
+            self.granted = Some(response.session_id);
+            if response.timeout_ms > 0 {
+                book.numbers.insert(response.session_id, self.number);
             }
             return Some(());
         }
-        let mut d = Decoder::new(frame);
-        let header = ReplyHeader::decode(&mut d).ok()?;
+
+        let mut decoder = Decoder::new(frame);
+        let header = ReplyHeader::decode(&mut decoder).ok()?;
         for (path, observation) in book.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
             book.log.put(&Record { at_us, session: self.number, what: What::Reply(path.into(), observation) });
         }
@@ -178,11 +192,12 @@ impl Tap {
             MultiResult::Create { path } | MultiResult::Create2 { path, .. } => Some((*path).to_owned()),
             _ => None,
         };
-        let names = match Response::decode(op, &mut d) {
+        let names = match Response::decode(op, &mut decoder) {
             Ok(Response::Path(path) | Response::PathStat(path, _)) if header.error == 0 => vec![path.to_owned()],
             Ok(Response::Multi(results)) => results.iter().filter_map(created).collect(),
             _ => Vec::new(),
         };
+
         let names = names.into_iter().map(|path| hidden(book.key.as_ref(), path.into())).collect();
         book.log.put(&Record { at_us, session: self.number, what: What::Named(names) });
         Some(())
@@ -197,11 +212,11 @@ fn feed(
     mut each: impl FnMut(&[u8], &mut Book) -> Option<()>,
 ) -> Result<(), i32> {
     book.kept -= frames.kept().len();
-    let fed = frames.feed(bytes, |frame| match each(frame, book) {
+    let result = frames.feed(bytes, |frame| match each(frame, book) {
         Some(()) => ControlFlow::Continue(()),
         None => ControlFlow::Break(()),
     });
-    match fed {
+    match result {
         Ok(ControlFlow::Continue(())) if book.kept + frames.kept().len() <= KEPT_MAX => {
             book.kept += frames.kept().len();
             Ok(())
@@ -215,8 +230,9 @@ fn feed(
 fn describe<'a>(request: &Request<'a>) -> (Op<'a>, Vec<Op<'a>>) {
     let code = request.op().code();
     // A server refuses other paths.
-    let at = |path: &'a str| Op { code, path: Some(path.into()).filter(|_| path.starts_with('/')), ..Op::default() };
+    let at = |path: &'a str| Op { code, path: path.starts_with('/').then_some(path.into()), ..Op::default() };
     let size = |data: Option<&[u8]>| Some(data.map_or(0, <[u8]>::len));
+
     let op = match request {
         Request::Create(r) | Request::Create2(r) | Request::CreateContainer(r) | Request::CreateTtl(r, _) => {
             Op { size: size(r.data), flags: r.flags, ..at(r.path) }
@@ -236,6 +252,7 @@ fn describe<'a>(request: &Request<'a>) -> (Op<'a>, Vec<Op<'a>>) {
         // Never what they contain.
         Request::Auth { .. } | Request::Sasl(_) => at(""),
     };
+
     let parts = match request {
         Request::Multi(multi) => multi.iter().map(|part| describe_part(&part)).collect(),
         Request::MultiRead(multi) => multi
@@ -275,7 +292,9 @@ fn hidden<'a>(key: Option<&[u8; 32]>, path: Cow<'a, str>) -> Cow<'a, str> {
         out.push('/');
         if !name.is_empty() {
             let hash = Sha256::new().chain_update(key).chain_update(name).finalize();
-            hash[..8].iter().for_each(|byte| write!(out, "{byte:02x}").expect("a string grows"));
+            for byte in &hash[..8] {
+                write!(out, "{byte:02x}").expect("a string grows");
+            }
         }
     }
     out.into()

@@ -47,10 +47,14 @@ impl Disks {
         if !servers.is_empty() {
             wait_until_quiet(SERVER_TIMEOUT, || servers.iter().map(|pid| written(*pid)).collect());
         }
+
         for dir in &self.dirs {
             // Ignore an error: the next measurement writes to the same place, and reports it.
-            let _ = File::open(dir).map(rustix::fs::syncfs);
+            if let Ok(dir) = File::open(dir) {
+                let _ = rustix::fs::syncfs(dir);
+            }
         }
+
         wait_until_quiet(DISK_TIMEOUT, || self.counters.iter().map(|file| completed(file)).collect())
     }
 }
@@ -58,7 +62,8 @@ impl Disks {
 /// The counters of a device; `None` while it has requests in flight. Their number is the ninth counter.
 fn completed(counters: &Path) -> Option<String> {
     let text = fs::read_to_string(counters).unwrap_or_default();
-    (text.split_ascii_whitespace().nth(8).unwrap_or("0") == "0").then_some(text)
+    let in_flight = text.split_ascii_whitespace().nth(8).unwrap_or("0");
+    (in_flight == "0").then_some(text)
 }
 
 /// How much a process has written; `None` while one of its threads waits for a disk.
@@ -69,6 +74,7 @@ fn written(pid: u32) -> Option<String> {
     if states.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('D'))) {
         return None;
     }
+
     let counters = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
     Some(counters.lines().find(|line| line.starts_with("write_bytes")).unwrap_or_default().to_owned())
 }
@@ -76,13 +82,15 @@ fn written(pid: u32) -> Option<String> {
 /// Waits until `sample` returns the same for a while, and not `None`. Returns false if that takes too long.
 fn wait_until_quiet(timeout: Duration, mut sample: impl FnMut() -> Option<Vec<String>>) -> bool {
     let start = Instant::now();
-    let (mut before, mut since) = (sample(), start);
+    let mut previous = sample();
+    let mut quiet_since = start;
     while start.elapsed() < timeout {
         sleep(POLL_INTERVAL);
-        let now = sample();
-        if now.is_none() || now != before {
-            (before, since) = (now, Instant::now());
-        } else if since.elapsed() >= QUIET {
+        let current = sample();
+        if current.is_none() || current != previous {
+            previous = current;
+            quiet_since = Instant::now();
+        } else if quiet_since.elapsed() >= QUIET {
             return true;
         }
     }

@@ -29,11 +29,13 @@ impl ScratchDir {
     /// Makes one in `parent`. `purpose` is a part of its name, such as `probe-`.
     pub fn make(parent: &Path, purpose: &str) -> Result<ScratchDir, String> {
         static SEARCHED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-        if SEARCHED.lock().is_ok_and(|mut searched| searched.insert(parent.to_owned())) {
+        let is_first_use = SEARCHED.lock().is_ok_and(|mut searched| searched.insert(parent.to_owned()));
+        if is_first_use {
             for left in leftovers(parent) {
                 print_stderr(&format!("WARNING: {left:?} was left behind by a run that was killed; you can delete it"));
             }
         }
+
         let made = tempfile::Builder::new().prefix(&format!("{PREFIX}{purpose}")).tempdir_in(parent);
         let dir = made.map_err(|error| format!("cannot create a directory in {}: {error}", parent.display()))?;
         Ok(ScratchDir { _lock: lock(dir.path()).ok(), dir })
@@ -62,7 +64,7 @@ fn leftovers(parent: &Path) -> BTreeSet<PathBuf> {
     let ours = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()));
     let is_left = |dir: &PathBuf| {
         let lock = dir.join(LOCK);
-        fs::metadata(&lock).is_ok_and(|it| it.is_file() && it.len() > 0)
+        fs::metadata(&lock).is_ok_and(|metadata| metadata.is_file() && metadata.len() > 0)
             && File::open(&lock).is_ok_and(|file| file.try_lock_shared().is_ok())
     };
     ours.map(|entry| entry.path()).filter(is_left).collect()

@@ -46,14 +46,18 @@ impl Silence {
     pub fn add(&mut self, other: &Silence) {
         // Other workers have clocks of their own.
         self.end = self.end.min(self.from + other.end.saturating_sub(other.from));
-        self.record_reply.iter_mut().zip(&other.record_reply).for_each(|(mine, theirs)| *mine |= theirs);
+        for (mine, theirs) in self.record_reply.iter_mut().zip(&other.record_reply) {
+            *mine |= theirs;
+        }
     }
 
     /// The longest time without a reply, in ms.
     pub fn longest_ms(&self) -> u64 {
-        let (mut longest, mut current) = (0, 0);
+        let mut longest = 0;
+        let mut current = 0;
         for ms in 0..self.end.saturating_sub(self.from) / MS {
-            current = if self.record_reply[ms as usize / 64] >> (ms % 64) & 1 == 1 { 0 } else { current + 1 };
+            let has_reply = self.record_reply[ms as usize / 64] >> (ms % 64) & 1 == 1;
+            current = if has_reply { 0 } else { current + 1 };
             longest = current.max(longest);
         }
         longest

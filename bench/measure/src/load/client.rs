@@ -141,6 +141,7 @@ impl Pipeline {
         if request.xid != header.xid.0 {
             return Err(Some(request.xid));
         }
+
         match error_of(&request, header.error, body) {
             0 if workload.is_background(request.operation) => {}
             0 => tally.answered(&request, now),
@@ -152,10 +153,15 @@ impl Pipeline {
 
     /// Counts the requests in flight as lost to an error of this `kind`.
     pub fn lose(&mut self, kind: &str, now: u64, context: &mut Context) {
-        self.in_flight.drain(..).for_each(|request| context.tally.lost(&request, kind, now));
-        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, &mut context.tally)) {
+        for request in self.in_flight.drain(..) {
+            context.tally.lost(&request, kind, now);
+        }
+        if let Some(recipe) = &mut self.recipe
+            && let Some(operation) = recipe.abort(now, &mut context.tally)
+        {
             context.tally.lost(&operation, kind, now);
         }
+
         self.source.restart();
         self.free_since = u64::MAX;
     }
@@ -163,11 +169,26 @@ impl Pipeline {
     /// Counts the requests that are unanswered or unsent when the run ends.
     pub fn give_up(&mut self, now: u64, context: &mut Context) {
         let Context { workload, window, tally, .. } = context;
-        self.in_flight.drain(..).for_each(|request| tally.unanswered(&request, now));
-        if let Some(operation) = self.recipe.as_mut().and_then(|recipe| recipe.abort(now, tally)) {
+        for request in self.in_flight.drain(..) {
+            tally.unanswered(&request, now);
+        }
+        if let Some(recipe) = &mut self.recipe
+            && let Some(operation) = recipe.abort(now, tally)
+        {
             tally.unanswered(&operation, now);
         }
         self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));
+    }
+
+    /// Times a watch event, or passes it to the recipe in progress.
+    fn on_notification(&mut self, body: &[u8], now: u64, tally: &mut Tally) {
+        if self.source.times_events() {
+            if let Some(due) = created_at(body) {
+                tally.event(due, now);
+            }
+        } else if let Some(recipe) = &mut self.recipe {
+            recipe.on_notification(body);
+        }
     }
 }
 
@@ -281,36 +302,36 @@ impl Client {
             let Some(connection) = connection else { return Ok(()) };
             let was_open = connection.is_ready();
             let Context { clock, tally, scratch, workload, .. } = context;
-            let (mut now, mut out_of_order, mut refused, mut is_closed) = (0, None, None, false);
+
+            let mut now = 0;
+            let mut out_of_order = None;
+            let mut refused = None;
+            let mut is_closed = false;
             let size = connection.receive(scratch, |header, body| {
                 // One clock read for all replies of one socket read. All of them had arrived by then.
                 if now == 0 {
                     now = clock.now();
                 }
-                if header.xid.0 < 0 {
-                    match header.xid {
-                        Xid::NOTIFICATION if pipeline.source.times_events() => {
-                            created_at(body).into_iter().for_each(|due| tally.event(due, now));
+
+                match header.xid {
+                    Xid::NOTIFICATION => pipeline.on_notification(body, now, tally),
+                    Xid::AUTH | Xid::SET_WATCHES => {
+                        *pending_setup_replies = pending_setup_replies.saturating_sub(1);
+                        if header.error != 0 {
+                            refused.get_or_insert(header);
                         }
-                        Xid::NOTIFICATION => {
-                            if let Some(recipe) = &mut pipeline.recipe {
-                                recipe.on_notification(body);
-                            }
-                        }
-                        Xid::AUTH | Xid::SET_WATCHES => {
-                            *pending_setup_replies = pending_setup_replies.saturating_sub(1);
-                            refused = refused.or(Some(header).filter(|header| header.error != 0));
-                        }
-                        Xid::PING => end_ping(pinged_at, now, tally),
-                        _ => {}
                     }
-                    return;
-                }
-                match pipeline.on_reply(header, body, now, workload, tally) {
-                    Ok(operation) => is_closed |= operation == Operation::Close,
-                    Err(expected) => out_of_order = out_of_order.or(Some((header.xid.0, expected))),
+                    Xid::PING => end_ping(pinged_at, now, tally),
+                    Xid(xid) if xid < 0 => {}
+                    Xid(xid) => match pipeline.on_reply(header, body, now, workload, tally) {
+                        Ok(operation) => is_closed |= operation == Operation::Close,
+                        Err(expected) => {
+                            out_of_order.get_or_insert((xid, expected));
+                        }
+                    },
                 }
             })?;
+
             let address = connection.address();
             if let Some((xid, expected)) = out_of_order {
                 let why = format!("received xid {xid}, expected {expected:?}");
@@ -320,6 +341,7 @@ impl Client {
                 let op = if header.xid == Xid::AUTH { OpCode::Auth } else { OpCode::SetWatches2 };
                 return Err(ClientError::Refused { address, op, code: header.error });
             }
+
             if now == 0 {
                 now = clock.now();
             }
@@ -330,20 +352,26 @@ impl Client {
             if size > 0 {
                 self.received_at = now;
                 // Not at the handshake: a server may accept connections and close them at once.
-                self.failures = if was_open { 0 } else { self.failures };
+                if was_open {
+                    self.failures = 0;
+                }
             }
+
             if !was_open && connection.is_ready() {
-                (self.session, self.sent_at) = (connection.session(), now);
+                self.session = connection.session();
+                self.sent_at = now;
                 self.pending_setup_replies += context.hosts.authenticate(connection);
                 if let Some(path) = context.workload.watched_by(self.index) {
                     connection.watch_tree(&path);
                     self.pending_setup_replies += 1;
                 }
             }
+
             if is_drained(event, size, context.scratch.len()) {
                 break now;
             }
         };
+
         if self.is_ready() {
             self.pipeline.resume(now, context);
         }
@@ -352,20 +380,22 @@ impl Client {
 
     /// Sends the requests that are due at `now`, up to the limit in flight.
     pub fn fill(&mut self, now: u64, context: &mut Context) -> Result<(), ClientError> {
-        if self.is_ready()
-            && let Some(connection) = &mut self.connection
-        {
+        let is_ready = self.is_ready();
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+
+        if is_ready {
             self.pipeline.fill(now, context, |request| {
                 self.sent_at = now;
                 connection.send(request)
             });
         }
-        self.connection.as_mut().map_or(Ok(()), Connection::flush)
+        connection.flush()
     }
 
     /// After the end of a session: prepares the next one, if there are requests for it.
     fn begin_session(&mut self, now: u64, context: &Context) {
-        (self.connection, self.session) = (None, Session::new(context.session_timeout));
+        self.connection = None;
+        self.session = Session::new(context.session_timeout);
         self.pinged_at = None;
         self.pipeline.free_since = u64::MAX;
         self.pipeline.source.on_session_closed(&context.workload);
@@ -376,7 +406,9 @@ impl Client {
 
     /// When the next request is due, if the client waits only for that moment.
     pub fn due(&self, context: &Context) -> Option<u64> {
-        self.pipeline.source.due(context.window.end).filter(|_| self.is_ready() && self.pipeline.has_capacity(context))
+        let due = self.pipeline.source.due(context.window.end)?;
+        let can_send = self.is_ready() && self.pipeline.has_capacity(context);
+        can_send.then_some(due)
     }
 
     /// True if nothing is in flight and nothing is left to send, or sending is over.
@@ -402,6 +434,7 @@ impl Client {
         let Some(connection) = &mut self.connection else {
             return if now >= self.retry_at { self.connect(now, context) } else { Ok(()) };
         };
+
         if now >= self.received_at + silent_max {
             return Err(ClientError::TimedOut { address: connection.address() });
         }
@@ -432,10 +465,12 @@ impl Client {
         if matches!(error, ClientError::SessionExpired { .. }) {
             self.session = Session::new(context.session_timeout);
         }
+
         self.pipeline.lose(error.kind(), now, context);
         end_ping(&mut self.pinged_at, now, &mut context.tally);
         self.pending_setup_replies = 0;
         context.tally.connection_failed(error.kind(), now);
+
         self.host += 1;
         self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
         self.failures += 1;
@@ -450,7 +485,9 @@ impl Client {
 
     /// Asks the server to close the session.
     pub(crate) fn close_session(&mut self) {
-        if let Some(connection) = self.connection.as_mut().filter(|connection| connection.is_ready()) {
+        if let Some(connection) = &mut self.connection
+            && connection.is_ready()
+        {
             connection.send(&Request::CloseSession);
             if connection.flush().is_ok() {
                 return;
@@ -460,18 +497,18 @@ impl Client {
     }
 
     /// After [`Client::close_session`]: drops the connection once the server has closed it.
-    pub(crate) fn on_farewell(&mut self, context: &mut Context) {
-        if let Some(connection) = &mut self.connection {
-            let gone = loop {
-                match connection.receive(&mut context.scratch, |_, _| {}) {
-                    Ok(0) => break connection.flush().is_err(),
-                    Ok(_) => {}
-                    Err(_) => break true,
-                }
-            };
-            if gone {
-                self.connection = None;
+    pub(crate) fn on_closing_event(&mut self, context: &mut Context) {
+        let Some(connection) = &mut self.connection else { return };
+
+        let is_closed = loop {
+            match connection.receive(&mut context.scratch, |_, _| {}) {
+                Ok(0) => break connection.flush().is_err(),
+                Ok(_) => {}
+                Err(_) => break true,
             }
+        };
+        if is_closed {
+            self.connection = None;
         }
     }
 }
@@ -497,7 +534,10 @@ pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64
 /// When the creation was due that a watch event reports; `None` for other events.
 fn created_at(event: &[u8]) -> Option<u64> {
     let event = WatcherEvent::decode(&mut Decoder::new(event)).ok()?;
-    due_time(event.path).filter(|_| event.kind == EventType::NodeCreated)
+    if event.kind != EventType::NodeCreated {
+        return None;
+    }
+    due_time(event.path)
 }
 
 /// The error code of a reply. A failed multi has none in its header: its results are errors.
@@ -505,7 +545,11 @@ fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
     if request.operation != Operation::Multi || !body.starts_with(&OpCode::Error.code().to_be_bytes()) {
         return code;
     }
+
     let results = MultiResult::decode_all(&mut Decoder::new(body)).unwrap_or_default();
-    let errors = results.iter().filter_map(|result| if let MultiResult::Error(error) = result { *error } else { None });
-    errors.map(ErrorCode::code).next().unwrap_or(ErrorCode::MarshallingError.code())
+    let first_error = results.iter().find_map(|result| match result {
+        MultiResult::Error(error) => *error,
+        _ => None,
+    });
+    first_error.unwrap_or(ErrorCode::MarshallingError).code()
 }

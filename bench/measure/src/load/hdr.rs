@@ -24,14 +24,18 @@ pub fn percentiles(histogram: &Histogram<u64>) -> String {
     let mut count = 0;
     for step in histogram.iter_quantiles(LINES_PER_HALF) {
         count += step.count_since_last_iteration();
-        let (value, quantile) = (step.value_iterated_to() as f64 / MS, step.quantile_iterated_to());
+        let value = step.value_iterated_to() as f64 / MS;
+        let quantile = step.quantile_iterated_to();
         write!(out, "{value:>12.3} {quantile:.12} {count:>10}").expect("a string grows");
         if quantile < 1.0 {
             write!(out, " {:>14.2}", 1.0 / (1.0 - quantile)).expect("a string grows");
         }
         out.push('\n');
     }
-    let (mean, deviation, max) = (histogram.mean() / MS, histogram.stdev() / MS, histogram.max() as f64 / MS);
+
+    let mean = histogram.mean() / MS;
+    let deviation = histogram.stdev() / MS;
+    let max = histogram.max() as f64 / MS;
     writeln!(out, "#[Mean    = {mean:>12.3}, StdDeviation   = {deviation:>12.3}]").expect("a string grows");
     writeln!(out, "#[Max     = {max:>12.3}, Total count    = {:>12}]", histogram.len()).expect("a string grows");
     out

@@ -23,6 +23,17 @@ impl Load {
     pub fn compares_throughput(self) -> bool {
         matches!(self, Load::Closed { outstanding, .. } if outstanding > 1)
     }
+
+    fn parse_open(rate: &str) -> Option<Load> {
+        let rate: f64 = rate.trim().parse().ok()?;
+        (1.0..=1e8).contains(&rate).then_some(Load::Open(rate))
+    }
+
+    fn parse_closed(text: &str) -> Option<Load> {
+        let count = |text: &str, max| text.trim().parse::<usize>().ok().filter(|count| (1..=max).contains(count));
+        let (connections, outstanding) = text.split_once('x')?;
+        Some(Load::Closed { connections: count(connections, 100_000)?, outstanding: count(outstanding, 1_000_000)? })
+    }
 }
 
 impl FromStr for Load {
@@ -30,17 +41,9 @@ impl FromStr for Load {
 
     /// Parses `16x64` (connections x requests in flight on each) or `5000/s`.
     fn from_str(text: &str) -> Result<Load, String> {
-        let count = |text: &str, max| text.trim().parse::<usize>().ok().filter(|count| (1..=max).contains(count));
-        let closed = |(connections, outstanding)| {
-            Some(Load::Closed {
-                connections: count(connections, 100_000)?,
-                outstanding: count(outstanding, 1_000_000)?,
-            })
-        };
-        let open = |rate: &str| rate.trim().parse::<f64>().ok().filter(|rate| (1.0..=1e8).contains(rate));
         let load = match text.strip_suffix("/s") {
-            Some(rate) => open(rate).map(Load::Open),
-            None => text.split_once('x').and_then(closed),
+            Some(rate) => Load::parse_open(rate),
+            None => Load::parse_closed(text),
         };
         load.ok_or_else(|| {
             format!("\"{text}\" is not a load such as 16x64 (connections x requests in flight on each) or 5000/s")

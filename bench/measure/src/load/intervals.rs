@@ -113,17 +113,18 @@ impl Merger {
     }
 
     /// Adds the interval of one thread. Returns the merged interval when no thread is missing.
-    pub fn add(&mut self, one: Interval) -> Option<Interval> {
-        let from = one.from;
+    pub fn add(&mut self, interval: Interval) -> Option<Interval> {
+        let from = interval.from;
         let (reported, merged) = match self.open.remove(&from) {
-            None => (1, one),
+            None => (1, interval),
             Some((reported, mut merged)) => {
-                merged.replies += one.replies;
-                merged.errors += one.errors;
-                merged.latencies.add(&one.latencies).expect("all histograms have the same bounds");
+                merged.replies += interval.replies;
+                merged.errors += interval.errors;
+                merged.latencies.add(&interval.latencies).expect("all histograms have the same bounds");
                 (reported + 1, merged)
             }
         };
+
         if reported == self.threads {
             return Some(merged);
         }
@@ -156,13 +157,18 @@ impl IntervalSample {
     /// The throughput of the measured intervals of a run that ends at `end_s`.
     pub fn throughput(intervals: &[IntervalSample], end_s: f64) -> Vec<Throughput> {
         let ends = intervals.iter().skip(1).map(|next| next.at_s).chain([end_s]);
-        let of = |(it, until_s): (&IntervalSample, f64)| {
-            Some(Throughput { at_s: it.at_s, seconds: until_s - it.at_s, ops_per_s: it.ops_per_s? })
-        };
-        intervals.iter().zip(ends).filter(|(it, _)| it.at_s >= 0.0).filter_map(of).collect()
+        let mut series = Vec::new();
+        for (sample, until_s) in intervals.iter().zip(ends) {
+            if sample.at_s >= 0.0
+                && let Some(ops_per_s) = sample.ops_per_s
+            {
+                series.push(Throughput { at_s: sample.at_s, seconds: until_s - sample.at_s, ops_per_s });
+            }
+        }
+        series
     }
 
-    /// The figures of `interval`, in a run with this `window`.
+    /// The metrics of `interval`, in a run with this `window`.
     pub fn of(interval: &Interval, window: &Window) -> IntervalSample {
         let latency = Latency::of(&interval.latencies);
         let ns = interval.end.min(window.end).saturating_sub(interval.from);

@@ -213,10 +213,11 @@ impl Tally {
             self.silence.on_reply(now);
         }
         self.intervals.at(now).replies += u64::from(now < self.window.end);
+
         if self.window.contains(request.intended) {
             self.requests.due += 1;
             self.requests.answered += 1;
-            self.waited(request, now);
+            self.record_latency(request, now);
         } else if now < self.window.from {
             // The live line shows the warm-up, too.
             self.intervals.at(now).latencies.saturating_record(now.saturating_sub(request.intended));
@@ -252,6 +253,7 @@ impl Tally {
     pub fn refused(&mut self, request: &InFlight, code: i32, now: u64) {
         self.record_reply(request, now);
         self.intervals.at(now).errors += 1;
+
         if self.window.contains(request.intended) {
             self.requests.due += 1;
             self.requests.refused += 1;
@@ -268,10 +270,11 @@ impl Tally {
     pub fn lost(&mut self, request: &InFlight, kind: &str, now: u64) {
         self.count_missing_reply(request, now);
         self.intervals.at(now).errors += 1;
+
         if self.window.contains(request.intended) {
             self.requests.due += 1;
             self.requests.lost += 1;
-            self.waited(request, now);
+            self.record_latency(request, now);
             count(&mut self.errors, kind);
         }
     }
@@ -283,7 +286,7 @@ impl Tally {
             self.intervals.at(now).errors += 1;
             self.requests.due += 1;
             self.requests.unanswered += 1;
-            self.waited(request, now);
+            self.record_latency(request, now);
             count(&mut self.errors, "unanswered");
         }
     }
@@ -296,6 +299,7 @@ impl Tally {
             self.from_intended[operation as usize].saturating_record_n(waited, count);
             self.intervals.at(now).latencies.saturating_record_n(waited, count);
             self.waits.record(intended, waited);
+
             self.requests.due += count;
             self.requests.unsent += count;
             if let Some(server) = self.server() {
@@ -321,11 +325,12 @@ impl Tally {
         }
     }
 
-    fn waited(&mut self, request: &InFlight, now: u64) {
+    fn record_latency(&mut self, request: &InFlight, now: u64) {
         let latency = now.saturating_sub(request.intended);
         self.from_intended[request.operation as usize].saturating_record(latency);
         self.intervals.at(now).latencies.saturating_record(latency);
         self.waits.record(request.intended, latency);
+
         if let Some(server) = self.server() {
             server.record(request.operation, latency, 1);
         }
@@ -354,13 +359,11 @@ impl Tally {
         self.from_send.add(&other.from_send).expect(same);
         self.refused.add(&other.refused).expect(same);
         self.lateness.add(&other.lateness).expect(same);
-        for (mine, theirs) in [
-            (&mut self.errors, &other.errors),
-            (&mut self.expected, &other.expected),
-            (&mut self.connection_errors, &other.connection_errors),
-        ] {
-            theirs.iter().for_each(|(kind, count)| *mine.entry(kind.clone()).or_default() += count);
-        }
+
+        add_counts(&mut self.errors, &other.errors);
+        add_counts(&mut self.expected, &other.expected);
+        add_counts(&mut self.connection_errors, &other.connection_errors);
+
         self.waits.add(&other.waits);
         self.requests.add(&other.requests);
         self.completed += other.completed;
@@ -377,10 +380,17 @@ impl Tally {
     }
 }
 
+fn add_counts(kinds: &mut Kinds, other: &Kinds) {
+    for (kind, count) in other {
+        *kinds.entry(kind.clone()).or_default() += count;
+    }
+}
+
 fn count(kinds: &mut Kinds, kind: &str) {
-    match kinds.get_mut(kind) {
-        Some(count) => *count += 1,
-        None => drop(kinds.insert(kind.to_owned(), 1)),
+    if let Some(count) = kinds.get_mut(kind) {
+        *count += 1;
+    } else {
+        kinds.insert(kind.to_owned(), 1);
     }
 }
 

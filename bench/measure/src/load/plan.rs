@@ -54,10 +54,11 @@ impl Plan {
             Plan::Closed => (now < end).then_some(now),
             Plan::Open(schedule) => {
                 let due = schedule.next;
-                (due <= now && due < end).then(|| {
-                    schedule.advance();
-                    due
-                })
+                if due > now || due >= end {
+                    return None;
+                }
+                schedule.advance();
+                Some(due)
             }
         }
     }
@@ -66,7 +67,7 @@ impl Plan {
     pub fn due(&self, end: u64) -> Option<u64> {
         match self {
             Plan::Closed => None,
-            Plan::Open(schedule) => Some(schedule.next).filter(|due| *due < end),
+            Plan::Open(schedule) => (schedule.next < end).then_some(schedule.next),
         }
     }
 
@@ -79,11 +80,14 @@ impl Plan {
             self.take(due, end);
             each(due, 1);
         }
-        let (Plan::Open(schedule), Some(from)) = (&*self, self.due(end)) else { return };
-        let left = ((end - from) as f64 / schedule.gap_ns).ceil() as u64;
-        for group in 0..ONE_BY_ONE.min(left) {
-            let size = left / ONE_BY_ONE.min(left) + u64::from(group < left % ONE_BY_ONE.min(left));
-            let at = (end - from) as f64 * group as f64 / ONE_BY_ONE.min(left) as f64;
+
+        let Some(from) = self.due(end) else { return };
+        let Plan::Open(schedule) = self else { return };
+        let remaining = ((end - from) as f64 / schedule.gap_ns).ceil() as u64;
+        let groups = ONE_BY_ONE.min(remaining);
+        for group in 0..groups {
+            let size = remaining / groups + u64::from(group < remaining % groups);
+            let at = (end - from) as f64 * group as f64 / groups as f64;
             each(from + at as u64, size);
         }
     }
@@ -108,6 +112,7 @@ impl Schedule {
     /// `begin` on.
     pub fn new(arrivals: Arrivals, rate: f64, index: usize, connections: usize, begin: u64, seed: u64) -> Schedule {
         assert!(rate > 0.0 && index < connections, "a positive rate, and a valid index");
+
         let gap_ns = SECOND_NS * connections as f64 / rate;
         let begin = begin as f64;
         let mut schedule = match arrivals {
@@ -121,6 +126,7 @@ impl Schedule {
                 Schedule { base_ns: begin, gap_ns, taken: 0, next: 0, rng: Some(SmallRng::seed_from_u64(seed)) }
             }
         };
+
         if schedule.rng.is_some() {
             schedule.advance();
             schedule.taken = 0;

@@ -65,14 +65,17 @@ impl Progress {
         self.0.set_position(ns / 1_000_000);
     }
 
-    /// Shows the figures of an interval.
-    pub fn show(&self, moment: &IntervalSample) {
-        self.0.set_prefix(if moment.at_s < 0.0 { "warm-up" } else { "load" });
-        let [ops, p50, p99, max] =
-            [moment.ops_per_s, moment.p50_us, moment.p99_us, moment.max_us].map(|it| cell(it, 0));
+    /// Shows the metrics of an interval.
+    pub fn show(&self, sample: &IntervalSample) {
+        self.0.set_prefix(if sample.at_s < 0.0 { "warm-up" } else { "load" });
+
+        let ops = cell(sample.ops_per_s, 0);
+        let p50 = cell(sample.p50_us, 0);
+        let p99 = cell(sample.p99_us, 0);
+        let max = cell(sample.max_us, 0);
         self.0.set_message(format!(
             "{ops:>9} ops/s  us: p50 {p50:>7}  p99 {p99:>7}  max {max:>7}  {} errors",
-            moment.errors
+            sample.errors
         ));
     }
 

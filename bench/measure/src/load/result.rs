@@ -11,14 +11,21 @@ use super::measure::Tally;
 
 /// The text of an interval.
 pub fn interval(interval: &Interval, window: &Window) -> String {
-    let Interval { from, end, replies, errors, ref latencies } = *interval;
-    let (from, end) = (from.saturating_sub(window.from), end.saturating_sub(window.from));
-    line(&Interval { from, end, replies, errors, latencies: latencies.clone() })
+    line(&Interval {
+        from: interval.from.saturating_sub(window.from),
+        end: interval.end.saturating_sub(window.from),
+        ..interval.clone()
+    })
 }
 
 /// The text of a whole result.
 pub fn text(tally: &Tally, intervals: &[String]) -> String {
-    [line(tally)].iter().chain(intervals).map(String::as_str).collect::<Vec<_>>().join("\n")
+    let mut text = line(tally);
+    for interval in intervals {
+        text.push('\n');
+        text.push_str(interval);
+    }
+    text
 }
 
 fn line(value: &impl serde::Serialize) -> String {
@@ -27,12 +34,14 @@ fn line(value: &impl serde::Serialize) -> String {
 
 /// Adds the counters of each result to `tally`, and returns the course of all together.
 pub fn merge(results: &[String], tally: &mut Tally, window: Window) -> Result<Vec<IntervalSample>, String> {
-    let strange = |error: serde_json::Error| format!("cannot parse the result of a worker: {error}");
+    let parse_error = |error: serde_json::Error| format!("cannot parse the result of a worker: {error}");
     let window = Window { begin: 0, from: 0, end: window.end - window.from };
+
     let mut texts: Vec<_> = results.iter().map(|text| text.lines()).collect();
     for text in &mut texts {
-        tally.add(&serde_json::from_str(text.next().unwrap_or_default()).map_err(strange)?);
+        tally.add(&serde_json::from_str(text.next().unwrap_or_default()).map_err(parse_error)?);
     }
+
     let mut merger = Merger::new(texts.len());
     let mut interval_samples = Vec::new();
     // All texts are read side by side, because a histogram takes much more memory than its text.
@@ -42,10 +51,13 @@ pub fn merge(results: &[String], tally: &mut Tally, window: Window) -> Result<Ve
             break;
         }
         for line in lines {
-            let merged = merger.add(serde_json::from_str(line).map_err(strange)?);
-            interval_samples.extend(merged.map(|interval| IntervalSample::of(&interval, &window)));
+            let interval = serde_json::from_str(line).map_err(parse_error)?;
+            if let Some(merged) = merger.add(interval) {
+                interval_samples.push(IntervalSample::of(&merged, &window));
+            }
         }
     }
+
     // Some workers waited longer than others for their last replies.
     interval_samples.extend(merger.rest().iter().map(|interval| IntervalSample::of(interval, &window)));
     Ok(interval_samples)

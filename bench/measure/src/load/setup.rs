@@ -44,6 +44,7 @@ pub fn create_nodes(
 ) -> Result<(), SetupError> {
     progress.expect(workload.keys());
     progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
+
     let mut session = hosts.session();
     let mut nodes = workload.nodes(connections).peekable();
     while nodes.peek().is_some() {

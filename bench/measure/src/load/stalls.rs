@@ -64,8 +64,11 @@ impl Waits {
     /// Records how long a request waited that was due at `due`.
     pub fn record(&mut self, due: u64, ns: u64) {
         let slot = (due.saturating_sub(self.from) / self.slot) as usize;
-        if let Some(longest) = self.longest.get_mut(slot).filter(|longest| **longest < ns) {
-            (*longest, self.due[slot]) = (ns, due);
+        if let Some(longest) = self.longest.get_mut(slot)
+            && *longest < ns
+        {
+            *longest = ns;
+            self.due[slot] = due;
         }
     }
 
@@ -74,7 +77,8 @@ impl Waits {
         for (slot, theirs) in other.longest.iter().enumerate().take(self.longest.len()) {
             if self.longest[slot] < *theirs {
                 let begin = self.from + slot as u64 * self.slot;
-                (self.longest[slot], self.due[slot]) = (*theirs, other.due.get(slot).copied().unwrap_or(begin));
+                self.longest[slot] = *theirs;
+                self.due[slot] = other.due.get(slot).copied().unwrap_or(begin);
             }
         }
     }
@@ -84,6 +88,7 @@ impl Waits {
         let waits = self.longest.iter().zip(&self.due).filter(|(ns, _)| **ns > 0);
         let mut waits: Vec<Stall> = waits.map(|(ns, due)| Stall { ns: *ns, due: *due }).collect();
         waits.sort_unstable_by_key(|wait| Reverse((wait.ns, wait.due)));
+
         let mut stalls: Vec<Stall> = Vec::new();
         for wait in waits {
             let is_before = |one: &Stall, other: &Stall| one.due + one.ns + APART <= other.due;

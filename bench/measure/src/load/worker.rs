@@ -47,7 +47,7 @@ const BACKLOG_NS: u64 = 2_000_000_000;
 const STOPPED_BACKLOG_NS: u64 = 100_000_000;
 /// How long the thread waits for the last replies after that.
 const ANSWERS_NS: u64 = 5_000_000_000;
-const FAREWELL_NS: u64 = 1_000_000_000;
+const CLOSE_TIMEOUT_NS: u64 = 1_000_000_000;
 /// One of several servers is pinged if it has sent nothing for this long.
 const PROBE_NS: u64 = 100_000_000;
 
@@ -76,6 +76,31 @@ pub struct Job {
     pub interrupted_at: Arc<AtomicU64>,
 }
 
+impl Job {
+    /// The requests of client number `index`, in a load that starts at `begin`.
+    fn source(&self, index: usize, begin: u64) -> Source {
+        if let Some(recording) = self.workload.recording() {
+            return Source::Recorded(Player::new(recording.clone(), index, begin));
+        }
+
+        let senders = self.workload.senders(self.connections);
+        if index >= senders {
+            return Source::Idle;
+        }
+
+        let plan = match self.rate {
+            None => Plan::Closed,
+            Some((rate, arrivals)) => {
+                // The complement keeps these seeds apart from those for the choice of requests, which
+                // count up from the seed of the run.
+                let seed = !self.seed.wrapping_add(index as u64);
+                Plan::Open(Schedule::new(arrivals, rate, index, senders, begin, seed))
+            }
+        };
+        Source::Generated(plan, RequestGenerator::new(&self.workload, index, self.seed))
+    }
+}
+
 /// Why a thread failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
@@ -85,32 +110,33 @@ pub enum WorkerError {
     Poll(#[from] io::Error),
     /// Another thread failed and reports the reason, or the run was interrupted while connecting.
     #[error("the run was cancelled")]
-    CalledOff,
+    Cancelled,
 }
 
 /// Runs the load. Sends one message to `ready`, with success or the error, and begins when `start` delivers
 /// the window.
 pub fn run(job: &Job, ready: &Sender<Result<(), WorkerError>>, start: &Receiver<Window>) -> Result<Tally, WorkerError> {
     let mut events = Events::with_capacity(EVENTS_MAX);
-    let connected = Worker::new(job).and_then(|mut worker| worker.connect(job, &mut events).map(|()| worker));
-    let mut worker = match connected {
+    let mut worker = match Worker::connected(job, &mut events) {
         Ok(worker) => worker,
         Err(error) => {
             // The receiver may be gone already, because another thread failed first.
             let _ = ready.send(Err(error));
-            return Err(WorkerError::CalledOff);
+            return Err(WorkerError::Cancelled);
         }
     };
     let _ = ready.send(Ok(()));
+
     let window = loop {
         match start.try_recv() {
             Ok(window) => break window,
-            Err(TryRecvError::Disconnected) => return Err(WorkerError::CalledOff),
+            Err(TryRecvError::Disconnected) => return Err(WorkerError::Cancelled),
             Err(TryRecvError::Empty) => worker.turn(&mut events, START_TURN_NS)?,
         }
     };
+
     worker.load(job, window, &mut events)?;
-    worker.farewell(&mut events)?;
+    worker.close_sessions(&mut events)?;
     Ok(worker.context.tally)
 }
 
@@ -130,10 +156,18 @@ struct Worker {
 }
 
 impl Worker {
+    /// Creates a worker and connects all its clients.
+    fn connected(job: &Job, events: &mut Events) -> Result<Worker, WorkerError> {
+        let mut worker = Worker::new(job)?;
+        worker.connect(job, events)?;
+        Ok(worker)
+    }
+
     fn new(job: &Job) -> Result<Worker, WorkerError> {
         let poll = Poll::new()?;
         let registry = poll.registry().try_clone()?;
         let alarm = Alarm::register(&registry, ALARM)?;
+
         let window = Window { begin: 0, from: 0, end: 0 };
         let context = Context {
             registry,
@@ -147,9 +181,11 @@ impl Worker {
             tally: Tally::new(window, job.rate.is_some(), u64::MAX),
             scratch: vec![0; SCRATCH],
         };
+
         let client = |(slot, index)| Client::new(Token(slot), index, &context);
         let clients: Vec<Client> = job.clients.clone().enumerate().map(client).collect();
-        let (arrivals, checks) = (Timers::new(clients.len()), Timers::new(clients.len()));
+        let arrivals = Timers::new(clients.len());
+        let checks = Timers::new(clients.len());
         // While connecting, each client tries every host once.
         let failures_max = job.hosts.len();
         Ok(Worker { poll, alarm, alarm_at: u64::MAX, clients, context, arrivals, checks, failures_max })
@@ -165,11 +201,12 @@ impl Worker {
                 connecting.push(begun);
                 begun += 1;
             }
+
             if connecting.is_empty() {
                 return Ok(());
             }
             if job.stop.load(Relaxed) {
-                return Err(WorkerError::CalledOff);
+                return Err(WorkerError::Cancelled);
             }
             self.turn(events, TURN_NS)?;
         }
@@ -179,25 +216,16 @@ impl Worker {
         self.failures_max = usize::MAX;
         self.context.window = window;
         self.context.tally = Tally::new(window, job.rate.is_some(), job.interval);
-        let senders = job.workload.senders(job.connections);
         for (slot, index) in job.clients.clone().enumerate() {
-            let generated = |plan| Source::Generated(plan, RequestGenerator::new(&job.workload, index, job.seed));
-            self.clients[slot].set_source(match (job.workload.recording(), job.rate) {
-                (Some(recording), _) => Source::Recorded(Player::new(recording.clone(), index, window.begin)),
-                _ if index >= senders => Source::Idle,
-                (_, None) => generated(Plan::Closed),
-                (_, Some((rate, arrivals))) => {
-                    // The complement keeps these seeds apart from those for the choice of requests, which
-                    // count up from the seed of the run.
-                    let seed = !job.seed.wrapping_add(index as u64);
-                    generated(Plan::Open(Schedule::new(arrivals, rate, index, senders, window.begin, seed)))
-                }
-            });
+            self.clients[slot].set_source(job.source(index, window.begin));
             self.arrivals.set(slot, window.begin);
         }
+
         // Nobody knows which event is the last one.
-        let events_ns = if senders < job.connections { BACKLOG_NS } else { 0 };
-        let (mut before, mut used) = (None, None);
+        let has_watchers = job.workload.senders(job.connections) < job.connections;
+        let events_ns = if has_watchers { BACKLOG_NS } else { 0 };
+        let mut time_at_start = None;
+        let mut window_time = None;
         let mut probe_at = if job.hosts.len() > 1 { window.from } else { u64::MAX };
         loop {
             let now = self.context.clock.now();
@@ -206,35 +234,46 @@ impl Worker {
                 self.context.window.end = end;
                 self.context.tally.cut(end);
             }
+
             let end = self.context.window.end;
-            if now >= window.from && before.is_none() {
-                before = Some(thread_time());
+            if now >= window.from && time_at_start.is_none() {
+                time_at_start = Some(thread_time());
             }
             if now >= end {
-                used = used.or_else(|| before.map(|before| thread_time().since(before)));
-                if now >= end + if job.stop.load(Relaxed) { STOPPED_BACKLOG_NS } else { BACKLOG_NS } {
+                if window_time.is_none()
+                    && let Some(start) = time_at_start
+                {
+                    window_time = Some(thread_time().since(start));
+                }
+
+                let backlog_ns = if job.stop.load(Relaxed) { STOPPED_BACKLOG_NS } else { BACKLOG_NS };
+                if now >= end + backlog_ns {
                     self.context.outstanding = 0;
                 }
-                if now >= end + BACKLOG_NS + ANSWERS_NS
-                    || now >= end + events_ns && self.clients.iter().all(|client| client.is_done(&self.context))
-                {
+
+                if now >= end + BACKLOG_NS + ANSWERS_NS {
+                    break;
+                }
+                if now >= end + events_ns && self.clients.iter().all(|client| client.is_done(&self.context)) {
                     break;
                 }
             }
+
             if (probe_at..end).contains(&now) {
                 self.probe_quiet_servers(now)?;
                 probe_at = now + PROBE_NS;
             }
 
-            let border = [window.from, end].into_iter().find(|border| *border > now).unwrap_or(u64::MAX);
-            self.turn(events, TURN_NS.min(border - now))?;
+            let next_phase = [window.from, end].into_iter().find(|start| *start > now).unwrap_or(u64::MAX);
+            self.turn(events, TURN_NS.min(next_phase - now))?;
             self.report_intervals(job, self.context.clock.now());
         }
+
         for client in &mut self.clients {
             client.select_server(&mut self.context);
             client.give_up(&mut self.context);
         }
-        self.context.tally.threads.extend(used);
+        self.context.tally.threads.extend(window_time);
         // The current interval ends within its length.
         self.report_intervals(job, self.context.clock.now() + job.interval);
         Ok(())
@@ -270,12 +309,14 @@ impl Worker {
         for event in events.iter().filter(|event| event.token() != ALARM) {
             self.serve(event.token().0, |client, context| client.on_event(event, context))?;
         }
+
         while self.arrivals.next() < u64::MAX {
             // The clock is read for every client, because sending takes time.
             let now = self.context.clock.now();
             let Some(slot) = self.arrivals.take(now) else { break };
             self.serve(slot, |client, context| client.fill(now, context))?;
         }
+
         let now = self.context.clock.now();
         while let Some(slot) = self.checks.take(now) {
             self.serve(slot, |client, context| client.check(now, context))?;
@@ -294,17 +335,24 @@ impl Worker {
         let Worker { clients, context, arrivals, checks, .. } = self;
         let client = &mut clients[slot];
         client.select_server(context);
+
         let was_ready = client.is_ready();
-        let done = act(client, context).inspect_err(|error| client.lose(error, context));
+        let result = act(client, context);
+        if let Err(error) = &result {
+            client.lose(error, context);
+        }
+
         // The granted session timeout may be shorter than the requested one. Otherwise the time of the next check
         // only moves later.
-        if done.is_err() || client.is_ready() != was_ready {
+        if result.is_err() || client.is_ready() != was_ready {
             checks.set(slot, client.check_at(context));
         }
         if client.failures() >= self.failures_max {
-            done?;
+            result?;
         }
-        client.due(context).into_iter().for_each(|due| arrivals.set(slot, due));
+        if let Some(due) = client.due(context) {
+            arrivals.set(slot, due);
+        }
         Ok(())
     }
 
@@ -324,14 +372,17 @@ impl Worker {
         poll(&mut self.poll, events, timeout)
     }
 
-    fn farewell(&mut self, events: &mut Events) -> Result<(), WorkerError> {
-        self.clients.iter_mut().for_each(Client::close_session);
-        let deadline = self.context.clock.now() + FAREWELL_NS;
+    fn close_sessions(&mut self, events: &mut Events) -> Result<(), WorkerError> {
+        for client in &mut self.clients {
+            client.close_session();
+        }
+
+        let deadline = self.context.clock.now() + CLOSE_TIMEOUT_NS;
         while self.clients.iter().any(Client::is_connected) && self.context.clock.now() < deadline {
             poll(&mut self.poll, events, TURN_NS)?;
             for event in &*events {
                 if let Some(client) = self.clients.get_mut(event.token().0) {
-                    client.on_farewell(&mut self.context);
+                    client.on_closing_event(&mut self.context);
                 }
             }
         }

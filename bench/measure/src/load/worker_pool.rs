@@ -33,23 +33,26 @@ pub fn share(clients: &Range<usize>, nth: usize, parts: usize) -> Range<usize> {
 impl WorkerPool {
     /// Divides the clients of `job` among `threads` threads. Returns when all of them are connected.
     pub fn connect(job: Job, threads: usize) -> Result<WorkerPool, String> {
-        let (ready_in, ready) = mpsc::channel();
+        let (ready_sender, ready) = mpsc::channel();
         let mut load_threads = Vec::new();
         for thread in 0..threads {
             let job = Job { clients: share(&job.clients, thread, threads), ..job.clone() };
             let (start, started): (_, Receiver<Window>) = mpsc::channel();
-            let ready_in = ready_in.clone();
+            let ready_sender = ready_sender.clone();
             let handle = thread::Builder::new()
                 .name(format!("load-{thread}"))
-                .spawn(move || worker::run(&job, &ready_in, &started))
+                .spawn(move || worker::run(&job, &ready_sender, &started))
                 .map_err(|error| format!("cannot start a thread: {error}"))?;
             load_threads.push(LoadThread { handle, start });
         }
+
         // The threads have their own copies. The channels end with the last of them.
-        drop((ready_in, job));
-        for answer in ready.iter().take(threads) {
+        drop(ready_sender);
+        drop(job);
+
+        for result in ready.iter().take(threads) {
             // An error returns here and drops the start channels, which calls off the other threads.
-            answer.map_err(|error| error.to_string())?;
+            result.map_err(|error| error.to_string())?;
         }
         Ok(WorkerPool(load_threads))
     }

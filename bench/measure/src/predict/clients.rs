@@ -73,6 +73,7 @@ impl Clients {
     ) -> Clients {
         let clock = Clock::default();
         clock.wait_until(now);
+
         let client = |(index, (requests, replies))| Client {
             requests,
             replies,
@@ -83,7 +84,8 @@ impl Clients {
             generator: RequestGenerator::new(&workload, index, seed),
         };
         let clients: Vec<Client> = lanes.into_iter().enumerate().map(client).collect();
-        let mut hello = Vec::new();
+
+        let mut handshake = Vec::new();
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: corral_proto::Zxid::ZERO,
@@ -92,12 +94,16 @@ impl Clients {
             password: Some(&[0; 16]),
             read_only: Some(false),
         };
-        put_frame(&mut hello, |out| request.encode(out));
-        clients.iter().for_each(|client| client.requests.send(hello.clone(), &clock, &costs));
+        put_frame(&mut handshake, |out| request.encode(out));
+        for client in &clients {
+            client.requests.send(handshake.clone(), &clock, &costs);
+        }
+
         let nodes: Vec<(String, Vec<u8>)> = workload.nodes(clients.len()).collect();
         let nodes = nodes.iter().map(|(path, value)| workload.create(path, value));
         let nodes = std::iter::once(workload.create(workload.root(), &[])).chain(nodes);
         let preparation = (1..).zip(nodes).map(|(xid, request)| frame(Xid(xid), &request)).collect();
+
         Clients {
             clock,
             costs,
@@ -122,7 +128,10 @@ impl Clients {
     /// Begins the load. `plan` makes the plan of each client, from its number and the current time.
     pub(super) fn begin(&mut self, warm_up: u64, plan: impl Fn(usize, u64) -> Plan) {
         let now = self.clock.now();
-        (self.answers, self.warm_up, self.latencies) = (0, warm_up, histogram());
+        self.answers = 0;
+        self.warm_up = warm_up;
+        self.latencies = histogram();
+
         for (index, client) in self.clients.iter_mut().enumerate() {
             client.plan = Some(plan(index, now));
         }
@@ -133,8 +142,11 @@ impl Clients {
     pub(super) fn next(&self) -> u64 {
         let next = |client: &Client| {
             let has_capacity = client.is_ready && client.in_flight.len() < self.outstanding;
-            let due = client.plan.as_ref().and_then(|plan| plan.due(u64::MAX));
-            client.replies.next().min(due.filter(|_| has_capacity).unwrap_or(u64::MAX))
+            let next_reply = client.replies.next();
+            match client.plan.as_ref().and_then(|plan| plan.due(u64::MAX)) {
+                Some(due) if has_capacity => next_reply.min(due),
+                _ => next_reply,
+            }
         };
         self.costs.awake(self.clock.now(), self.clients.iter().map(next).min().unwrap_or(u64::MAX))
     }
@@ -147,9 +159,12 @@ impl Clients {
             let len = client.replies.receive(scratch, clock, costs);
             let now = clock.now();
             for reply in split_frames(&scratch[..len]) {
-                if !std::mem::replace(&mut client.is_ready, true) {
+                if !client.is_ready {
+                    // The first reply completes the handshake.
+                    client.is_ready = true;
                     continue;
                 }
+
                 let header = ReplyHeader::decode(&mut Decoder::new(reply)).expect("the server encodes valid replies");
                 assert_eq!(header.error, 0, "the simulated server refuses no request");
                 let due = client.in_flight.pop_front().expect("a reply follows a request");
@@ -162,21 +177,23 @@ impl Clients {
                     self.last_ns = now;
                 }
             }
+
             let mut bytes = Vec::new();
             while client.is_ready && client.in_flight.len() < self.outstanding {
-                let due = match preparation.pop_front_if(|_| index == 0) {
-                    Some(request) => {
-                        bytes.extend(request);
-                        client.last_xid += 1;
-                        now
-                    }
-                    None => {
-                        let Some(due) = client.plan.as_mut().and_then(|plan| plan.take(now, u64::MAX)) else { break };
-                        client.last_xid += 1;
-                        bytes.extend(frame(Xid(client.last_xid), &client.generator.next(workload, due).1));
-                        due
-                    }
-                };
+                if index == 0
+                    && let Some(request) = preparation.pop_front()
+                {
+                    client.last_xid += 1;
+                    bytes.extend(request);
+                    client.in_flight.push_back(now);
+                    continue;
+                }
+
+                let Some(plan) = &mut client.plan else { break };
+                let Some(due) = plan.take(now, u64::MAX) else { break };
+                let (_, request) = client.generator.next(workload, due);
+                client.last_xid += 1;
+                bytes.extend(frame(Xid(client.last_xid), &request));
                 client.in_flight.push_back(due);
             }
             if !bytes.is_empty() {

@@ -20,8 +20,33 @@ const ZEROS_MAX: u64 = 1 << 20;
 struct Flight {
     /// It fills the next segment of the log, and nobody waits for it.
     is_zeros: bool,
-    /// The work that is left in ns, or when it was done.
-    state: Result<u64, f64>,
+    state: WriteState,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum WriteState {
+    Pending { work_left_ns: f64 },
+    Done { at: u64 },
+}
+
+impl Flight {
+    fn is_pending(&self) -> bool {
+        matches!(self.state, WriteState::Pending { .. })
+    }
+
+    fn work_left_ns(&self) -> Option<f64> {
+        match self.state {
+            WriteState::Pending { work_left_ns } => Some(work_left_ns),
+            WriteState::Done { .. } => None,
+        }
+    }
+
+    fn done_at(&self) -> Option<u64> {
+        match self.state {
+            WriteState::Pending { .. } => None,
+            WriteState::Done { at } => Some(at),
+        }
+    }
 }
 
 /// The writes in flight on one disk.
@@ -65,29 +90,33 @@ impl Device {
     }
 
     fn start(&mut self, bytes: usize, is_zeros: bool) {
-        let is_idle = self.flight.iter().all(|write| write.state.is_ok());
+        let is_idle = !self.flight.iter().any(Flight::is_pending);
         let idle_us = if is_idle { self.at.saturating_sub(self.last_done) as f64 / 1e3 } else { 0.0 };
         let us = self.times.alone_us(idle_us, self.random.random()) + self.times.extra_us(bytes);
-        self.flight.push(Flight { is_zeros, state: Err(us * 1e3) });
+        self.flight.push(Flight { is_zeros, state: WriteState::Pending { work_left_ns: us * 1e3 } });
+    }
+
+    fn log_writes(&self) -> impl Iterator<Item = &Flight> {
+        self.flight.iter().filter(|write| !write.is_zeros)
     }
 
     /// When the next write of the log is done; `u64::MAX` if none is in flight.
     pub(super) fn next(&self) -> u64 {
-        let mut log = self.flight.iter().filter(|write| !write.is_zeros).peekable();
-        if log.peek().is_none() {
+        if self.log_writes().next().is_none() {
             return u64::MAX;
         }
-        if let Some(done) = log.filter_map(|write| write.state.ok()).min() {
+        if let Some(done) = self.log_writes().filter_map(Flight::done_at).min() {
             return done;
         }
         if !self.flight.iter().any(|write| write.is_zeros) {
             return self.step().map_or(u64::MAX, |ns| self.at + ns);
         }
+
         // Zeros may be done first.
         let mut later = self.clone();
         while let Some(step) = later.step() {
             later.advance(later.at + step);
-            if let Some(done) = later.flight.iter().filter(|write| !write.is_zeros).find_map(|write| write.state.ok()) {
+            if let Some(done) = later.log_writes().find_map(Flight::done_at) {
                 return done;
             }
         }
@@ -97,40 +126,43 @@ impl Device {
     /// Takes a write of the log that is done at `now`. Returns its place among those in flight.
     pub(super) fn take_done(&mut self, now: u64) -> Option<usize> {
         self.advance(now);
-        let log = self.flight.iter().enumerate().filter(|(_, write)| !write.is_zeros);
-        let (position, index) = log.enumerate().find_map(|(position, (index, write))| {
-            Some((position, index)).filter(|_| write.state.is_ok_and(|at| at <= now))
-        })?;
-        let _ = self.flight.remove(index);
+
+        let is_done = |write: &Flight| write.done_at().is_some_and(|at| at <= now);
+        let position = self.log_writes().position(is_done)?;
+        let index = self.flight.iter().position(|write| !write.is_zeros && is_done(write))?;
+        self.flight.remove(index);
         Some(position)
     }
 
     /// The speed of each write in flight, relative to one that is alone.
     fn speed(&self) -> f64 {
-        self.times.speed(self.flight.iter().filter(|write| write.state.is_err()).count())
+        self.times.speed(self.flight.iter().filter(|write| write.is_pending()).count())
     }
 
     /// The time until the next write is done.
     fn step(&self) -> Option<u64> {
-        let least = self.flight.iter().filter_map(|write| write.state.err()).min_by(f64::total_cmp)?;
+        let least = self.flight.iter().filter_map(Flight::work_left_ns).min_by(f64::total_cmp)?;
         Some(((least / self.speed()).ceil() as u64).max(1))
     }
 
     fn advance(&mut self, to: u64) {
         while self.at < to {
             let Some(step) = self.step() else { break };
-            let (ns, speed) = (step.min(to - self.at), self.speed());
+            let ns = step.min(to - self.at);
+            let speed = self.speed();
             self.at += ns;
+
             for write in &mut self.flight {
-                if let Err(left) = &mut write.state {
-                    *left -= ns as f64 * speed;
-                    if *left <= 0.0 {
-                        write.state = Ok(self.at);
+                if let WriteState::Pending { work_left_ns } = &mut write.state {
+                    *work_left_ns -= ns as f64 * speed;
+                    if *work_left_ns <= 0.0 {
+                        write.state = WriteState::Done { at: self.at };
                         self.last_done = self.at;
                     }
                 }
             }
-            self.flight.retain(|write| !write.is_zeros || write.state.is_err());
+
+            self.flight.retain(|write| !write.is_zeros || write.is_pending());
             self.continue_filling();
         }
         self.at = self.at.max(to);

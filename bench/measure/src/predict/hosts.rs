@@ -86,6 +86,7 @@ impl Hosts {
         let Between::Links(links, order) = &self.between else { return self.near(from) };
         // Of three hosts, the sum of two numbers says which two they are.
         let link = &links[order[from] + order[to] - 1];
+
         // The measured round trips include the CPU time of both hosts, and waking them up.
         let awake = |server: usize| self.times(server).wake_us.after(link.p50_us());
         let delay = ns((link.p50_us() - awake(from) - awake(to)).max(0.0) / 2.0);

@@ -116,6 +116,7 @@ impl Server {
     ) -> Result<Server, String> {
         let dir = parent.join(me.0.to_string());
         std::fs::create_dir_all(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
+
         let text = |error: StorageError| error.to_string();
         let (config, _) = config::load(None, &[], &Defaults { cores: 1 }).map_err(|error| error.to_string())?;
         let disk = SimulatedDisk::new(&dir, seed);
@@ -139,6 +140,7 @@ impl Server {
         let factory = SegmentFactory::new(&options.log, SmallRng::seed_from_u64(seed));
         let (allocator, maker) = SegmentAllocator::new(SEGMENT_BYTES, recovered.next_segment);
         let log = Log::with_allocator(&options.log, disk.clone(), &recovered, allocator);
+
         let clock = Clock::default();
         let mut tree = Tree::new(seed);
         let now = now(&clock);
@@ -151,11 +153,13 @@ impl Server {
         };
         let member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut tree, now.uptime);
+
         let epochs = if ensemble.is_alone(me) { None } else { Some(history.epochs(Zxid::ZERO).map_err(text)?) };
         let exchange = Arc::new(CoreExchange::new(Box::new(clock.clone()), tree, 1));
         let tick = options.tick;
         let member = Member::new(exchange.clone(), options, replica, log, history, epochs)?;
         let machine = Machine::new(exchange.clone(), worker_options(&config, seed), Some(member), tick);
+
         let outside = Outside {
             clock,
             costs,
@@ -182,7 +186,8 @@ impl Server {
     /// Accepts a client that is this far away. Returns the lanes for its requests and replies.
     pub(super) fn accept(&mut self, delay: &OneWayDelay) -> (Lane, Lane) {
         let slot = self.machine.clients.worker.open(REMOTE.ip()).slot;
-        let (requests, replies) = (Lane::new(delay.clone()), Lane::new(delay.clone()));
+        let requests = Lane::new(delay.clone());
+        let replies = Lane::new(delay.clone());
         assert_eq!(slot as usize, self.outside.replies.len(), "connections are never closed");
         self.outside.replies.push(replies.clone());
         self.conns.push(Conn { slot, requests: requests.clone(), frames: Frames::new(FRAME_MAX) });
@@ -203,14 +208,18 @@ impl Server {
         if self.machine.has_work(&self.outside) || self.conns.iter().any(has_kept) {
             return clock.now();
         }
+
         let requests = self.conns.iter().map(|conn| (conn.requests.next(), conn.slot));
         let requests = requests.filter(|(at, slot)| *at < u64::MAX && worker.wants_more(*slot)).map(|(at, _)| at);
         let members = links.iter().map(|link| link.inbound.next());
-        let members = members.chain(learners.front().map(|it| it.0)).chain(peer_events.front().map(|it| it.0));
+        let learner = learners.front().map(|(at, _)| *at);
+        let peer_event = peer_events.front().map(|(at, _)| *at);
+        let members = members.chain(learner).chain(peer_event);
         let message = costs.awake(clock.now(), requests.chain(members).min().unwrap_or(u64::MAX));
+
+        let deadline = self.machine.deadline().as_nanos() as u64 + 1;
         // The time of a write includes waking up.
-        let own = [device.next(), self.machine.deadline().as_nanos() as u64 + 1];
-        own.into_iter().fold(message, u64::min).max(clock.now())
+        message.min(device.next()).min(deadline).max(clock.now())
     }
 
     /// Runs one turn at `at`: reads what has arrived, and does all work that it makes possible.
@@ -221,6 +230,7 @@ impl Server {
         while let Some(position) = outside.device.take_done(clock.now()) {
             outside.disk.finish(position);
         }
+
         clock.spend(costs.turn);
         let started = now(clock);
         for conn in conns {
@@ -231,6 +241,7 @@ impl Server {
             if len == 0 && conn.frames.kept().is_empty() {
                 continue;
             }
+
             let fed = machine.with_tree(started, |worker, tree, port| {
                 let read = port.mark();
                 conn.frames.feed(&scratch[..len], |frame| {
@@ -242,6 +253,7 @@ impl Server {
             });
             let _ = fed.map_err(|error| error.to_string())?;
         }
+
         // The machine has the other clone of an open link.
         outside.links.retain(|link| Rc::strong_count(&link.link) > 1);
         for link in outside.links.iter().filter(|link| link.inbound.next() <= clock.now()) {
@@ -251,6 +263,7 @@ impl Server {
             machine.learner_waiting();
         }
         machine.run_turn(started, outside).map_err(|error| error.to_string())?;
+
         // A real server has a thread that makes segments ahead of need.
         let before = outside.disk.file_bytes();
         while outside.maker.step(&mut outside.factory) {}
@@ -373,13 +386,15 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         Ok(())
     }
 
-    fn send(&mut self, what: TransferRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
-        let TransferRequest::Tree(_, zxid) = what else { unreachable!("no learner falls behind") };
-        let (tree, mut bytes) = (self.exchange.tree.read(), Vec::new());
+    fn send(&mut self, request: TransferRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
+        let TransferRequest::Tree(_, zxid) = request else { unreachable!("no learner falls behind") };
+        let tree = self.exchange.tree.read();
+        let mut bytes = Vec::new();
         let mut encoder = SnapshotEncoder::new(&tree, zxid, &mut bytes);
         while encoder.step(&tree, usize::MAX, FRAME_MAX, &mut bytes) {}
-        let sent = pieces.try_send(StreamChunk::Bytes(bytes.into())).and_then(|()| pieces.try_send(StreamChunk::End));
-        sent.map_err(|error| error.to_string())
+
+        pieces.try_send(StreamChunk::Bytes(bytes.into())).map_err(|error| error.to_string())?;
+        pieces.try_send(StreamChunk::End).map_err(|error| error.to_string())
     }
 
     fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<SimulatedDisk>, String> {
@@ -389,8 +404,8 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         Ok(Log::with_allocator(options, self.disk.clone(), recovered, allocator))
     }
 
-    fn observe(&mut self, seen: TurnEvent<'_>) {
-        match seen {
+    fn observe(&mut self, event: TurnEvent<'_>) {
+        match event {
             TurnEvent::Submitted(bytes) => {
                 self.device.submit(self.clock.now(), bytes);
                 match self.submit_ns {
@@ -399,9 +414,10 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
                 }
             }
             TurnEvent::Logged(_, leads) => {
-                match self.paid.checked_sub(1) {
-                    Some(paid) => self.paid = paid,
-                    None => self.clock.spend(self.costs.request),
+                if self.paid > 0 {
+                    self.paid -= 1;
+                } else {
+                    self.clock.spend(self.costs.request);
                 }
                 if leads {
                     self.clock.spend(self.costs.proposal() * self.links.len() as u64);
@@ -421,9 +437,14 @@ impl Jobs for Outside {
     }
 
     fn next_job_event(&mut self) -> Option<JobEvent> {
-        let (start, took) = (self.durable, Duration::ZERO);
-        let taken = SnapshotOutcome::Taken { start, took, bytes: 0, release_log_upto: Some(start) };
-        std::mem::take(&mut self.is_released).then_some(JobEvent::Snapshot(taken))
+        if !self.is_released {
+            return None;
+        }
+        self.is_released = false;
+
+        let start = self.durable;
+        let taken = SnapshotOutcome::Taken { start, took: Duration::ZERO, bytes: 0, release_log_upto: Some(start) };
+        Some(JobEvent::Snapshot(taken))
     }
 
     fn cancel_jobs(&mut self, _: &mut History) {}

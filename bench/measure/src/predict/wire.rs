@@ -138,8 +138,13 @@ impl Lane {
 
     /// Reads what has arrived, as far as there is room. Reading nothing costs nothing.
     pub(super) fn receive(&self, into: &mut [u8], clock: &Clock, costs: &Costs) -> usize {
-        let (pieces, now, mut len) = (&mut self.0.borrow_mut().pieces, clock.now(), 0);
-        while let Some((_, bytes)) = pieces.front_mut().filter(|(at, _)| *at <= now && len < into.len()) {
+        let pieces = &mut self.0.borrow_mut().pieces;
+        let now = clock.now();
+        let mut len = 0;
+        while len < into.len()
+            && let Some((arrival, bytes)) = pieces.front_mut()
+            && *arrival <= now
+        {
             let count = bytes.len().min(into.len() - len);
             into[len..len + count].copy_from_slice(&bytes[..count]);
             len += count;
@@ -149,7 +154,10 @@ impl Lane {
                 pieces.pop_front();
             }
         }
-        clock.spend(if len > 0 { costs.message } else { 0 });
+
+        if len > 0 {
+            clock.spend(costs.message);
+        }
         len
     }
 }
@@ -166,19 +174,9 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
-    /// Connects two members: the one that dials, and its leader. Each has its clock, its costs, and the way to the other one.
-    pub(super) fn connect(
-        [(clock, costs, there), (their_clock, their_costs, back)]: [(&Clock, Costs, OneWayDelay); 2],
-    ) -> [Pipe; 2] {
-        let (there, back) = (Lane::new(there), Lane::new(back));
-        let end = |clock: &Clock, costs: Costs, inbound: &Lane, outbound: &Lane| Pipe {
-            clock: clock.clone(),
-            costs,
-            inbound: inbound.clone(),
-            outbound: outbound.clone(),
-            link: Rc::default(),
-        };
-        [end(clock, costs, &back, &there), end(their_clock, their_costs, &there, &back)]
+    /// The end of the member with this clock and these costs. The other end has the same lanes, swapped.
+    pub(super) fn new(clock: Clock, costs: Costs, inbound: Lane, outbound: Lane) -> Pipe {
+        Pipe { clock, costs, inbound, outbound, link: Rc::default() }
     }
 }
 

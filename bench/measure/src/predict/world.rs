@@ -9,7 +9,7 @@ use super::clients::Clients;
 use super::device::Device;
 use super::hosts::Hosts;
 use super::server::Server;
-use super::wire::Pipe;
+use super::wire::{Lane, Pipe};
 use crate::load::intensity::Load;
 use crate::load::plan::{Arrivals, Plan, Schedule};
 use crate::load::workload::{Shape, Workload};
@@ -28,7 +28,8 @@ const ELECTION_NS: u64 = 60_000_000_000;
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);
 
 /// The connections and the most requests in flight on each that `corral-bench load` has with a rate.
-const OPEN_LOOP: (usize, usize) = (16, 64);
+const OPEN_LOOP_CONNECTIONS: usize = 16;
+const OPEN_LOOP_OUTSTANDING: usize = 64;
 
 /// What the clients would measure.
 #[derive(Clone, Debug)]
@@ -43,30 +44,36 @@ pub fn run(hosts: &Hosts, shape: Shape, load: Load, answers: u64, seed: u64) -> 
     let dir = tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     let mut random = SmallRng::seed_from_u64(seed);
     let ensemble = Arc::new(Ensemble::of_equals((1..=hosts.len() as i64).map(ServerId)));
-    let servers = (0..hosts.len()).map(|index| {
-        let (id, times, costs) = (ServerId(index as i64 + 1), hosts.times(index), hosts.costs(index));
+    let mut servers = Vec::new();
+    for index in 0..hosts.len() {
+        let id = ServerId(index as i64 + 1);
+        let times = hosts.times(index);
         let device = Device::new(times.clone(), SmallRng::seed_from_u64(random.random()));
-        Server::start(dir.path(), id, &ensemble, device, times, costs, random.random())
-    });
-    let mut world = World { servers: servers.collect::<Result<_, _>>()?, clients: None, hosts, random };
+        servers.push(Server::start(dir.path(), id, &ensemble, device, times, hosts.costs(index), random.random())?);
+    }
+
+    let mut world = World { servers, clients: None, hosts, random };
     while !world.servers.iter().all(|server| server.role().is_some()) {
         if world.step()? > ELECTION_NS {
             return Err("the simulated servers elected no leader".to_owned());
         }
     }
-    let ((connections, outstanding), rate) = match load {
-        Load::Closed { connections, outstanding } => ((connections, outstanding), None),
-        Load::Open(rate) => (OPEN_LOOP, Some(rate)),
+
+    let (connections, outstanding) = match load {
+        Load::Closed { connections, outstanding } => (connections, outstanding),
+        Load::Open(_) => (OPEN_LOOP_CONNECTIONS, OPEN_LOOP_OUTSTANDING),
     };
     world.connect(shape, connections, outstanding, seed);
     world.run_until(Clients::is_ready)?;
-    let plan = |index: usize, now: u64| match rate {
-        None => Plan::Closed,
-        Some(rate) => Plan::Open(Schedule::new(Arrivals::Constant, rate, index, connections, now, seed)),
+
+    let plan = |index: usize, now: u64| match load {
+        Load::Closed { .. } => Plan::Closed,
+        Load::Open(rate) => Plan::Open(Schedule::new(Arrivals::Constant, rate, index, connections, now, seed)),
     };
     let warm_up = answers / 10 + 1;
     world.clients().begin(warm_up, plan);
     world.run_until(|clients| clients.answers >= warm_up + answers)?;
+
     let Clients { latencies, first_ns, last_ns, answers, .. } = world.clients.expect("connected above");
     let per_s = (answers - warm_up) as f64 * 1e9 / (last_ns - first_ns) as f64;
     Ok(Measured { latencies, per_s })
@@ -88,12 +95,16 @@ impl World<'_> {
     fn connect(&mut self, shape: Shape, connections: usize, outstanding: usize, seed: u64) {
         let leads = |server: &Server| server.role() == Some(PeerState::Leading);
         let leader = self.servers.iter().position(leads).expect("all servers have a role");
-        let (hosts, count) = (self.hosts, self.servers.len());
-        let server = |connection| (leader + connection) % count;
-        let lanes = (0..connections).map(server).map(|to| self.servers[to].accept(&hosts.near(to))).collect();
+
+        let mut lanes = Vec::new();
+        for connection in 0..connections {
+            let server = (leader + connection) % self.servers.len();
+            lanes.push(self.servers[server].accept(&self.hosts.near(server)));
+        }
+
         let now = self.servers.iter().map(|server| server.outside.clock.now()).max().unwrap_or_default();
         let workload = Workload::new(shape, "/load");
-        self.clients = Some(Clients::connect(lanes, outstanding, workload, hosts.costs(leader), seed, now));
+        self.clients = Some(Clients::connect(lanes, outstanding, workload, self.hosts.costs(leader), seed, now));
     }
 
     fn run_until(&mut self, is_over: impl Fn(&Clients) -> bool) -> Result<(), String> {
@@ -107,11 +118,14 @@ impl World<'_> {
     fn step(&mut self) -> Result<u64, String> {
         let servers = self.servers.iter().map(Server::next).enumerate();
         let (index, at) = servers.min_by_key(|(_, at)| *at).expect("there is a server");
-        if let Some(clients) = self.clients.as_mut().filter(|clients| clients.next() <= at) {
+        if let Some(clients) = &mut self.clients
+            && clients.next() <= at
+        {
             let at = clients.next();
             clients.turn(at);
             return Ok(at);
         }
+
         self.servers[index].turn(at)?;
         self.deliver(index);
         Ok(at)
@@ -120,10 +134,12 @@ impl World<'_> {
     /// Carries votes to the other members, and connects learners to their leader.
     fn deliver(&mut self, from: usize) {
         let outside = &mut self.servers[from].outside;
-        let (votes, dials) = (std::mem::take(&mut outside.votes), std::mem::take(&mut outside.dials));
+        let votes = std::mem::take(&mut outside.votes);
+        let dials = std::mem::take(&mut outside.dials);
         let travel = self.hosts.near(from).ns;
         let at = outside.clock.now() + travel;
         let index_of = |server: ServerId| server.0 as usize - 1;
+
         for (to, vote) in votes {
             let event = PeerEvent::Vote(
                 (ServerId(from as i64 + 1), ([127, 0, 0, 1], 0).into()),
@@ -133,19 +149,27 @@ impl World<'_> {
             );
             self.servers[index_of(to)].outside.peer_events.push_back((at, event));
         }
+
         for leader in dials {
-            let [own, theirs] =
-                Pipe::connect([(from, index_of(leader)), (index_of(leader), from)].map(|(from, to)| {
-                    let delay = self.hosts.between(from, to, &mut self.random);
-                    (&self.servers[from].outside.clock, self.hosts.costs(from), delay)
-                }));
+            let (own, theirs) = self.connect_members(from, index_of(leader));
             let listens = self.servers[index_of(leader)].outside.is_listening;
             if listens {
                 self.servers[index_of(leader)].outside.learners.push_back((at, theirs));
             }
-            let made = PeerEvent::Dialed(leader, listens.then_some((own, REMOTE)));
-            self.servers[from].outside.peer_events.push_back((at + travel, made));
+            let dialed = PeerEvent::Dialed(leader, listens.then_some((own, REMOTE)));
+            self.servers[from].outside.peer_events.push_back((at + travel, dialed));
         }
+    }
+
+    /// Connects a learner to its leader. Returns the learner's end and the leader's.
+    fn connect_members(&mut self, learner: usize, leader: usize) -> (Pipe, Pipe) {
+        let to_leader = Lane::new(self.hosts.between(learner, leader, &mut self.random));
+        let to_learner = Lane::new(self.hosts.between(leader, learner, &mut self.random));
+
+        let clock = |server: usize| self.servers[server].outside.clock.clone();
+        let learner_end = Pipe::new(clock(learner), self.hosts.costs(learner), to_learner.clone(), to_leader.clone());
+        let leader_end = Pipe::new(clock(leader), self.hosts.costs(leader), to_leader, to_learner);
+        (learner_end, leader_end)
     }
 }
 

@@ -50,7 +50,9 @@ pub fn measure(
 /// Flushes the device's cache again and again, by syncing a file without new data.
 pub fn measure_flush(file: &File, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
     let mut latencies = histogram();
-    let (start, cpu) = (Instant::now(), process_cpu_us());
+    let start = Instant::now();
+    let cpu_before_us = process_cpu_us();
+
     let until = Until { time, commits: COMMITS_MIN };
     let mut now = start;
     while !until.is_over(latencies.len(), now - start) && !stop.load(Relaxed) {
@@ -58,7 +60,7 @@ pub fn measure_flush(file: &File, time: Duration, stop: &AtomicBool) -> Result<S
         let before = std::mem::replace(&mut now, Instant::now());
         latencies.saturating_record((now - before).as_nanos() as u64);
     }
-    Ok(Sample { latencies, seconds: (now - start).as_secs_f64(), cpu_us: process_cpu_us() - cpu })
+    Ok(Sample { latencies, seconds: (now - start).as_secs_f64(), cpu_us: process_cpu_us() - cpu_before_us })
 }
 
 /// The end of a measurement.
@@ -96,12 +98,14 @@ impl Committer {
         stop: &AtomicBool,
     ) -> Result<Committer, String> {
         let device = Device::open(&mode(cell)).map_err(|error| format!("io_uring: {error}"))?;
+
         let pool = Pool::new(cell.bytes);
         let mut buf = pool.take(cell.bytes);
         // Random data: some disks do not store zeros, and some compress.
         SmallRng::seed_from_u64(cell.bytes as u64).fill_bytes(buf.as_mut_slice());
         let data = buf.freeze().slice(..cell.bytes);
         let write = Write { token: 0, file: target.file.clone(), offset: 0, data };
+
         let mut committer = Committer { device, write, depth: cell.depth, pause, flight: vec![], done: vec![] };
         committer.run(target, Until { time: Duration::ZERO, commits: WARM_UP }, stop)?;
         Ok(committer)
@@ -114,8 +118,11 @@ impl Committer {
 
     fn run(&mut self, target: &mut Target, until: Until, stop: &AtomicBool) -> Result<Sample, String> {
         let mut latencies = histogram();
-        let (start, cpu) = (Instant::now(), process_cpu_us());
-        let (mut now, mut is_over) = (start, false);
+        let start = Instant::now();
+        let cpu_before_us = process_cpu_us();
+
+        let mut now = start;
+        let mut is_over = false;
         loop {
             while !is_over && self.flight.len() < self.depth {
                 let Some(offset) = target.take(self.write.data.len()) else {
@@ -130,11 +137,13 @@ impl Committer {
             if self.flight.is_empty() {
                 break;
             }
+
             if let Device::Ring(ring) = &mut self.device {
                 ring.wait_for_write().map_err(|error| format!("io_uring: {error}"))?;
             }
             self.device.completions(&mut self.done);
             now = Instant::now();
+
             for Completion { token, result, .. } in self.done.drain(..) {
                 result.map_err(|error| format!("writing: {error}"))?;
                 let at = self.flight.iter().position(|(started, _)| *started == token).expect("was submitted");
@@ -143,7 +152,8 @@ impl Committer {
             }
             is_over = is_over || until.is_over(latencies.len(), now - start) || stop.load(Relaxed);
         }
-        Ok(Sample { latencies, seconds: (now - start).as_secs_f64(), cpu_us: process_cpu_us() - cpu })
+
+        Ok(Sample { latencies, seconds: (now - start).as_secs_f64(), cpu_us: process_cpu_us() - cpu_before_us })
     }
 }
 
@@ -154,6 +164,7 @@ fn wait(mut now: Instant, pause: Duration) -> Instant {
         std::thread::sleep(pause);
         return Instant::now();
     }
+
     let end = now + pause;
     while now < end {
         std::hint::spin_loop();

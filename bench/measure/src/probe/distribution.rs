@@ -70,10 +70,12 @@ impl TryFrom<BTreeMap<String, f64>> for Distribution {
     fn try_from(points: BTreeMap<String, f64>) -> Result<Distribution, String> {
         let point = |(name, us): (&String, &f64)| {
             let percentile = name.parse().ok().filter(|percentile| (0.0..=100.0).contains(percentile));
-            Ok((percentile.ok_or_else(|| format!("\"{name}\" is not a percentile"))?, Time::try_from(*us)?.0))
+            let percentile = percentile.ok_or_else(|| format!("\"{name}\" is not a percentile"))?;
+            Ok((percentile, Time::try_from(*us)?.0))
         };
         let mut points = points.iter().map(point).collect::<Result<Vec<(f64, f64)>, String>>()?;
         points.sort_by(|a, b| a.0.total_cmp(&b.0));
+
         let ascends = points.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
         if points.is_empty() || !ascends {
             return Err("the percentiles do not ascend".to_owned());

@@ -29,12 +29,16 @@ pub fn measure(time: Duration, pause: Option<Duration>, stop: &AtomicBool) -> io
     stream.set_nodelay(true)?;
     other.set_nodelay(true)?;
     let thread = thread::Builder::new().name("echo".to_owned()).spawn(move || send_back(other))?;
+
     let mut message = [7; BYTES];
     let mut echo = || -> io::Result<()> {
         stream.write_all(&message)?;
         stream.read_exact(&mut message)
     };
-    (0..WARM_UP).try_for_each(|_| echo())?;
+    for _ in 0..WARM_UP {
+        echo()?;
+    }
+
     let timer = Timer::new()?;
     let mut latencies = histogram();
     let start = Instant::now();
@@ -48,6 +52,7 @@ pub fn measure(time: Duration, pause: Option<Duration>, stop: &AtomicBool) -> io
         now = Instant::now();
         latencies.saturating_record((now - due).as_nanos() as u64);
     }
+
     drop(stream);
     // The thread ends when the connection is closed.
     let _ = thread.join();
@@ -60,6 +65,7 @@ pub fn measure_message(time: Duration, stop: &AtomicBool) -> io::Result<Sample> 
     let mut stream = TcpStream::connect(listener.local_addr()?)?;
     let (mut other, _) = listener.accept()?;
     stream.set_nodelay(true)?;
+
     let mut message = [7; BYTES];
     let mut latencies = histogram();
     let start = Instant::now();
@@ -75,7 +81,11 @@ pub fn measure_message(time: Duration, stop: &AtomicBool) -> io::Result<Sample> 
 
 fn send_back(mut stream: TcpStream) {
     let mut message = [0; BYTES];
-    while stream.read_exact(&mut message).and_then(|()| stream.write_all(&message)).is_ok() {}
+    while stream.read_exact(&mut message).is_ok() {
+        if stream.write_all(&message).is_err() {
+            break;
+        }
+    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,10 @@ pub fn measure(parent: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBoo
     fs::create_dir(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
     let sample = commits(&dir, mode, time, stop);
     let removed = fs::remove_dir_all(&dir).map_err(|error| format!("cannot remove {}: {error}", dir.display()));
-    sample.and_then(|sample| removed.map(|()| sample))
+
+    let sample = sample?;
+    removed?;
+    Ok(sample)
 }
 
 fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
@@ -46,7 +49,10 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
     let (wake, ready) = channel();
     let wake = Arc::new(move || wake.send(()).unwrap_or(()));
     let mut log = Log::open(&options, device, &recovered, wake).map_err(text)?;
-    let (mut latencies, mut spent, mut prepared) = (histogram(), Duration::ZERO, 0);
+
+    let mut latencies = histogram();
+    let mut spent = Duration::ZERO;
+    let mut prepared = 0;
     for zxid in 1.. {
         // The log prepares one segment ahead, which would slow the commits down. A message says when one is ready.
         while prepared <= log.counters().segments {
@@ -58,12 +64,14 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
             }
             prepared += 1;
         }
+
         let begin = Instant::now();
         let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(zxid), time_ms: 0 };
         let txn = Txn::SetData { path: "/probe", data: Some(&DATA), version: 1 };
         log.group.append(&TxnEntry { header, txn, digest: None }, Duration::ZERO);
         log.flush_blocking(&ready).map_err(text)?;
         let latency = begin.elapsed();
+
         if zxid > WARM_UP {
             latencies.saturating_record(latency.as_nanos() as u64);
             spent += latency;

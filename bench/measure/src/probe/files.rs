@@ -95,10 +95,11 @@ impl<'a> Files<'a> {
             .map_err(|error| format!("cannot read the free space of {}: {error}", parent.display()))?;
         let bytes =
             file_bytes(free.unwrap_or(u64::MAX), FILE_BYTES).map_err(|why| format!("{} {why}", parent.display()))?;
-        let (disks, durability) = (Disks::below([dir.path()]), Durability::of(dir.path()));
+
+        let disks = Disks::below([dir.path()]);
+        let durability = Durability::of(dir.path());
         let random = SmallRng::seed_from_u64(seed);
-        let (log_mode, written) = (OnceCell::new(), BTreeMap::new());
-        Ok(Files { dir, disks, durability, log_mode, bytes, written, random, stop })
+        Ok(Files { dir, disks, durability, log_mode: OnceCell::new(), bytes, written: BTreeMap::new(), random, stop })
     }
 
     /// The directory of the files.
@@ -131,9 +132,12 @@ impl<'a> Files<'a> {
 
     /// Prepares a file for `cell`, in its state.
     pub fn target(&mut self, cell: &Cell) -> Result<Target, String> {
-        if let Some(why) = self.durability.why_unsynced(cell.sync).filter(|_| cell.is_durable()) {
+        if let Some(why) = self.durability.why_unsynced(cell.sync)
+            && cell.is_durable()
+        {
             return Err(why);
         }
+
         let direct = mode(cell).prefers_direct();
         let (path, at) = match cell.state {
             State::Grow | State::Prealloc => {
@@ -149,8 +153,9 @@ impl<'a> Files<'a> {
             }
             State::Zeroed | State::Recycled => self.written(cell.state, direct)?,
         };
-        let file =
-            mode(cell).open(&path).map_err(error_context(if direct { "O_DIRECT" } else { "opening the file" }))?;
+
+        let context = if direct { "O_DIRECT" } else { "opening the file" };
+        let file = mode(cell).open(&path).map_err(error_context(context))?;
         Ok(Target { file: Arc::new(file), path, state: cell.state, at, end: self.bytes })
     }
 
@@ -168,6 +173,7 @@ impl<'a> Files<'a> {
         if state == State::Recycled {
             drop_cache(&file);
         }
+
         if let Some(written) = self.written.get_mut(&(state, mode(cell).prefers_direct())) {
             written.next = at.next_multiple_of(CELL_ALIGN);
         } else {
@@ -180,8 +186,13 @@ impl<'a> Files<'a> {
         if let Some(written) = self.written.get(&(state, direct)) {
             return Ok((written.path.clone(), written.next));
         }
+
         let path = self.dir.path().join(format!("{}-{}", state.name(), if direct { "direct" } else { "buffered" }));
-        self.fill(&path, state).inspect_err(|_| drop(fs::remove_file(&path)))?;
+        if let Err(error) = self.fill(&path, state) {
+            let _ = fs::remove_file(&path);
+            return Err(error);
+        }
+
         self.settle();
         self.written.insert((state, direct), Written { path: path.clone(), next: 0 });
         Ok((path, 0))
@@ -195,11 +206,13 @@ impl<'a> Files<'a> {
         if state == State::Recycled {
             self.random.fill_bytes(chunk.as_mut_slice());
         }
+
         let chunks = std::iter::repeat_n(&chunk, self.bytes as usize / CHUNK).take_while(|_| !self.stop.load(Relaxed));
         let file = bulk::make_like_segment(first, chunks).map_err(error_context("filling the file"))?;
         if self.stop.load(Relaxed) {
             return Err("interrupted".into());
         }
+
         if state == State::Recycled {
             drop_cache(&file);
             fs::rename(first, path).map_err(error_context("renaming the file"))?;
@@ -240,12 +253,12 @@ pub fn mode(cell: &Cell) -> WriteMode {
 /// disk.
 fn file_bytes(free: u64, wanted: u64) -> Result<u64, String> {
     let mib = |bytes: u64| bytes >> 20;
-    let room = free / 2 / FILES;
-    if room < FILE_BYTES_MIN {
+    let space_per_file = free / 2 / FILES;
+    if space_per_file < FILE_BYTES_MIN {
         let needed = mib(FILE_BYTES_MIN * FILES * 2);
         return Err(format!("has only {} MiB free; the probe needs {needed} MiB and uses half of it", mib(free)));
     }
-    Ok(wanted.min(room / CHUNK as u64 * CHUNK as u64))
+    Ok(wanted.min(space_per_file / CHUNK as u64 * CHUNK as u64))
 }
 
 #[cfg(test)]

@@ -113,7 +113,10 @@ impl Cell {
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, {}, {} file", self.mode(), size_name(self.bytes), self.state.name())?;
-        if self.depth > 1 { write!(f, ", depth {}", self.depth) } else { Ok(()) }
+        if self.depth > 1 {
+            write!(f, ", depth {}", self.depth)?;
+        }
+        Ok(())
     }
 }
 
@@ -206,8 +209,7 @@ impl Plan {
 
     /// Every mode and the baseline at one size.
     pub fn all_modes(bytes: usize) -> Plan {
-        let modes = IOS.into_iter().flat_map(|io| SYNCS.map(|sync| (io, sync)));
-        let cells = modes.map(|mode| one_at_a_time(mode, bytes)).chain([Cell::baseline(bytes)]);
+        let cells = modes().map(|mode| one_at_a_time(mode, bytes)).chain([Cell::baseline(bytes)]);
         Plan { items: cells.map(Item::Commits).collect(), rounds: 7, time: Extent::Quick.time() }
     }
 
@@ -269,7 +271,8 @@ impl Extent {
 }
 
 /// The cell of a server's log: the blocks of its segments were written before.
-pub fn one_at_a_time((io, sync): (LogIo, LogSync), bytes: usize) -> Cell {
+pub fn one_at_a_time(mode: (LogIo, LogSync), bytes: usize) -> Cell {
+    let (io, sync) = mode;
     Cell { io, sync, state: State::Zeroed, bytes, depth: 1 }
 }
 
@@ -278,13 +281,20 @@ fn with_paced(cells: &[Cell]) -> impl Iterator<Item = Item> {
     cells.iter().flat_map(|cell| [Item::Commits(*cell), Item::Paced(*cell)])
 }
 
+/// Every combination of an I/O method and a sync method.
+fn modes() -> impl Iterator<Item = (LogIo, LogSync)> {
+    IOS.into_iter().flat_map(|io| SYNCS.map(|sync| (io, sync)))
+}
+
 fn all_cells() -> Vec<Cell> {
     let mut cells = Vec::new();
-    for (bytes, depth) in SIZES.into_iter().flat_map(|bytes| DEPTHS.map(|depth| (bytes, depth))) {
-        for (io, sync) in IOS.into_iter().flat_map(|io| SYNCS.map(|sync| (io, sync))) {
-            let possible = |state: &State| depth == 1 || (io != LogIo::Pwrite && state.is_written());
-            let states = STATES.into_iter().filter(possible);
-            cells.extend(states.map(|state| Cell { io, sync, state, bytes, depth }));
+    for bytes in SIZES {
+        for depth in DEPTHS {
+            for (io, sync) in modes() {
+                let possible = |state: &State| depth == 1 || (io != LogIo::Pwrite && state.is_written());
+                let states = STATES.into_iter().filter(possible);
+                cells.extend(states.map(|state| Cell { io, sync, state, bytes, depth }));
+            }
         }
     }
     cells

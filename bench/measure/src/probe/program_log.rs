@@ -61,6 +61,7 @@ impl<'a> Writer<'a> {
             let log = AnyLog::Imitated(Log::warmed_up(pattern, &files)?);
             return Ok(Writer { files, log, description: format!("{CHANGE} B") });
         }
+
         let mode = files.log_mode()?;
         let cell = one_at_a_time((mode.io, mode.sync), mode.block.bytes());
         let mut target = files.target(&cell)?;
@@ -81,7 +82,9 @@ impl<'a> Writer<'a> {
         if !log.has_capacity() {
             *log = Log::warmed_up(log.pattern, &self.files)?;
         }
-        let (mut latencies, start) = (histogram(), Instant::now());
+
+        let mut latencies = histogram();
+        let start = Instant::now();
         let mut now = start;
         while now - start < time && log.has_capacity() && !stop.load(Relaxed) {
             log.change().map_err(|error| cannot("write", &self.files, &error))?;
@@ -114,7 +117,10 @@ impl Log {
         let mut log =
             Log::create(pattern, files.dir(), files.bytes() * 2).map_err(|error| cannot("create", files, &error))?;
         files.settle();
-        (0..WARM_UP).try_for_each(|_| log.change()).map_err(|error| cannot("write", files, &error))?;
+
+        for _ in 0..WARM_UP {
+            log.change().map_err(|error| cannot("write", files, &error))?;
+        }
         Ok(log)
     }
 
@@ -127,6 +133,7 @@ impl Log {
                 _ => File::create(path),
             }
         };
+
         let file = create("log")?;
         let bytes = match pattern.segment {
             Segment::Growing => bytes_max,
@@ -148,13 +155,15 @@ impl Log {
             }
         }
         file.sync_all()?;
-        let index = |number| {
+
+        let mut indexes = Vec::new();
+        for number in 0..pattern.indexes {
             let index = create(&format!("index-{number}"))?;
             index.set_len(INDEX_BYTES)?;
             index.sync_all()?;
-            Ok(index)
-        };
-        let indexes = (0..pattern.indexes).map(index).collect::<io::Result<_>>()?;
+            indexes.push(index);
+        }
+
         // Random data: some disks do not store zeros, and some compress.
         let mut buffer = vec![0; pattern.page.unwrap_or(CHANGE)];
         SmallRng::seed_from_u64(1).fill_bytes(&mut buffer);
@@ -169,20 +178,28 @@ impl Log {
     fn change(&mut self) -> io::Result<()> {
         let size = self.buffer.len() as u64;
         // A page may have room for more than one change.
-        let (page, inside) = (self.at / size * size, (self.at % size) as usize);
+        let page = self.at / size * size;
+        let inside = (self.at % size) as usize;
         self.buffer[inside..inside + 8].copy_from_slice(&self.at.to_be_bytes());
         self.file.write_all_at(&self.buffer, page)?;
         self.at += CHANGE as u64;
+
         if self.at.is_multiple_of(INDEX_EVERY) {
             let entry = self.at / INDEX_EVERY * 8 % INDEX_BYTES;
-            self.indexes.iter().try_for_each(|index| index.write_all_at(&self.at.to_be_bytes(), entry))?;
+            for index in &self.indexes {
+                index.write_all_at(&self.at.to_be_bytes(), entry)?;
+            }
         }
+
         match self.pattern.sync {
             SyncCall::Fdatasync => self.file.sync_data()?,
             SyncCall::Fsync => self.file.sync_all()?,
         }
         // Kafka maps its indexes into memory. Syncing such a map is the same for the file system.
-        self.indexes.iter().try_for_each(File::sync_data)
+        for index in &self.indexes {
+            index.sync_data()?;
+        }
+        Ok(())
     }
 }
 

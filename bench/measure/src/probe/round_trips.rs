@@ -68,6 +68,7 @@ pub fn measure<Facts: DeserializeOwned>(
     seed: u64,
 ) -> Result<(Facts, Vec<Latencies>), String> {
     let (mut connection, facts) = connect(host)?;
+
     let time = round / ITEMS.len() as u32;
     let mut latencies = ITEMS.map(|_| Latencies::default());
     for order in shuffled(&ITEMS, ROUNDS, seed) {
@@ -97,23 +98,31 @@ fn connect<Facts: DeserializeOwned>(host: &str) -> Result<(Connection, Facts), S
             Err(error) => failed = Some(error),
         }
     }
+
     let why = failed.expect("a name without addresses is an error");
     Err(format!("cannot connect to {host}: {why}. Start `corral-bench probe --listen` there"))
 }
 
 fn begin<Facts: DeserializeOwned>(mut stream: TcpStream) -> Result<(Connection, Facts), String> {
-    let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
-    limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| describe_error(&error))?;
+    set_socket_options(&stream).map_err(|error| describe_error(&error))?;
     send_handshake(&mut stream)?;
     read_handshake(&mut stream)?;
     let facts = read_facts(&mut stream)?;
     Ok((Connection { stream, number: 0 }, facts))
 }
 
+fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+    stream.set_read_timeout(Some(SILENCE_MAX))?;
+    stream.set_write_timeout(Some(SILENCE_MAX))?;
+    stream.set_nodelay(true)
+}
+
 impl Connection {
     /// Sends one message after the other. Returns the times of the round trips in ns.
     fn in_turn(&mut self, bytes: usize, time: Duration) -> io::Result<Histogram<u64>> {
-        let (mut message, mut latencies) = (Message::new(bytes), histogram());
+        let mut message = Message::new(bytes);
+        let mut latencies = histogram();
+
         let start = Instant::now();
         let mut now = start;
         while now - start < time || latencies.len() < ROUND_TRIPS_MIN {
@@ -128,27 +137,41 @@ impl Connection {
 
     /// Sends messages at a fixed rate, whether or not earlier ones are answered.
     fn at_rate(&mut self, bytes: usize, per_s: u32, time: Duration) -> io::Result<Histogram<u64>> {
-        let (stream, first) = (&self.stream, self.number + 1);
+        let mut stream = &self.stream;
+        let first = self.number + 1;
         let count = ((time.as_secs_f64() * f64::from(per_s)) as u64).max(ROUND_TRIPS_MIN);
         let interval = Duration::from_secs(1) / per_s;
         let start = Instant::now() + interval;
         let due = move |index: u64| start + interval * index as u32;
         self.number += count;
-        thread::scope(|scope| {
-            let sender = scope.spawn(move || {
-                let (timer, mut message) = (Timer::new()?, Message::new(bytes));
-                (0..count).try_for_each(|index| {
-                    timer.sleep_until(due(index))?;
-                    (&*stream).write_all(message.numbered(first + index))
-                })
-            });
+
+        let send = move || -> io::Result<()> {
+            let timer = Timer::new()?;
+            let mut message = Message::new(bytes);
+            for index in 0..count {
+                timer.sleep_until(due(index))?;
+                stream.write_all(message.numbered(first + index))?;
+            }
+            Ok(())
+        };
+
+        let mut receive = move || -> io::Result<Histogram<u64>> {
             let mut latencies = histogram();
-            let received = (0..count).try_for_each(|index| {
-                read_answer(&mut &*stream, first + index)?;
+            for index in 0..count {
+                read_answer(&mut stream, first + index)?;
                 latencies.saturating_record((Instant::now() - due(index)).as_nanos() as u64);
-                Ok::<_, io::Error>(())
-            });
-            received.and(sender.join().expect("the sender does not panic")).map(|()| latencies)
+            }
+            Ok(latencies)
+        };
+
+        thread::scope(|scope| {
+            let sender = scope.spawn(send);
+            let received = receive();
+            let sent = sender.join().expect("the sender does not panic");
+
+            let latencies = received?;
+            sent?;
+            Ok(latencies)
         })
     }
 }

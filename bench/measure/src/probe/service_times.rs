@@ -8,6 +8,7 @@ use super::plan::{FLOOR_BYTES, LARGE_BYTES, NAP, PAUSE, REST};
 use crate::statistics::omission::StalledTime;
 use corral_engine::disk::LogIo;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The times in µs. All are measured, except for the last two: those are constants that fit one machine.
@@ -59,9 +60,10 @@ impl WakeUp {
     /// The delay in µs after a sleep of this length.
     pub fn after(&self, slept_us: f64) -> f64 {
         let WakeUp { after_nap: Time(nap), after_rest: Time(rest) } = *self;
-        match slept_us {
-            slept if slept < us(NAP) => between(slept, (BUSY_US, 0.0), (us(NAP), nap)),
-            slept => between(slept, (us(NAP), nap), (us(REST), rest)),
+        if slept_us < us(NAP) {
+            interpolate(slept_us, BUSY_US..us(NAP), 0.0, nap)
+        } else {
+            interpolate(slept_us, us(NAP)..us(REST), nap, rest)
         }
     }
 }
@@ -80,8 +82,9 @@ fn us(time: Duration) -> f64 {
 }
 
 /// A value between two known ones, on a logarithmic axis of time. Outside, it stays the same.
-fn between(time: f64, (from, low): (f64, f64), (to, high): (f64, f64)) -> f64 {
-    low + (high - low) * ((time / from).ln() / (to / from).ln()).clamp(0.0, 1.0)
+fn interpolate(time: f64, span: Range<f64>, at_start: f64, at_end: f64) -> f64 {
+    let fraction = (time / span.start).ln() / (span.end / span.start).ln();
+    at_start + (at_end - at_start) * fraction.clamp(0.0, 1.0)
 }
 
 impl ServiceTimes {
@@ -123,8 +126,10 @@ impl ServiceTimes {
         if idle_us < BUSY_US {
             return self.write_us.at(quantile);
         }
-        let (paced, rested) = (self.paced_us.at(quantile), self.rested_us.at(quantile));
-        between(idle_us, (us(PAUSE), paced), (us(REST), rested))
+
+        let paced = self.paced_us.at(quantile);
+        let rested = self.rested_us.at(quantile);
+        interpolate(idle_us, us(PAUSE)..us(REST), paced, rested)
     }
 
     /// The same times, with threads that wake up late.

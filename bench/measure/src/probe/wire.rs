@@ -34,6 +34,7 @@ pub fn send_handshake(to: &mut impl Write) -> Result<(), String> {
 pub fn read_handshake(from: &mut impl Read) -> Result<(), String> {
     let mut handshake = [0; NAME.len() + 2];
     from.read_exact(&mut handshake).map_err(|error| describe_error(&error))?;
+
     let (name, version) = handshake.split_at(NAME.len());
     if name != NAME {
         return Err("does not speak the protocol of `corral-bench probe`".to_owned());
@@ -60,6 +61,7 @@ pub(super) fn read_facts<Facts: DeserializeOwned>(from: &mut impl Read) -> Resul
     if length > FACTS_MAX {
         return Err(format!("sent a host description of {length} bytes, more than the limit of {FACTS_MAX}"));
     }
+
     let mut json = vec![0; length];
     from.read_exact(&mut json).map_err(|error| describe_error(&error))?;
     serde_json::from_slice(&json).map_err(|error| format!("sent a host description that cannot be read: {error}"))
@@ -92,7 +94,8 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
 
 /// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked before each.
 pub fn answer(from: &mut impl Read, to: &mut impl Write, should_continue: impl Fn() -> bool) -> Result<u64, String> {
-    let (mut rest, mut answer) = (vec![0; MESSAGE_MAX], [7; ANSWER_BYTES]);
+    let mut payload = vec![0; MESSAGE_MAX];
+    let mut answer = [7; ANSWER_BYTES];
     let mut count = 0;
     loop {
         let mut length = [0; 4];
@@ -100,6 +103,7 @@ pub fn answer(from: &mut impl Read, to: &mut impl Write, should_continue: impl F
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(count),
             done => done.map_err(|error| describe_error(&error))?,
         }
+
         let length = u32::from_be_bytes(length) as usize;
         if !(8..=MESSAGE_MAX).contains(&length) {
             return Err(format!("sent a message of {length} bytes; the size must be between 8 and {MESSAGE_MAX}"));
@@ -107,8 +111,9 @@ pub fn answer(from: &mut impl Read, to: &mut impl Write, should_continue: impl F
         if !should_continue() {
             return Err("exceeded the time limit for a measurement".to_owned());
         }
-        from.read_exact(&mut rest[..length]).map_err(|error| describe_error(&error))?;
-        answer[..8].copy_from_slice(&rest[..8]);
+
+        from.read_exact(&mut payload[..length]).map_err(|error| describe_error(&error))?;
+        answer[..8].copy_from_slice(&payload[..8]);
         to.write_all(&answer).map_err(|error| describe_error(&error))?;
         count += 1;
     }

@@ -53,11 +53,18 @@ struct Layout {
 impl Layout {
     /// Adds the part of a server's `activity` that went to `disk`.
     fn credit(&self, disk: &str, activity: &Activity, to: &mut Submitted) {
-        let [has_log, has_data] = [&self.log_disk, &self.data_disk].map(|own| own.as_deref() == Some(disk));
+        let has_log = self.log_disk.as_deref() == Some(disk);
+        let has_data = self.data_disk.as_deref() == Some(disk);
+
         if has_log {
-            *(if self.syncs_log { &mut to.synchronous } else { &mut to.background }) += activity.log_kib;
+            if self.syncs_log {
+                to.synchronous += activity.log_kib;
+            } else {
+                to.background += activity.log_kib;
+            }
             to.background += activity.prealloc_kib;
         }
+
         if !self.has_log_thread && has_log != has_data {
             to.uncertain += activity.rest_kib;
         } else if has_data {
@@ -75,10 +82,13 @@ impl Counters {
             ms_per_tick: 1e3 / rustix::param::clock_ticks_per_second() as f64,
             buffer: vec![0; BYTES_MAX],
         };
+
         // The first sample has all that was counted before, which is no credit for the future.
         counters.read();
         for server in &mut counters.servers {
-            (server.writes, server.reads, server.sum) = Default::default();
+            server.writes = Ledger::default();
+            server.reads = Ledger::default();
+            server.sum = Counts::default();
         }
         counters
     }
@@ -86,6 +96,7 @@ impl Counters {
     /// The counts of each server since the counters were opened.
     pub(super) fn read(&mut self) -> Vec<Counts> {
         let Counters { servers, cpus, stolen, ms_per_tick, buffer } = self;
+
         // The disks come first, so that the servers' counters include everything that has completed.
         let stat = |server: &Server| {
             let (files, _) = server.disk.as_ref()?;
@@ -94,9 +105,14 @@ impl Counters {
         let stats: Vec<Option<DiskStat>> = servers.iter().map(stat).collect();
         let activities: Vec<Activity> = servers.iter_mut().map(|server| server.process.sample(buffer)).collect();
         let stolen_now = cpus.as_ref().and_then(|file| reread(file, buffer)).map(parse_stolen).unwrap_or_default();
+
         for (index, stat) in stats.into_iter().enumerate() {
-            if let Some((stat, disk)) = stat.zip(servers[index].layout.log_disk.as_deref()) {
-                let (mut written, mut read, mut is_complete) = (Submitted::default(), Submitted::default(), true);
+            if let Some(stat) = stat
+                && let Some(disk) = &servers[index].layout.log_disk
+            {
+                let mut written = Submitted::default();
+                let mut read = Submitted::default();
+                let mut is_complete = true;
                 for (Server { layout, .. }, activity) in servers.iter().zip(&activities) {
                     layout.credit(disk, activity, &mut written);
                     read.synchronous += activity.read_kib;
@@ -104,10 +120,12 @@ impl Counters {
                 }
                 servers[index].add_disk(stat, written, read, is_complete);
             }
+
             let Activity { cpu_wait_ms, cpus, .. } = activities[index];
             servers[index].sum.core_wait_ms += cpu_wait_ms;
             servers[index].sum.stolen_ms += stolen_ticks(stolen, &stolen_now, cpus) as f64 * *ms_per_tick;
         }
+
         *stolen = stolen_now;
         servers.iter().map(|server| server.sum).collect()
     }
@@ -134,16 +152,18 @@ impl Server {
     fn add_disk(&mut self, now: DiskStat, written: Submitted, read: Submitted, is_complete: bool) {
         let Some((_, last)) = &mut self.disk else { return };
         let before = std::mem::replace(last, now);
+
         // The kernel's times have 32 bits, and wrap around.
-        let grown = |of: fn(&DiskStat) -> f64| (of(&now) - of(&before)).max(0.0);
-        let writes = self.writes.book(grown(|it| it.written_kib), written, now.is_idle);
-        let reads = self.reads.book(grown(|it| it.read_kib), read, now.is_idle);
+        let delta = |counter: fn(&DiskStat) -> f64| (counter(&now) - counter(&before)).max(0.0);
+        let writes = self.writes.book(delta(|stat| stat.written_kib), written, now.is_idle);
+        let reads = self.reads.book(delta(|stat| stat.read_kib), read, now.is_idle);
+
         let sum = &mut self.sum;
-        sum.disk_busy_ms += grown(|it| it.busy_ms);
-        sum.requests_ms += grown(|it| it.requests_ms);
-        sum.read_ms += grown(|it| it.read_ms);
-        sum.discard_ms += grown(|it| it.discard_ms);
-        sum.written_kib += grown(|it| it.written_kib);
+        sum.disk_busy_ms += delta(|stat| stat.busy_ms);
+        sum.requests_ms += delta(|stat| stat.requests_ms);
+        sum.read_ms += delta(|stat| stat.read_ms);
+        sum.discard_ms += delta(|stat| stat.discard_ms);
+        sum.written_kib += delta(|stat| stat.written_kib);
         sum.unattributed_kib += writes.unattributed;
         if is_complete {
             sum.others_kib += writes.others;

@@ -45,15 +45,20 @@ impl Ledger {
         self.synchronous += submitted.synchronous;
         self.background += submitted.background;
         self.writeback[1] += submitted.uncertain;
+
         let mut rest = completed_kib;
         let mut take = |credit: &mut f64| {
             let taken = credit.min(rest);
-            (*credit, rest) = (*credit - taken, rest - taken);
+            *credit -= taken;
+            rest -= taken;
             taken
         };
         take(&mut self.synchronous);
         take(&mut self.background);
-        let unattributed = self.writeback.iter_mut().map(take).sum();
+        let [older, current] = &mut self.writeback;
+        let mut unattributed = take(older);
+        unattributed += take(current);
+
         if is_idle {
             // Only the latest submissions can still be on their way to the disk's queue.
             self.synchronous = self.synchronous.min(submitted.synchronous);
@@ -61,9 +66,11 @@ impl Ledger {
             self.background -= cached;
             self.writeback[1] += cached;
         }
+
         self.samples += 1;
         if self.samples == WRITEBACK_SAMPLES {
-            (self.writeback, self.samples) = ([self.writeback[1], 0.0], 0);
+            self.writeback = [self.writeback[1], 0.0];
+            self.samples = 0;
         }
         Foreign { others: rest, unattributed }
     }

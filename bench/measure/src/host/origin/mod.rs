@@ -127,7 +127,9 @@ impl Counts {
     /// The result of `of` for each of the counts.
     fn each(mut of: impl FnMut(usize) -> f64) -> Counts {
         let mut counts = Counts::default();
-        counts.fields().into_iter().enumerate().for_each(|(at, field)| *field = of(at));
+        for (at, field) in counts.fields().into_iter().enumerate() {
+            *field = of(at);
+        }
         counts
     }
 
@@ -143,7 +145,8 @@ impl Counts {
 
     /// These counts without `times` those of `other`. None of them becomes negative.
     fn without(&self, other: &Counts, times: f64) -> Counts {
-        let (all, other) = (self.all(), other.all());
+        let all = self.all();
+        let other = other.all();
         Counts::each(|at| (all[at] - other[at] * times).max(0.0))
     }
 
@@ -181,16 +184,26 @@ const MARGIN_MAX_S: f64 = 0.03;
 /// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and usually counts `usual` in such a time.
 fn origin(ms: f64, found: &Counts, usual: &Counts) -> Origin {
     let explains = |part_ms: f64| part_ms >= ms * ENOUGH;
-    match () {
-        // A write that waits for a stolen CPU also keeps the disk busy, so steal comes first.
-        () if explains(found.stolen_ms - TICK_MS) && found.stolen_ms >= usual.stolen_ms * UNUSUAL => Origin::Stolen,
-        () if explains(found.stolen_ms) => Origin::Unknown,
-        () if explains(found.core_wait_ms) && found.core_wait_ms > found.disk_busy_ms => Origin::Scheduler,
-        () if !explains(found.disk_busy_ms) => Origin::Unknown,
-        () if explains(found.discard_ms) && found.discard_ms * QUEUED >= found.requests_ms => Origin::Discard,
-        () if explains(found.discard_ms) => Origin::Unknown,
-        () => busy_disk_origin(found, usual),
+
+    // A write that waits for a stolen CPU also keeps the disk busy, so steal comes first.
+    if explains(found.stolen_ms - TICK_MS) && found.stolen_ms >= usual.stolen_ms * UNUSUAL {
+        return Origin::Stolen;
     }
+    if explains(found.stolen_ms) {
+        return Origin::Unknown;
+    }
+    if explains(found.core_wait_ms) && found.core_wait_ms > found.disk_busy_ms {
+        return Origin::Scheduler;
+    }
+
+    if !explains(found.disk_busy_ms) {
+        return Origin::Unknown;
+    }
+    if explains(found.discard_ms) {
+        let discards_dominate = found.discard_ms * QUEUED >= found.requests_ms;
+        return if discards_dominate { Origin::Discard } else { Origin::Unknown };
+    }
+    busy_disk_origin(found, usual)
 }
 
 /// Whose reads and writes kept the disk busy.
@@ -198,18 +211,26 @@ fn busy_disk_origin(found: &Counts, usual: &Counts) -> Origin {
     // The journal's writes belong to no process, but they rise and fall with those of the servers.
     let journal_ratio = (2.0 * usual.others_kib / usual.own_kib().max(f64::MIN_POSITIVE)).min(JOURNAL_RATIO_MAX);
     let others_kib = (found.others_kib - found.own_kib() * journal_ratio).max(0.0) + found.others_read_kib;
+
     // A disk that stands still completes so little that any trickle would be a large share of it.
     let total_kib = |counts: &Counts| counts.written_kib + counts.others_read_kib;
     let trickle_kib = JOURNAL_KIB.max(total_kib(found).max(total_kib(usual)) * OTHERS_SHARE);
+    if others_kib > trickle_kib {
+        return Origin::Neighbour;
+    }
+    if others_kib + found.unattributed_kib > trickle_kib {
+        return Origin::Unknown;
+    }
+
     let is_queued = |requests_ms: f64| requests_ms >= found.disk_busy_ms * QUEUED;
     let is_burst = found.own_kib() >= BURST_KIB.max(usual.written_kib * UNUSUAL);
     let is_mostly_own = found.own_kib() >= total_kib(found) * (1.0 - 2.0 * OTHERS_SHARE);
-    match () {
-        () if others_kib > trickle_kib => Origin::Neighbour,
-        () if others_kib + found.unattributed_kib > trickle_kib => Origin::Unknown,
-        () if is_mostly_own && (is_burst || is_queued(found.requests_ms - found.read_ms)) => Origin::Queue,
-        () if is_burst || is_queued(found.requests_ms) => Origin::Unknown,
-        () => Origin::Device,
+    if is_mostly_own && (is_burst || is_queued(found.requests_ms - found.read_ms)) {
+        Origin::Queue
+    } else if is_burst || is_queued(found.requests_ms) {
+        Origin::Unknown
+    } else {
+        Origin::Device
     }
 }
 
@@ -222,13 +243,16 @@ fn common_origin(members: &[(Origin, Counts)]) -> (Origin, Counts) {
     if matches!(leader.0, Origin::Scheduler | Origin::Stolen) {
         return *leader;
     }
+
     let affected = |origin: Origin| members.iter().filter(|member| member.0 == origin).count();
     let blocks_quorum = |origin: Origin| origin != Origin::Unknown && affected(origin) >= members.len().div_ceil(2);
     members.iter().copied().find(|member| blocks_quorum(member.0)).unwrap_or((Origin::Unknown, leader.1))
 }
 
 /// What was counted in a second between two readings.
-fn rate((begin, before): &(f64, Counts), (end, after): &(f64, Counts)) -> Option<Counts> {
+fn rate(earlier: &(f64, Counts), later: &(f64, Counts)) -> Option<Counts> {
+    let (begin, before) = earlier;
+    let (end, after) = later;
     (end > begin).then(|| after.without(before, 1.0).times(1.0 / (end - begin)))
 }
 
@@ -244,10 +268,11 @@ struct Readings {
 impl Readings {
     fn new(all: Vec<(f64, Counts)>) -> Readings {
         let rates: Vec<_> = all.windows(2).filter_map(|pair| Some(rate(&pair[0], &pair[1])?.all())).collect();
-        let median = match rates.is_empty() {
-            true => Counts::default(),
-            false => Counts::each(|at| median(rates.iter().map(|rate| rate[at]).collect())),
-        };
+        if rates.is_empty() {
+            return Readings { all, median: Counts::default() };
+        }
+
+        let median = Counts::each(|at| median(rates.iter().map(|rate| rate[at]).collect()));
         Readings { all, median }
     }
 
@@ -262,8 +287,11 @@ impl Readings {
     fn around(&self, from_s: f64, until_s: f64) -> Option<(Counts, f64)> {
         let before = self.all.partition_point(|(at, _)| *at <= from_s).checked_sub(1)?;
         let after = self.all.partition_point(|(at, _)| *at < until_s);
-        let ((begin, first), (end, last)) = (self.all[before], *self.all.get(after)?);
-        Some((last.without(&first, 1.0), ((end - begin) - (until_s - from_s)).max(0.0)))
+        let (begin, first) = self.all[before];
+        let (end, last) = *self.all.get(after)?;
+
+        let margin_s = ((end - begin) - (until_s - from_s)).max(0.0);
+        Some((last.without(&first, 1.0), margin_s))
     }
 
     fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
@@ -274,7 +302,9 @@ impl Readings {
         let Some((counts, margin_s)) = self.around(from_s, until_s) else {
             return (Origin::Unknown, Counts::default());
         };
-        let (found, seconds) = (counts.without(&self.median, margin_s), until_s - from_s);
+
+        let found = counts.without(&self.median, margin_s);
+        let seconds = until_s - from_s;
         if margin_s > MARGIN_MAX_S.max(2.0 * seconds) {
             return (Origin::Unknown, found);
         }
@@ -282,12 +312,15 @@ impl Readings {
     }
 
     fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
-        let second = |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
-        let Some((before, slow)) = second(before).zip(second(slow)) else { return Origin::Unknown };
+        let per_second =
+            |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
+        let Some((before, slow)) = per_second(before).zip(per_second(slow)) else { return Origin::Unknown };
+
         // The disk is busy all the time, also when it is fast.
         let Counts { disk_busy_ms, requests_ms, written_kib, read_ms, .. } = slow;
         let found = Counts { disk_busy_ms, requests_ms, written_kib, read_ms, ..slow.without(&before, 1.0) };
-        origin(1e3 * (1.0 - 1.0 / ratio.max(1.0)), &found, &Counts { written_kib, ..Counts::default() })
+        let lost_ms = 1e3 * (1.0 - 1.0 / ratio.max(1.0));
+        origin(lost_ms, &found, &Counts { written_kib, ..Counts::default() })
     }
 }
 
@@ -313,7 +346,11 @@ impl Record {
 
     /// The same record with all times later by `seconds`, which aligns the clock of another host.
     pub fn delayed(mut self, seconds: f64) -> Record {
-        self.servers.iter_mut().flat_map(|readings| &mut readings.all).for_each(|(at, _)| *at += seconds);
+        for readings in &mut self.servers {
+            for (at, _) in &mut readings.all {
+                *at += seconds;
+            }
+        }
         self
     }
 

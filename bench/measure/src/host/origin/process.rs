@@ -54,7 +54,8 @@ impl Counter {
     /// The growth since the last call. `None` if the thread has exited.
     fn growth(&mut self, buffer: &mut [u8], parse: fn(&str) -> Option<f64>) -> Option<f64> {
         let now = parse(reread(&self.file, buffer)?)?;
-        Some((now - std::mem::replace(&mut self.value, now)).max(0.0))
+        let before = std::mem::replace(&mut self.value, now);
+        Some((now - before).max(0.0))
     }
 }
 
@@ -90,16 +91,19 @@ impl Process {
             waits: Vec::new(),
             appender: None,
         };
+
         let threads = process.new_threads();
         let is_appender = |name: &str| APPENDERS.iter().any(|prefix| name.starts_with(prefix));
         if let Some((tid, _)) = threads.iter().find(|(_, name)| is_appender(name)) {
             process.log_writers.extend(Counter::open(process.file(*tid, "io")));
             process.appender = File::open(process.file(*tid, "stat")).ok().map(|file| (file, 0));
         }
+
         // In Corral, only the core threads are on the path of a request.
         let is_corral = threads.iter().any(|(_, name)| name.starts_with(CORE));
         let serving = threads.iter().filter(|(_, name)| !is_corral || name.starts_with(CORE)).take(THREADS_MAX);
         process.waits = serving.filter_map(|(tid, _)| Counter::open(process.file(*tid, "schedstat"))).collect();
+
         process.seen.extend(threads.iter().map(|(tid, _)| tid));
         process.add_writers(&threads);
         process
@@ -118,10 +122,14 @@ impl Process {
     /// What the process did since the last call.
     pub(super) fn sample(&mut self, buffer: &mut [u8]) -> Activity {
         let mut activity = Activity::default();
-        let totals = self.io.as_ref().and_then(|file| reread(file, buffer));
-        if let Some((read_kib, written_kib)) = totals.and_then(|io| parse_kib(io, "read_bytes").zip(parse_written(io)))
+        if let Some(file) = &self.io
+            && let Some(io) = reread(file, buffer)
+            && let Some(read_kib) = parse_kib(io, "read_bytes")
+            && let Some(written_kib) = parse_written(io)
         {
-            activity.read_kib = (read_kib - std::mem::replace(&mut self.read_kib, read_kib)).max(0.0);
+            activity.read_kib = (read_kib - self.read_kib).max(0.0);
+            self.read_kib = read_kib;
+
             self.sample_writers(&mut activity, buffer);
             if written_kib > self.written_kib {
                 // The bytes of a snapshot, or of a thread that has just started.
@@ -130,14 +138,23 @@ impl Process {
                     self.sample_writers(&mut activity, buffer);
                 }
             }
+
             // The threads were read later than the process, so they may be ahead of it.
             activity.rest_kib = (written_kib - self.written_kib).max(0.0);
             self.written_kib += activity.rest_kib;
         }
-        let waits = self.waits.iter_mut().filter_map(|wait| wait.growth(buffer, parse_wait_ms));
-        activity.cpu_wait_ms = waits.fold(0.0, f64::max);
-        if let Some((file, last)) = &mut self.appender {
-            activity.cpus = reread(file, buffer).and_then(parse_cpu).map(|now| [std::mem::replace(last, now), now]);
+
+        for wait in &mut self.waits {
+            if let Some(wait_ms) = wait.growth(buffer, parse_wait_ms) {
+                activity.cpu_wait_ms = activity.cpu_wait_ms.max(wait_ms);
+            }
+        }
+
+        if let Some((file, last_cpu)) = &mut self.appender
+            && let Some(cpu) = reread(file, buffer).and_then(parse_cpu)
+        {
+            activity.cpus = Some([*last_cpu, cpu]);
+            *last_cpu = cpu;
         }
         activity
     }

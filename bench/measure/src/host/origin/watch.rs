@@ -32,7 +32,8 @@ impl Watch {
     /// Begins to read the counters of `servers`, whose leader is the first. `now` is the time in seconds. If no thread can be
     /// started, the record is empty.
     pub fn start(servers: &[Watched], now: impl Fn() -> f64 + Send + 'static) -> Watch {
-        let (counters, count) = (Counters::open(servers), servers.len());
+        let counters = Counters::open(servers);
+        let count = servers.len();
         let stop = Arc::new(AtomicBool::new(false));
         let has_ended = stop.clone();
         let work = move || record(counters, count, now, &has_ended);
@@ -59,19 +60,27 @@ impl Drop for Watch {
 }
 
 fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_ended: &AtomicBool) -> Record {
-    let (mut readings, mut period) = (vec![Vec::new(); servers], PERIOD);
+    let mut readings = vec![Vec::new(); servers];
+    let mut period = PERIOD;
     loop {
         // Looked at first, so that there is a reading after the end.
         let is_last = has_ended.load(Relaxed);
-        let (begin, cpu_before) = (now(), cpu_time());
-        readings.iter_mut().zip(counters.read()).for_each(|(server, counts)| server.push((begin, counts)));
+        let begin = now();
+        let cpu_before = cpu_time();
+        for (server, counts) in readings.iter_mut().zip(counters.read()) {
+            server.push((begin, counts));
+        }
         if is_last {
             return readings.into_iter().map(Record::new).collect();
         }
+
         if readings.first().is_some_and(|server| server.len() == READINGS_MAX) {
-            readings.iter_mut().for_each(thin_out);
+            for server in &mut readings {
+                thin_out(server);
+            }
             period *= 2;
         }
+
         // The elapsed time would include preemption, and leave long gaps just when the machine is busy.
         let cost = cpu_time().saturating_sub(cpu_before);
         thread::park_timeout(period.max(cost * COST_SHARE));

@@ -155,27 +155,37 @@ impl Reader {
         let begin_us = record.at_us;
         let new = || Session { begin_us, end_us: None, steps: Vec::new(), unnamed: VecDeque::new() };
         self.sessions.entry(record.session).or_insert_with(new).end_us = None;
+
         match record.what {
             What::Connect { .. } | What::Missing(_) | What::Reply(..) => {}
             What::Disconnect => self.session(record.session).end_us = Some(record.at_us),
-            What::Named(names) => self.name(record.session, &names),
-            What::Request(op, parts) => {
-                let whole = self.op(&op).zip(parts.iter().map(|part| self.op(part)).collect::<Option<Box<[Op]>>>());
-                let Some((op, parts)) = whole else {
-                    // The player sends its own pings.
-                    if op.code != OpCode::Ping.code() {
-                        *self.left_out.entry(name(op.code)).or_default() += 1;
-                    }
-                    return;
-                };
-                parts.iter().chain([&op]).for_each(|op| self.note(op));
-                let session = self.session(record.session);
-                if parts.iter().chain([&op]).any(is_sequential) {
-                    session.unnamed.push_back(session.steps.len());
-                }
-                session.steps.push(Step { at_ns: record.at_us.saturating_mul(1_000), op, parts });
-            }
+            What::Named(names) => self.assign_names(record.session, &names),
+            What::Request(op, parts) => self.add_request(record.session, record.at_us, &op, &parts),
         }
+    }
+
+    /// Appends a request to its session, or counts it as left out.
+    fn add_request(&mut self, session: u32, at_us: u64, request: &record::Op<'_>, parts: &[record::Op<'_>]) {
+        let op = self.op(request);
+        let parts: Option<Box<[Op]>> = parts.iter().map(|part| self.op(part)).collect();
+        let Some((op, parts)) = op.zip(parts) else {
+            // The player sends its own pings.
+            if request.code != OpCode::Ping.code() {
+                *self.left_out.entry(name(request.code)).or_default() += 1;
+            }
+            return;
+        };
+
+        for part in &parts {
+            self.update_nodes(part);
+        }
+        self.update_nodes(&op);
+
+        let session = self.session(session);
+        if parts.iter().any(is_sequential) || is_sequential(&op) {
+            session.unnamed.push_back(session.steps.len());
+        }
+        session.steps.push(Step { at_ns: at_us.saturating_mul(1_000), op, parts });
     }
 
     fn session(&mut self, number: u32) -> &mut Session {
@@ -214,13 +224,14 @@ impl Reader {
             None if needs_path => return None,
             None => self.path(""),
         };
+
         let size = op.size.map(|size| size.min(FRAME_MAX));
         self.sizes.extend(size);
         Some(Op { code, path, size: size.unwrap_or(0), flags: op.flags, watch: op.watch })
     }
 
     /// Records what an operation says about the nodes before the capture.
-    fn note(&mut self, op: &Op) {
+    fn update_nodes(&mut self, op: &Op) {
         match op.code {
             _ if op.path.is_empty() => {}
             _ if is_sequential(op) => self.nodes.parent_existed(&op.path),
@@ -236,14 +247,17 @@ impl Reader {
 
     /// Gives the session's oldest unnamed nodes the names that the server chose. They are created by these names,
     /// so that later requests find them.
-    fn name(&mut self, session: u32, names: &[Cow<'_, str>]) {
+    fn assign_names(&mut self, session: u32, names: &[Cow<'_, str>]) {
         let Some(step) = self.session(session).unnamed.pop_front() else { return };
         if !names.iter().all(|name| is_canonical(name, false)) {
             return;
         }
 
         let names: Vec<Arc<str>> = names.iter().map(|name| self.path(name)).collect();
-        names.iter().for_each(|name| self.nodes.created(name));
+        for name in &names {
+            self.nodes.created(name);
+        }
+
         let step = &mut self.session(session).steps[step];
         let creates = step.parts.iter_mut().chain([&mut step.op]).filter(|op| is_create(op.code));
         for (op, name) in creates.zip(names) {
@@ -258,38 +272,17 @@ impl Reader {
     }
 
     fn finish(self, tree: InitialTree, file: String, speed: f64, cut: Option<Cut>) -> Option<Recording> {
-        let mut sessions: Vec<Session> = self.sessions.into_values().collect();
-        sessions.sort_by_key(|session| session.begin_us);
-        // The connections by the time at which they are free.
-        let mut free: BinaryHeap<Reverse<(u64, usize)>> = BinaryHeap::new();
-        let mut connections: Vec<Vec<Step>> = Vec::new();
-        for mut session in sessions {
-            let is_closed = session.steps.last().is_some_and(|step| step.op.code == OpCode::CloseSession);
-            if let Some(end_us) = session.end_us.filter(|_| !is_closed) {
-                // The client vanished, and its session expired.
-                let path = Arc::from("");
-                let op = Op { code: OpCode::CloseSession, path, size: 0, flags: 0, watch: false };
-                session.steps.push(Step { at_ns: end_us.saturating_mul(1_000), op, parts: Box::new([]) });
-            }
-            let slot = match free.peek() {
-                Some(Reverse((end_us, slot))) if *end_us <= session.begin_us => *slot,
-                _ => connections.len(),
-            };
-            if slot < connections.len() {
-                free.pop();
-            } else {
-                connections.push(Vec::new());
-            }
-            free.push(Reverse((session.end_us.unwrap_or(u64::MAX), slot)));
-            connections[slot].append(&mut session.steps);
-        }
+        let mut connections = assign_connections(self.sessions.into_values().collect());
+
         let mut times: Vec<u64> = connections.iter().flatten().map(|step| step.at_ns).collect();
         times.sort_unstable();
-        let (first, last) = (*times.first()?, *times.last()?);
+        let first = *times.first()?;
+        let last = *times.last()?;
         let scaled = |ns: u64| (ns as f64 / speed) as u64;
         for step in connections.iter_mut().flatten() {
             step.at_ns = scaled(step.at_ns - first);
         }
+
         let pause_ns = scaled(times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0));
         let facts = Facts {
             file,
@@ -299,11 +292,43 @@ impl Reader {
             left_out: self.left_out,
             missing: self.missing,
         };
+
         let InitialTree { nodes, inexact_nodes } = tree;
         let largest = self.sizes.iter().chain(nodes.iter().map(|(_, size)| size)).max();
         let sizes = (*self.sizes.iter().min().unwrap_or(&0), *largest.unwrap_or(&0));
         Some(Recording { connections, nodes, inexact_nodes, length_ns: scaled(last - first), sizes, cut, facts })
     }
+}
+
+/// Returns the steps of each connection. A session reuses a connection whose previous session has ended.
+fn assign_connections(mut sessions: Vec<Session>) -> Vec<Vec<Step>> {
+    sessions.sort_by_key(|session| session.begin_us);
+
+    // The connections by the time at which they are free.
+    let mut free: BinaryHeap<Reverse<(u64, usize)>> = BinaryHeap::new();
+    let mut connections: Vec<Vec<Step>> = Vec::new();
+    for mut session in sessions {
+        let is_closed = session.steps.last().is_some_and(|step| step.op.code == OpCode::CloseSession);
+        if !is_closed && let Some(end_us) = session.end_us {
+            // The client vanished, and its session expired.
+            let op = Op { code: OpCode::CloseSession, path: Arc::from(""), size: 0, flags: 0, watch: false };
+            session.steps.push(Step { at_ns: end_us.saturating_mul(1_000), op, parts: Box::new([]) });
+        }
+
+        let slot = match free.peek() {
+            Some(&Reverse((end_us, slot))) if end_us <= session.begin_us => {
+                free.pop();
+                slot
+            }
+            _ => {
+                connections.push(Vec::new());
+                connections.len() - 1
+            }
+        };
+        free.push(Reverse((session.end_us.unwrap_or(u64::MAX), slot)));
+        connections[slot].append(&mut session.steps);
+    }
+    connections
 }
 
 /// True if `path` has no empty, `.` or `..` component. The server completes the last component of a prefix.

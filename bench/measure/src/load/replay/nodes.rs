@@ -88,11 +88,11 @@ pub(super) struct InitialTree {
 }
 
 fn parent(path: &str) -> &str {
-    above(path).next().unwrap_or("/")
+    ancestors(path).next().unwrap_or("/")
 }
 
 /// The nodes above a node, from its parent on.
-fn above(path: &str) -> impl Iterator<Item = &str> {
+fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.rmatch_indices('/').map(|(at, _)| &path[..at]).filter(|path| !path.is_empty())
 }
 
@@ -173,7 +173,7 @@ impl Nodes {
 
     /// A child of the node's parent is created.
     pub(super) fn parent_existed(&mut self, path: &str) {
-        if let Some(parent) = above(path).next() {
+        if let Some(parent) = ancestors(path).next() {
             self.existed(parent);
         }
     }
@@ -181,13 +181,15 @@ impl Nodes {
     /// Marks a node and all above it, unless one of them is created in the capture.
     fn existed(&mut self, path: &str) {
         let is_created = |path| self.0.get(path).is_some_and(|node| node.origin == Origin::Created);
-        if path == "/" || above(path).chain([path]).any(is_created) {
+        if path == "/" || ancestors(path).chain([path]).any(is_created) {
             return;
         }
-        for path in above(path).chain([path]) {
-            match self.0.get_mut(path) {
-                Some(node) => node.origin = Origin::Before,
-                None => drop(self.0.insert(path.into(), Node { origin: Origin::Before, ..Node::default() })),
+
+        for path in ancestors(path).chain([path]) {
+            if let Some(node) = self.0.get_mut(path) {
+                node.origin = Origin::Before;
+            } else {
+                self.0.insert(path.into(), Node { origin: Origin::Before, ..Node::default() });
             }
         }
     }

@@ -58,11 +58,13 @@ impl Player {
         let Player { recording, connection, played, path, multi, value, rng, .. } = self;
         let Step { op, parts, .. } = recording.connections[*connection].get(*played)?;
         *played += 1;
+
         multi.clear();
         for part in parts {
             below(workload.root(), part, path);
             encode(part, path, workload.value(part.size, rng, value), multi);
         }
+
         below(workload.root(), op, path);
         let value = workload.value(op.size, rng, value);
         let request = match op.code {
@@ -143,7 +145,7 @@ fn request<'a>(op: &Op, path: &'a str, value: &'a [u8]) -> Request<'a> {
 
 /// Appends a part of a multi or multiRead.
 fn encode(op: &Op, path: &str, value: &[u8], multi: &mut Vec<u8>) {
-    match op.code {
+    let part = match op.code {
         OpCode::GetData => return ReadOp::GetData(path).encode_into(multi),
         OpCode::GetChildren => return ReadOp::GetChildren(path).encode_into(multi),
         OpCode::Create => MultiOp::Create(create(op, path, value)),
@@ -152,6 +154,6 @@ fn encode(op: &Op, path: &str, value: &[u8], multi: &mut Vec<u8>) {
         OpCode::Delete => MultiOp::Delete(PathVersion { path, version: -1 }),
         OpCode::SetData => MultiOp::SetData(SetDataRequest { path, data: Some(value), version: -1 }),
         _ => MultiOp::Check(PathVersion { path, version: -1 }),
-    }
-    .encode_into(multi);
+    };
+    part.encode_into(multi);
 }

@@ -147,17 +147,26 @@ impl<'a> Record<'a> {
     /// Appends the line.
     pub(crate) fn put(&self, out: &mut String) {
         let start = out.len();
-        write!(out, "{} {}", self.at_us, self.session).expect("a string grows");
+        self.write_fields(out).expect("a string grows");
+        let checksum = crc32c::crc32c(&out.as_bytes()[start..]);
+        writeln!(out, " {checksum:08x}").expect("a string grows");
+    }
+
+    /// Appends the part of the line that the checksum covers.
+    fn write_fields(&self, out: &mut String) -> fmt::Result {
+        write!(out, "{} {}", self.at_us, self.session)?;
         match &self.what {
-            What::Connect { timeout_ms } => write!(out, " connect {timeout_ms}"),
-            What::Disconnect => write!(out, " disconnect"),
-            What::Missing(count) => write!(out, " missing {count}"),
+            What::Connect { timeout_ms } => write!(out, " connect {timeout_ms}")?,
+            What::Disconnect => out.push_str(" disconnect"),
+            What::Missing(count) => write!(out, " missing {count}")?,
             What::Reply(path, observation) => {
-                write!(out, " reply {} {observation}", utf8_percent_encode(path, ESCAPED))
+                write!(out, " reply {} {observation}", utf8_percent_encode(path, ESCAPED))?;
             }
             What::Named(paths) => {
                 out.push_str(" named");
-                paths.iter().try_for_each(|path| write!(out, " {}", utf8_percent_encode(path, ESCAPED)))
+                for path in paths {
+                    write!(out, " {}", utf8_percent_encode(path, ESCAPED))?;
+                }
             }
             What::Request(op, parts) => {
                 op.put(out);
@@ -165,24 +174,23 @@ impl<'a> Record<'a> {
                     out.push_str(" ;");
                     part.put(out);
                 }
-                Ok(())
             }
         }
-        .expect("a string grows");
-        let sum = crc32c::crc32c(&out.as_bytes()[start..]);
-        writeln!(out, " {sum:08x}").expect("a string grows");
+        Ok(())
     }
 
     /// Reads a line with its end. `None` if it is damaged or incomplete.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Record<'a>> {
         let line = str::from_utf8(line).ok()?.strip_suffix('\n')?;
         // Some programs save every line with a carriage return or trailing spaces.
-        let (text, sum) = line.trim_ascii_end().rsplit_once(' ')?;
-        if sum.len() != 8 || u32::from_str_radix(sum, 16) != Ok(crc32c::crc32c(text.as_bytes())) {
+        let (text, checksum) = line.trim_ascii_end().rsplit_once(' ')?;
+        if checksum.len() != 8 || u32::from_str_radix(checksum, 16) != Ok(crc32c::crc32c(text.as_bytes())) {
             return None;
         }
+
         let mut words = text.split(' ');
-        let (at_us, session) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let at_us = words.next()?.parse().ok()?;
+        let session = words.next()?.parse().ok()?;
         let first = words.next()?;
         let what = match first {
             "connect" => What::Connect { timeout_ms: words.next()?.parse().ok()? },
@@ -207,16 +215,23 @@ impl<'a> Op<'a> {
     fn put(&self, out: &mut String) {
         out.push(' ');
         out.push_str(&name(self.code));
-        self.path.iter().for_each(|path| {
+
+        if let Some(path) = &self.path {
             out.push(' ');
             out.extend(utf8_percent_encode(path, ESCAPED));
-        });
-        self.size.iter().for_each(|size| write!(out, " {size}").expect("a string grows"));
+        }
+        if let Some(size) = self.size {
+            write!(out, " {size}").expect("a string grows");
+        }
         if self.flags != 0 {
             write!(out, " flags={}", self.flags).expect("a string grows");
         }
-        out.push_str(if self.version { " version" } else { "" });
-        out.push_str(if self.watch { " watch" } else { "" });
+        if self.version {
+            out.push_str(" version");
+        }
+        if self.watch {
+            out.push_str(" watch");
+        }
     }
 
     /// Reads an operation up to the next `;`.
@@ -259,45 +274,55 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
     let failed = |error| format!("cannot read {}: {error}", file.display());
     let mut input = BufReader::new(File::open(file).map_err(failed)?);
     let mut line = Vec::new();
-    let mut next = |line: &mut Vec<u8>, max: u64| {
+    let mut read_line = |line: &mut Vec<u8>, max: u64| {
         line.clear();
         (&mut input).take(max).read_until(b'\n', line).map_err(failed)
     };
+
     // An editor may have put a mark and blank lines before the first one.
-    let mut at = 0;
-    while next(&mut line, 64)? > 0 && text::decode(&line).trim().is_empty() {
-        at += line.len() as u64;
+    let mut offset = 0;
+    while read_line(&mut line, 64)? > 0 && text::decode(&line).trim().is_empty() {
+        offset += line.len() as u64;
     }
-    let unreadable = |what: &str| Err(format!("{} {what}: save it as UTF-8 with ordinary line ends", file.display()));
-    if line.contains(&0) {
-        return unreadable("is UTF-16");
-    }
-    let first = text::decode(&line);
-    let first = first.trim_start();
-    if first.starts_with(NAME) && line.contains(&b'\r') && !line.contains(&b'\n') {
-        return unreadable("has the line ends of classic Mac OS (CR)");
-    }
-    match first.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) {
-        Some(version) if version.trim().parse().is_ok_and(|version: u32| (1..=VERSION).contains(&version)) => {}
-        Some(version) => {
-            let file = file.display();
-            return Err(format!(
-                "{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}"
-            ));
-        }
-        None => return Err(format!("{} was not written by corral-bench capture", file.display())),
-    }
-    at += line.len() as u64;
-    let mut end = Cut { lines: 0, offset: at };
-    while next(&mut line, LINE_MAX)? > 0 {
-        at += line.len() as u64;
+    check_header(file, &line)?;
+    offset += line.len() as u64;
+
+    let mut end = Cut { lines: 0, offset };
+    while read_line(&mut line, LINE_MAX)? > 0 {
+        offset += line.len() as u64;
         if !line.trim_ascii().is_empty() {
             let Some(record) = Record::parse(&line) else { return Ok(Some(end)) };
             each(record);
-            end = Cut { lines: end.lines + 1, offset: at };
+            end = Cut { lines: end.lines + 1, offset };
         }
     }
     Ok(None)
+}
+
+/// Checks the encoding and the format version in the first line of `file`.
+fn check_header(file: &Path, line: &[u8]) -> Result<(), String> {
+    let file = file.display();
+    let unreadable = |what: &str| Err(format!("{file} {what}: save it as UTF-8 with ordinary line ends"));
+    if line.contains(&0) {
+        return unreadable("is UTF-16");
+    }
+
+    let header = text::decode(line);
+    let header = header.trim_start();
+    if header.starts_with(NAME) && line.contains(&b'\r') && !line.contains(&b'\n') {
+        return unreadable("has the line ends of classic Mac OS (CR)");
+    }
+
+    let Some(version) = header.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) else {
+        return Err(format!("{file} was not written by corral-bench capture"));
+    };
+    let is_supported = version.trim().parse().is_ok_and(|version: u32| (1..=VERSION).contains(&version));
+    if !is_supported {
+        return Err(format!(
+            "{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}"
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -42,10 +42,12 @@ impl RequestGenerator {
     /// The generator of connection `index`.
     pub fn new(workload: &Workload, index: usize, seed: u64) -> RequestGenerator {
         // The seed differs between the loads of a run.
-        let stem = match workload.is_deep() {
-            true => format!("/{seed:x}-{index}-"),
-            false => format!("{}/{seed:x}-", workload.connection_parent(index)),
+        let stem = if workload.is_deep() {
+            format!("/{seed:x}-{index}-")
+        } else {
+            format!("{}/{seed:x}-", workload.connection_parent(index))
         };
+
         let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
         let directory_seed = rng.clone().random();
         RequestGenerator {

@@ -96,9 +96,13 @@ impl Paths {
             let mut rest = *b"/00000/00000";
             put_decimal(&mut rest[1..6], key / FLAT_DIRECTORY);
             put_decimal(&mut rest[7..], key % FLAT_DIRECTORY);
-            return path.extend_from_slice(&rest);
+            path.extend_from_slice(&rest);
+            return;
         }
-        let (leaf, directory) = (key / self.directories, key % self.directories);
+
+        let leaf = key / self.directories;
+        let directory = key % self.directories;
+
         // The first 16 digits are unique, because the hash is a bijection.
         let first = hash((directory / REPLICAS) as u64);
         let mut table = [0; 32];
@@ -109,10 +113,12 @@ impl Paths {
         }
         path.push(b'/');
         path.extend_from_slice(&table[..self.table_digits]);
+
         let start = path.len();
         path.extend_from_slice(BELOW_TABLE.as_bytes());
         // A part of a ClickHouse table is named after its month and its range of block numbers.
-        let (rest, block) = (&mut path[start..], (hash(directory as u64) % 1_000_000) as usize + leaf);
+        let block = (hash(directory as u64) % 1_000_000) as usize + leaf;
+        let rest = &mut path[start..];
         put_decimal(&mut rest[27..29], directory % REPLICAS);
         put_decimal(&mut rest[40..42], 1 + leaf % 12);
         put_decimal(&mut rest[43..50], block);

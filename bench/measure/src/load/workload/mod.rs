@@ -370,8 +370,10 @@ impl Workload {
 
     /// The node that connection `index` watches, with everything below it; `None` if it sends requests instead.
     pub(crate) fn watched_by(&self, index: usize) -> Option<String> {
-        let parent = || if self.is_deep() { self.root().to_owned() } else { self.connection_parent(0) };
-        (index >= self.senders(usize::MAX)).then(parent)
+        if index < self.senders(usize::MAX) {
+            return None;
+        }
+        Some(if self.is_deep() { self.root().to_owned() } else { self.connection_parent(0) })
     }
 
     /// Generates a value of `size` bytes in `buffer`.
@@ -396,11 +398,13 @@ impl Workload {
         let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
         let recorded =
             recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.initial_value(nth, *size)));
+
         let creates = self.operations.iter().any(|spec| spec.action == Action::Create);
-        let own = if creates && !self.is_deep() { self.senders(connections) } else { 0 };
+        let creators = if creates && !self.is_deep() { self.senders(connections) } else { 0 };
         let locks = self.operations.iter().filter(|spec| spec.action == Action::Lock).map(|spec| spec.locks).max();
         let locks = (0..locks.unwrap_or(0)).map(|lock| format!("{}/{LOCK_PREFIX}{lock}", self.root()));
-        let parents = self.paths.inner_nodes().chain((0..own).map(|index| self.connection_parent(index)));
+        let parents = self.paths.inner_nodes().chain((0..creators).map(|index| self.connection_parent(index)));
+
         let keys = (0..self.keys()).map(|key| {
             let size = self.shape.values.choose(&mut SmallRng::seed_from_u64(key as u64));
             (self.paths.key(key), self.initial_value(key, size))

@@ -98,17 +98,32 @@ impl OperationSpec {
 
     /// Its settings other than the type and the weight, as lines of TOML.
     pub fn settings(&self) -> Vec<String> {
-        let settings = [
-            (self.watch > 0.0).then(|| format!("watch = {}", self.watch)),
-            self.values.as_ref().map(|sizes| format!("value_size = \"{sizes}\"")),
-            self.key_choice.map(|choice| format!("distribution = \"{}\"", choice.name())),
-            (self.action == Action::Multi).then(|| format!("size = {}", self.multi_size)),
-            self.ephemeral.then(|| "ephemeral = true".to_owned()),
-            self.sequential.then(|| "sequential = true".to_owned()),
-            self.max_nodes.map(|count| format!("max_nodes = {count}")),
-            (self.action == Action::Lock).then(|| format!("locks = {}", self.locks)),
-        ];
-        settings.into_iter().flatten().collect()
+        let mut settings = Vec::new();
+        if self.watch > 0.0 {
+            settings.push(format!("watch = {}", self.watch));
+        }
+        if let Some(sizes) = &self.values {
+            settings.push(format!("value_size = \"{sizes}\""));
+        }
+        if let Some(choice) = self.key_choice {
+            settings.push(format!("distribution = \"{}\"", choice.name()));
+        }
+        if self.action == Action::Multi {
+            settings.push(format!("size = {}", self.multi_size));
+        }
+        if self.ephemeral {
+            settings.push("ephemeral = true".to_owned());
+        }
+        if self.sequential {
+            settings.push("sequential = true".to_owned());
+        }
+        if let Some(count) = self.max_nodes {
+            settings.push(format!("max_nodes = {count}"));
+        }
+        if self.action == Action::Lock {
+            settings.push(format!("locks = {}", self.locks));
+        }
+        settings
     }
 }
 

@@ -41,11 +41,11 @@ impl ValueSizes {
     pub fn choose(&self, rng: &mut SmallRng) -> usize {
         let mut part = &self.0[0];
         if self.0.len() > 1 {
-            let mut at = rng.random::<f64>() * self.0.iter().map(|part| part.share).sum::<f64>();
+            let mut draw = rng.random::<f64>() * self.0.iter().map(|part| part.share).sum::<f64>();
             for next in &self.0 {
                 part = next;
-                at -= next.share;
-                if at < 0.0 {
+                draw -= next.share;
+                if draw < 0.0 {
                     break;
                 }
             }
@@ -81,8 +81,13 @@ impl FromStr for ValueSizes {
 impl fmt::Display for ValueSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (position, Part { min, max, share }) in self.0.iter().enumerate() {
-            f.write_str(if position > 0 { "," } else { "" })?;
-            if min == max { write!(f, "{min}") } else { write!(f, "{min}-{max}") }?;
+            if position > 0 {
+                f.write_str(",")?;
+            }
+            write!(f, "{min}")?;
+            if min != max {
+                write!(f, "-{max}")?;
+            }
             if self.0.len() > 1 {
                 write!(f, ":{share}")?;
             }
