@@ -37,6 +37,7 @@ impl Cgroup {
                 limits.cpu_cores = Some(cores);
                 limits.throttled_percent = read("cpu.stat").and_then(|text| throttled_percent(&text));
             }
+
             let memory = read("memory.max").or_else(|| read("memory.limit_in_bytes"));
             let memory = memory.and_then(|text| text.parse().ok()).filter(|bytes| *bytes < UNLIMITED_BYTES);
             limits.memory_bytes = limits.memory_bytes.into_iter().chain(memory).min();
@@ -48,8 +49,8 @@ impl Cgroup {
 
 /// The directories of this process's groups and of all groups above them.
 pub(super) fn groups(root: &Root) -> Vec<String> {
-    let [mounts, groups] =
-        ["/proc/self/mountinfo", "/proc/self/cgroup"].map(|file| root.text(file).unwrap_or_default());
+    let mounts = root.text("/proc/self/mountinfo").unwrap_or_default();
+    let groups = root.text("/proc/self/cgroup").unwrap_or_default();
     folders(&mounts, &groups)
 }
 
@@ -77,7 +78,8 @@ const THROTTLES: [(&str, &str); 4] = [
 fn throttled(limits: [(&str, Option<String>); 4]) -> Vec<String> {
     let mut devices: BTreeMap<String, String> = BTreeMap::new();
     for (name, text) in limits {
-        for (device, limit) in text.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' ')) {
+        let Some(text) = text else { continue };
+        for (device, limit) in text.lines().filter_map(|line| line.split_once(' ')) {
             devices.entry(device.to_owned()).or_default().push_str(&format!(" {name}={limit}"));
         }
     }
@@ -91,18 +93,23 @@ fn folders(mounts: &str, groups: &str) -> Vec<String> {
     let mut folders = Vec::new();
     for mount in mounts.lines() {
         let Some((left, right)) = mount.split_once(" - ") else { continue };
-        let (left, right): (Vec<&str>, Vec<&str>) = (left.split(' ').collect(), right.split(' ').collect());
-        let ([_, _, _, top, point, ..], [kind, _, options]) = (&left[..], &right[..]) else { continue };
+        let left: Vec<&str> = left.split(' ').collect();
+        let right: Vec<&str> = right.split(' ').collect();
+        let [_, _, _, top, point, ..] = &left[..] else { continue };
+        let [kind, _, options] = &right[..] else { continue };
+
         // Each line of /proc/self/cgroup is "number:controllers:group". The second version names no controllers.
         let belongs = |controllers: &str| match *kind {
             "cgroup2" => controllers.is_empty(),
             "cgroup" => {
-                !controllers.is_empty() && controllers.split(',').all(|one| options.split(',').any(|it| it == one))
+                !controllers.is_empty()
+                    && controllers.split(',').all(|name| options.split(',').any(|option| option == name))
             }
             _ => false,
         };
-        let group = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-        let Some((_, group)) = group.into_iter().find(|(controllers, _)| belongs(controllers)) else { continue };
+        let mut memberships = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+        let Some((_, group)) = memberships.find(|(controllers, _)| belongs(controllers)) else { continue };
+
         // In a container, the mount may show only the groups below `top`.
         let below = Path::new(group).strip_prefix(top).unwrap_or(Path::new(""));
         folders.extend(below.ancestors().map(|group| format!("{point}/{}", group.display())));
@@ -114,7 +121,8 @@ fn folders(mounts: &str, groups: &str) -> Vec<String> {
 /// no limit.
 fn cores(quota: &str) -> Option<f64> {
     let (time, period) = quota.split_once(' ')?;
-    let (time, period): (f64, f64) = (time.parse().ok()?, period.parse().ok()?);
+    let time: f64 = time.parse().ok()?;
+    let period: f64 = period.parse().ok()?;
     (time > 0.0 && period > 0.0).then(|| time / period)
 }
 

@@ -58,20 +58,10 @@ impl Cpu {
     pub(crate) fn read(root: &Root) -> Cpu {
         let info = root.text("/proc/cpuinfo").unwrap_or_default();
         let cpu = |file: &str| root.text(&format!("/sys/devices/system/cpu/{file}"));
-        let about =
-            ["sys_vendor", "product_name"].map(|file| root.text(&format!("/sys/devices/virtual/dmi/id/{file}")));
-        let about = about.into_iter().flatten().collect::<Vec<String>>().join(" ");
-        // Processors of ARM have no such flag.
-        let is_flagged = field(&info, "flags").is_some_and(|flags| flags.split(' ').any(|flag| flag == "hypervisor"));
-        let is_virtual = is_flagged || is_made_by_hypervisor(&about);
-        let maker = || if about.is_empty() { "maker unknown".to_owned() } else { about.clone() };
-        // Nor a name, but two numbers.
-        let numbered = || {
-            let part = |name| Some(format!("{name} {}", field(&info, name)?));
-            Some(format!("{}, {}", part("CPU implementer")?, part("CPU part")?))
-        };
+        let virtual_machine = virtual_machine(root, &info);
+
         Cpu {
-            model: field(&info, "model name").map(str::to_owned).or_else(numbered),
+            model: model(&info),
             online: cpu("online"),
             smt: cpu("smt/active").map(|active| active == "1"),
             nodes: Cpu::nodes(root),
@@ -79,7 +69,7 @@ impl Cpu {
             frequency_driver: cpu("cpu0/cpufreq/scaling_driver"),
             energy_preference: cpu("cpu0/cpufreq/energy_performance_preference"),
             idle_states: idle_states(root),
-            virtual_machine: is_virtual.then(maker),
+            virtual_machine,
             stolen_percent: CpuTimes::read(root).map(|times| times.stolen_percent(CpuTimes::default())),
         }
     }
@@ -118,9 +108,35 @@ pub(super) fn format_list(cpus: &BTreeSet<usize>) -> String {
     cpus.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(",")
 }
 
+/// The model in the text of `/proc/cpuinfo`.
+fn model(cpuinfo: &str) -> Option<String> {
+    if let Some(name) = field(cpuinfo, "model name") {
+        return Some(name.to_owned());
+    }
+
+    // ARM processors have two numbers instead of a name.
+    let implementer = field(cpuinfo, "CPU implementer")?;
+    let part = field(cpuinfo, "CPU part")?;
+    Some(format!("CPU implementer {implementer}, CPU part {part}"))
+}
+
+/// The maker and product of the virtual machine; `None` on real hardware.
+fn virtual_machine(root: &Root, cpuinfo: &str) -> Option<String> {
+    let dmi = |file: &str| root.text(&format!("/sys/devices/virtual/dmi/id/{file}"));
+    let names: Vec<String> = ["sys_vendor", "product_name"].into_iter().filter_map(dmi).collect();
+    let product = names.join(" ");
+
+    // ARM processors have no such flag.
+    let is_flagged = field(cpuinfo, "flags").is_some_and(|flags| flags.split(' ').any(|flag| flag == "hypervisor"));
+    if !is_flagged && !is_made_by_hypervisor(&product) {
+        return None;
+    }
+    Some(if product.is_empty() { "maker unknown".to_owned() } else { product })
+}
+
 /// Returns true if this maker and product are those of a virtual machine. Amazon's machines without a hypervisor say so in
 /// their product names.
-fn is_made_by_hypervisor(about: &str) -> bool {
+fn is_made_by_hypervisor(product: &str) -> bool {
     const MAKERS: [&str; 16] = [
         "QEMU",
         "KVM",
@@ -139,7 +155,7 @@ fn is_made_by_hypervisor(about: &str) -> bool {
         "DigitalOcean",
         "Nutanix AHV",
     ];
-    MAKERS.iter().any(|maker| about.contains(maker)) && !about.contains(".metal")
+    MAKERS.iter().any(|maker| product.contains(maker)) && !product.contains(".metal")
 }
 
 fn idle_states(root: &Root) -> Vec<IdleState> {
@@ -147,7 +163,7 @@ fn idle_states(root: &Root) -> Vec<IdleState> {
     let state = |name: String| {
         let read = |file: &str| root.text(&format!("{dir}/{name}/{file}"));
         let wake_us = read("latency")?.parse().ok()?;
-        Some(IdleState { name: read("name")?, wake_us, enabled: read("disable").is_none_or(|is| is == "0") })
+        Some(IdleState { name: read("name")?, wake_us, enabled: read("disable").is_none_or(|flag| flag == "0") })
     };
     root.names(dir).into_iter().filter_map(state).collect()
 }
@@ -171,7 +187,8 @@ impl CpuTimes {
 
     /// The stolen share of the time since `earlier`, in percent with one decimal.
     pub(crate) fn stolen_percent(self, earlier: CpuTimes) -> f64 {
-        let (total, stolen) = (self.total.saturating_sub(earlier.total), self.stolen.saturating_sub(earlier.stolen));
+        let total = self.total.saturating_sub(earlier.total);
+        let stolen = self.stolen.saturating_sub(earlier.stolen);
         (stolen as f64 / total.max(1) as f64 * 1000.0).round() / 10.0
     }
 }

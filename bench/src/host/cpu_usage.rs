@@ -22,17 +22,37 @@ pub(crate) fn busy_percent() -> Option<f64> {
 
 /// The utilization between two readings of `/proc/stat`.
 fn between(before: &str, after: &str, is_allowed: impl Fn(usize) -> bool) -> Option<f64> {
-    let of_cpu = |line: &str| {
-        let (cpu, ticks) = line.strip_prefix("cpu")?.split_once(' ')?;
-        cpu.parse().ok().filter(|cpu| is_allowed(*cpu))?;
-        let ticks: Vec<f64> = ticks.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
-        let [user, nice, system, idle, iowait, irq, softirq, ..] = ticks[..] else { return None };
-        Some((user + nice + system + irq + softirq, idle + iowait))
-    };
-    let sum = |stat: &str| stat.lines().filter_map(of_cpu).fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
-    let (before, after) = (sum(before), sum(after));
-    let (busy, idle) = ((after.0 - before.0).max(0.0), (after.1 - before.1).max(0.0));
+    let before = Ticks::sum(before, &is_allowed);
+    let after = Ticks::sum(after, &is_allowed);
+
+    let busy = (after.busy - before.busy).max(0.0);
+    let idle = (after.idle - before.idle).max(0.0);
     (busy + idle > 0.0).then(|| (busy / (busy + idle) * 100.0).round())
+}
+
+#[derive(Default)]
+struct Ticks {
+    busy: f64,
+    idle: f64,
+}
+
+impl Ticks {
+    /// Adds up the allowed CPUs in the text of `/proc/stat`.
+    fn sum(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Ticks {
+        let mut sum = Ticks::default();
+        for (cpu, columns) in stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' ')) {
+            if !cpu.parse().is_ok_and(&is_allowed) {
+                continue;
+            }
+
+            let ticks: Vec<f64> = columns.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
+            if let [user, nice, system, idle, iowait, irq, softirq, ..] = ticks[..] {
+                sum.busy += user + nice + system + irq + softirq;
+                sum.idle += idle + iowait;
+            }
+        }
+        sum
+    }
 }
 
 #[cfg(test)]

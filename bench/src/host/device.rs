@@ -69,20 +69,21 @@ impl DeviceSettings {
         let disk = sysfs_path(&device.name);
         let read = |file: &str| text(&disk.join(file));
         let number = |file: &str| read(file)?.parse::<u64>().ok();
+
         let hardware = disk.join("device");
         // A disk that several controllers share has them as folders of its own.
         let controllers = fs::read_dir(&hardware).into_iter().flatten().flatten().map(|entry| entry.path());
         let sleep = |folder: &Path| text(&folder.join("power/pm_qos_latency_tolerance_us"));
-        let raid = || {
-            Some(Raid {
-                disks: state.raid_disks?,
-                missing: state.missing_disks,
-                chunk_bytes: number("md/chunk_size").unwrap_or(0),
-                bitmap: read("md/bitmap/location"),
-                action: read("md/sync_action"),
-            })
-        };
+
+        let raid = state.raid_disks.map(|disks| Raid {
+            disks,
+            missing: state.missing_disks,
+            chunk_bytes: number("md/chunk_size").unwrap_or(0),
+            bitmap: read("md/bitmap/location"),
+            action: read("md/sync_action"),
+        });
         let start = |partition: &String| text(&sysfs_path(partition).join("start"))?.parse::<u64>().ok();
+
         DeviceSettings {
             name: device.name.clone(),
             number: read("dev"),
@@ -94,18 +95,18 @@ impl DeviceSettings {
             background_write_target_us: number("queue/wbt_lat_usec"),
             read_ahead_kib: number("queue/read_ahead_kb"),
             discards: number("queue/discard_max_bytes").map(|bytes| bytes > 0),
-            sleep_tolerance_us: sleep(&hardware).or_else(|| controllers.into_iter().find_map(|one| sleep(&one))),
-            link_power: above(&hardware, |folder| {
-                let host = folder.file_name().filter(|name| name.to_string_lossy().starts_with("host"))?;
-                text(&folder.join("scsi_host").join(host).join("link_power_management_policy"))
-            }),
-            raid: raid(),
+            sleep_tolerance_us: sleep(&hardware).or_else(|| controllers.into_iter().find_map(|path| sleep(&path))),
+            link_power: link_power(&hardware),
+            raid,
             volume: state.volume_uuid.clone(),
         }
     }
 }
 
-/// Asks for a fact at a piece of hardware, then at what it is attached to, and so on.
-fn above<T>(hardware: &Path, fact: impl Fn(&Path) -> Option<T>) -> Option<T> {
-    fs::canonicalize(hardware).ok()?.ancestors().find_map(fact)
+/// The link power management policy of the SCSI host to which a disk is attached.
+fn link_power(hardware: &Path) -> Option<String> {
+    fs::canonicalize(hardware).ok()?.ancestors().find_map(|dir| {
+        let host = dir.file_name().filter(|name| name.to_string_lossy().starts_with("host"))?;
+        text(&dir.join("scsi_host").join(host).join("link_power_management_policy"))
+    })
 }

@@ -58,8 +58,15 @@ impl Finding {
         why: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Finding {
-        let (what, why, remedy) = (what.into(), why.into(), remedy.into());
-        Finding { id: id.to_owned(), severity, what, why, remedy, cost_us: None, part: None }
+        Finding {
+            id: id.to_owned(),
+            severity,
+            what: what.into(),
+            why: why.into(),
+            remedy: remedy.into(),
+            cost_us: None,
+            part: None,
+        }
     }
 
     /// Names the part of a commit that it makes longer.
@@ -107,12 +114,12 @@ pub(crate) fn note(
 pub(crate) fn sort(findings: &mut Vec<Finding>) {
     let cost = |finding: &Finding| finding.cost_us.unwrap_or(0.0);
     findings.sort_by(|a, b| a.severity.cmp(&b.severity).then(cost(b).total_cmp(&cost(a))));
-    let mut kept: Vec<Finding> = Vec::new();
-    findings.retain(|finding| {
-        let is_new = !kept.contains(finding);
-        kept.extend(is_new.then(|| finding.clone()));
-        is_new
-    });
+
+    for finding in std::mem::take(findings) {
+        if !findings.contains(&finding) {
+            findings.push(finding);
+        }
+    }
 }
 
 #[cfg(test)]

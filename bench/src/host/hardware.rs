@@ -121,14 +121,20 @@ impl Hardware {
             Some(Temperature { celsius, .. }) => format!("{celsius} C"),
             None => "unknown".to_owned(),
         };
-        let controllers = self.controllers.iter().flat_map(Controller::lines);
-        [format!("temperature {temperature}")].into_iter().chain(controllers).collect()
+
+        let mut lines = vec![format!("temperature {temperature}")];
+        lines.extend(self.controllers.iter().flat_map(Controller::lines));
+        lines
     }
 
     /// The findings about this disk on a machine with these CPUs.
     pub(crate) fn findings(&self, cpu: &Cpu) -> Vec<Finding> {
-        let of_controller = |it: &Controller| [it.slow_link(&self.disk), it.remote_interrupts(&self.disk, cpu)];
-        self.heat().into_iter().chain(self.controllers.iter().flat_map(of_controller).flatten()).collect()
+        let mut findings = Vec::from_iter(self.heat());
+        for controller in &self.controllers {
+            findings.extend(controller.slow_link(&self.disk));
+            findings.extend(controller.remote_interrupts(&self.disk, cpu));
+        }
+        findings
     }
 
     fn heat(&self) -> Option<Finding> {
@@ -139,6 +145,7 @@ impl Hardware {
         if celsius >= limit {
             return Some(slow("hot-disk", what, "an overheated disk throttles its writes", remedy));
         }
+
         let why = "under sustained load, the disk may reach the limit and throttle its writes";
         (celsius >= limit - WARM_MARGIN_CELSIUS).then(|| note("warm-disk", what, why, remedy))
     }
@@ -151,6 +158,7 @@ impl Controller {
             irqs.extend(text(&function.join("irq")).filter(|irq| irq != "0"));
         }
         let affinities: Vec<BTreeSet<usize>> = irqs.iter().filter_map(|irq| io_interrupt_cpus(root, irq)).collect();
+
         Controller {
             address: name(function),
             numa_node: text(&function.join("numa_node")).and_then(|node| node.parse().ok()),
@@ -166,16 +174,23 @@ impl Controller {
         let node = self.numa_node.map_or(String::new(), |node| format!(" on NUMA node {node}"));
         let link = self.link.map_or("unknown".to_owned(), |link| link.to_string());
         let max = self.max_link.map_or(String::new(), |max| format!(" (maximum {max})"));
-        let interrupts = match (self.interrupts, format_list(&self.interrupt_cpus)) {
-            (0, _) => "interrupt affinity unknown".to_owned(),
-            (1, cpus) => format!("1 I/O interrupt, handled by CPU {cpus}"),
-            (count, cpus) => format!("{count} I/O interrupts, handled by CPUs {cpus}"),
+
+        let cpus = format_list(&self.interrupt_cpus);
+        let interrupts = match self.interrupts {
+            0 => "interrupt affinity unknown".to_owned(),
+            1 => format!("1 I/O interrupt, handled by CPU {cpus}"),
+            count => format!("{count} I/O interrupts, handled by CPUs {cpus}"),
         };
         [format!("controller {}{node}, PCIe link {link}{max}", self.address), interrupts]
     }
 
     fn slow_link(&self, disk: &str) -> Option<Finding> {
-        let (link, max) = self.link.zip(self.max_link).filter(|(link, max)| link.is_below(*max))?;
+        let link = self.link?;
+        let max = self.max_link?;
+        if !link.is_below(max) {
+            return None;
+        }
+
         let what = format!("the PCIe link of {disk} ({}) runs at {link} instead of {max}", self.address);
         let why = "large group commits and snapshots take longer to transfer";
         Some(match self.slot_link {
@@ -192,19 +207,22 @@ impl Controller {
         let node = self.numa_node?;
         let local = parse_list(cpu.nodes.get(&node)?);
         let is_remote = !local.is_empty() && self.interrupts > 0 && local.is_disjoint(&self.interrupt_cpus);
-        is_remote.then(|| {
-            let (remote, local) = (format_list(&self.interrupt_cpus), format_list(&local));
-            slow(
-                "remote-interrupts",
-                format!("{disk} is on NUMA node {node}, but its interrupts go to another node (CPUs {remote})"),
-                "each completion has to wake a remote CPU first, which adds tail latency",
-                format!(
-                    "for each IRQ in /sys/bus/pci/devices/{}/msi_irqs: echo {local} > /proc/irq/IRQ/smp_affinity_list; if \
-                     the kernel manages them and refuses, run the server on CPUs {remote}",
-                    self.address
-                ),
-            )
-        })
+        if !is_remote {
+            return None;
+        }
+
+        let remote = format_list(&self.interrupt_cpus);
+        let local = format_list(&local);
+        Some(slow(
+            "remote-interrupts",
+            format!("{disk} is on NUMA node {node}, but its interrupts go to another node (CPUs {remote})"),
+            "each completion has to wake a remote CPU first, which adds tail latency",
+            format!(
+                "for each IRQ in /sys/bus/pci/devices/{}/msi_irqs: echo {local} > /proc/irq/IRQ/smp_affinity_list; if \
+                 the kernel manages them and refuses, run the server on CPUs {remote}",
+                self.address
+            ),
+        ))
     }
 }
 
@@ -213,7 +231,11 @@ impl Controller {
 fn io_interrupt_cpus(root: &Root, irq: &str) -> Option<BTreeSet<usize>> {
     let dir = root.path(&format!("/proc/irq/{irq}"));
     let is_control = |name: &str| (name.starts_with("nvme") && name.ends_with("q0")) || name.ends_with("-config");
-    entries(&dir).iter().find(|handler| handler.is_dir() && !is_control(&name(handler)))?;
+    let signals_io = entries(&dir).iter().any(|handler| handler.is_dir() && !is_control(&name(handler)));
+    if !signals_io {
+        return None;
+    }
+
     // The second list has the permitted CPUs, of which the interrupt controller may use only one.
     let list = ["effective_affinity_list", "smp_affinity_list"].iter().find_map(|file| text(&dir.join(file)))?;
     Some(parse_list(&list))
@@ -221,16 +243,26 @@ fn io_interrupt_cpus(root: &Root, irq: &str) -> Option<BTreeSet<usize>> {
 
 /// Reads the first sensor of an NVMe controller or a SCSI device, in millidegrees. That of NVMe is the composite temperature.
 fn temperature(device: &Path) -> Option<Temperature> {
+    let mut parents = vec![device.to_owned(), device.join("hwmon")];
     // Older kernels register the sensor of an NVMe controller at its PCI function. That of a host adapter is not the disk's.
-    let function = pci_function(device).filter(|_| name(device).starts_with("nvme"));
-    let parents = [device.to_owned(), device.join("hwmon")].into_iter().chain(function.map(|it| it.join("hwmon")));
-    parents.flat_map(|parent| entries(&parent)).filter(|sensor| name(sensor).starts_with("hwmon")).find_map(|sensor| {
-        let celsius = |file: &str| Some(text(&sensor.join(file))?.parse::<i64>().ok()?.saturating_add(500) / 1000);
-        // A threshold that is not set reads as 0 or 65535 kelvins.
-        let limit = |file: &str| celsius(file).filter(|limit| (1..200).contains(limit));
-        let limit_celsius = || limit("temp1_max").or_else(|| limit("temp1_crit"));
-        Some(Temperature { celsius: celsius("temp1_input")?, limit_celsius: limit_celsius() })
-    })
+    if name(device).starts_with("nvme")
+        && let Some(function) = pci_function(device)
+    {
+        parents.push(function.join("hwmon"));
+    }
+
+    let mut sensors = parents.iter().flat_map(|parent| entries(parent)).filter(|dir| name(dir).starts_with("hwmon"));
+    sensors.find_map(|sensor| read_sensor(&sensor))
+}
+
+fn read_sensor(sensor: &Path) -> Option<Temperature> {
+    let read_celsius = |file: &str| Some(text(&sensor.join(file))?.parse::<i64>().ok()?.saturating_add(500) / 1000);
+    let celsius = read_celsius("temp1_input")?;
+
+    // A threshold that is not set reads as 0 or 65535 kelvins.
+    let read_limit = |file: &str| read_celsius(file).filter(|limit| (1..200).contains(limit));
+    let limit_celsius = read_limit("temp1_max").or_else(|| read_limit("temp1_crit"));
+    Some(Temperature { celsius, limit_celsius })
 }
 
 /// The nearest PCI function above a device. Its name has the form `DOMAIN:BUS:DEVICE.FUNCTION`.

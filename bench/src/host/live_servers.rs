@@ -25,25 +25,34 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 /// The servers on the volume of `dir`, which has this `device` number. Each is described as in `Corral (pid 12)`.
 pub(super) fn on_volume(dir: &Path, device: u64) -> Vec<String> {
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    let server = |entry: fs::DirEntry| {
-        let (pid, process) = (entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path());
-        let command = String::from_utf8_lossy(&fs::read(process.join("cmdline")).ok()?).into_owned();
-        let command: Vec<&str> = command.split_terminator('\0').collect();
-        let (product, arguments) = recognize(&command)?;
-        let is_there = |path: PathBuf| path.metadata().is_ok_and(|it| it.dev() == device);
-        let uses_volume = holds_lock(&locks, pid, device)
-            || configured_dirs(&process, arguments).into_iter().any(is_there)
-            || open_data_files(&process).any(is_there);
-        uses_volume.then(|| format!("{product} (pid {pid})"))
-    };
-    let found: Vec<String> = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(server).collect();
-    if found.is_empty() { locked_data_dir(dir, device).into_iter().collect() } else { found }
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut servers: Vec<String> = processes.filter_map(|entry| describe_server(&entry, device, &locks)).collect();
+
+    if servers.is_empty() {
+        servers.extend(locked_data_dir(dir, device));
+    }
+    servers
+}
+
+/// Describes the process of an entry in `/proc`, if it is a server with data on `device`.
+fn describe_server(entry: &fs::DirEntry, device: u64, locks: &str) -> Option<String> {
+    let pid: u32 = entry.file_name().to_str()?.parse().ok()?;
+    let process = entry.path();
+    let command = String::from_utf8_lossy(&fs::read(process.join("cmdline")).ok()?).into_owned();
+    let command: Vec<&str> = command.split_terminator('\0').collect();
+    let (product, arguments) = recognize(&command)?;
+
+    let is_on_volume = |path: PathBuf| path.metadata().is_ok_and(|metadata| metadata.dev() == device);
+    let uses_volume = holds_lock(locks, pid, device)
+        || configured_dirs(&process, arguments).into_iter().any(is_on_volume)
+        || open_data_files(&process).any(is_on_volume);
+    uses_volume.then(|| format!("{product} (pid {pid})"))
 }
 
 /// The product that a command line starts, and the arguments of the server. `None` if it starts no server.
 fn recognize<'a>(command: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str])> {
     let (program, arguments) = command.split_first()?;
-    let found = match Path::new(program).file_name()?.to_str()? {
+    let (product, arguments) = match Path::new(program).file_name()?.to_str()? {
         "corral-server" => ("Corral", arguments),
         "java" => {
             let class = arguments.iter().position(|argument| ZOOKEEPER_MAIN_CLASSES.contains(argument))?;
@@ -51,8 +60,12 @@ fn recognize<'a>(command: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str])
         }
         _ => return None,
     };
-    let is_benchmarks = |argument: &&str| Path::new(argument).parent().is_some_and(scratch::is_scratch_dir);
-    (!found.1.iter().any(is_benchmarks)).then_some(found)
+
+    let is_in_scratch_dir = |argument: &&str| Path::new(argument).parent().is_some_and(scratch::is_scratch_dir);
+    if arguments.iter().any(is_in_scratch_dir) {
+        return None;
+    }
+    Some((product, arguments))
 }
 
 /// True if `locks`, the text of `/proc/locks`, has a lock of this process on this device. Every user may read that file.
@@ -64,19 +77,30 @@ fn holds_lock(locks: &str, pid: u32, device: u64) -> bool {
 /// The data and log directories that the `arguments` of a process name, directly or through a configuration file.
 fn configured_dirs(process: &Path, arguments: &[&str]) -> Vec<PathBuf> {
     // The process may have another root directory, which only its own user can follow.
-    let root = Some(process.join("root")).filter(|root| root.exists()).unwrap_or_else(|| "/".into());
-    let resolve =
-        |path: &str| path.strip_prefix('/').map_or_else(|| process.join("cwd").join(path), |it| root.join(it));
+    let mut root = process.join("root");
+    if !root.exists() {
+        root = "/".into();
+    }
+    let resolve = |path: &str| match path.strip_prefix('/') {
+        Some(below_root) => root.join(below_root),
+        None => process.join("cwd").join(path),
+    };
+
     let mut dirs = Vec::new();
     for argument in arguments.iter().filter(|argument| !argument.is_empty()) {
         let value = ["--config=", "--option=", "-o"].iter().find_map(|option| argument.strip_prefix(option));
         let value = value.unwrap_or(argument);
-        let (path, mut text) = (resolve(value), Vec::new());
+        let path = resolve(value);
+
+        let mut text = Vec::new();
         if path.is_file() {
-            let _ = File::open(&path).and_then(|file| file.take(CONFIG_BYTES_MAX).read_to_end(&mut text));
+            if let Ok(file) = File::open(&path) {
+                let _ = file.take(CONFIG_BYTES_MAX).read_to_end(&mut text);
+            }
         } else if path.join(ZOOKEEPER_DIR).is_dir() && !value.is_empty() {
             dirs.push(path);
         }
+
         dirs.extend(String::from_utf8_lossy(&text).lines().chain([value]).filter_map(data_dir).map(resolve));
     }
     dirs
@@ -100,7 +124,7 @@ fn open_data_files(process: &Path) -> impl Iterator<Item = PathBuf> {
 fn locked_data_dir(dir: &Path, device: u64) -> Option<String> {
     let is_locked = |dir: &&Path| {
         let lock = dir.join(log_location::FILE);
-        lock.metadata().is_ok_and(|it| it.is_file() && it.dev() == device)
+        lock.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.dev() == device)
             && File::open(&lock).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     };
     dir.canonicalize().ok()?.ancestors().find(is_locked).map(|dir| format!("Corral (data in {dir:?})"))

@@ -22,7 +22,9 @@ const SLOW_CLOCKS: [&str; 6] = ["hpet", "acpi_pm", "jiffies", "refined-jiffies",
 /// Share of stolen time in percent from which it is a finding.
 const STOLEN_PERCENT: f64 = 1.0;
 /// Shares of the time in percent in which it is normal that some process waits for a core, a disk, or memory.
-const WAITED_PERCENT: [f64; 3] = [25.0, 25.0, 1.0];
+const CPU_PRESSURE_PERCENT: f64 = 25.0;
+const DISK_PRESSURE_PERCENT: f64 = 25.0;
+const MEMORY_PRESSURE_PERCENT: f64 = 1.0;
 /// A card that holds packets back for less time than this, in µs, is no finding. A write between hosts takes a few hundred.
 const RECEIVE_DELAY_US: u32 = 20;
 /// With fewer open files, a server runs out of connections early.
@@ -39,13 +41,14 @@ pub(crate) fn of_messages(cpu: &Cpu, cgroup: &Cgroup, cards: &[NetworkCard]) -> 
     let mut cards = cards.to_vec();
     cards.sort_by_key(|card| Reverse(card.receive_delay_us));
     let mut found = [limits(cgroup, &Storage::default()), cores(cpu), network(&cards)].concat();
-    let most_us = |finding: &Finding| match finding.id.as_str() {
+
+    let max_delay_us = |finding: &Finding| match finding.id.as_str() {
         "cpu-quota" | "stolen-time" => u64::MAX,
         "deep-sleep" => cpu.deepest_sleep().map_or(0, |state| state.wake_us),
         "network-delay" => cards.first().map_or(0, |card| card.receive_delay_us.into()),
         _ => 0,
     };
-    found.sort_by_key(|finding| Reverse(most_us(finding)));
+    found.sort_by_key(|finding| Reverse(max_delay_us(finding)));
     found
 }
 
@@ -66,6 +69,7 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
         );
         found.push(finding.slows(Part::WakeUp));
     }
+
     if let Some(state) = cpu.deepest_sleep().filter(|state| state.wake_us >= WAKE_US) {
         let finding = slow(
             "deep-sleep",
@@ -78,6 +82,7 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
         );
         found.push(finding.slows(Part::WakeUp));
     }
+
     if let Some(percent) = cpu.stolen_percent.filter(|percent| *percent >= STOLEN_PERCENT) {
         found.push(slow(
             "stolen-time",
@@ -92,7 +97,11 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
 /// On a machine with several NUMA nodes, a disk belongs to one of them.
 fn other_node(cpu: &Cpu, log: &Storage) -> Option<Finding> {
     let (disk, node) = log.block_device.as_ref()?.attached_disk()?;
-    let cores = cpu.nodes.get(&node).filter(|_| cpu.nodes.len() > 1)?;
+    if cpu.nodes.len() < 2 {
+        return None;
+    }
+
+    let cores = cpu.nodes.get(&node)?;
     Some(note(
         "numa",
         format!("{disk} belongs to NUMA node {node}, with the cores {cores}"),
@@ -104,9 +113,10 @@ fn other_node(cpu: &Cpu, log: &Storage) -> Option<Finding> {
 fn limits(cgroup: &Cgroup, log: &Storage) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(cores) = cgroup.cpu_cores {
-        let throttled = cgroup.throttled_percent.filter(|percent| *percent > 0.0);
-        let throttled =
-            throttled.map_or(String::new(), |percent| format!(", and was throttled in {percent} % of the periods"));
+        let throttled = match cgroup.throttled_percent {
+            Some(percent) if percent > 0.0 => format!(", and was throttled in {percent} % of the periods"),
+            _ => String::new(),
+        };
         found.push(slow(
             "cpu-quota",
             format!("this container or service has a CPU quota of {cores} cores{throttled}"),
@@ -114,6 +124,7 @@ fn limits(cgroup: &Cgroup, log: &Storage) -> Vec<Finding> {
             "remove the limit (Kubernetes limits.cpu, docker --cpus, systemd CPUQuota) and reserve whole cores",
         ));
     }
+
     let numbers: Vec<&str> = log.devices().filter_map(|(_, settings)| settings.number.as_deref()).collect();
     for line in cgroup.io.iter().filter(|line| line.split(' ').next().is_some_and(|one| numbers.contains(&one))) {
         found.push(slow(
@@ -136,6 +147,7 @@ fn system(system: &System) -> Vec<Finding> {
             remedy,
         ));
     }
+
     if let Some(clock) = system.clock_source.as_deref().filter(|clock| SLOW_CLOCKS.contains(clock)) {
         let has_tsc = system.clock_sources.as_ref().is_some_and(|all| all.split(' ').any(|one| one == "tsc"));
         found.push(slow(
@@ -150,6 +162,7 @@ fn system(system: &System) -> Vec<Finding> {
             },
         ));
     }
+
     if let Some(mib) = system.swap_used_mib.filter(|mib| *mib > 0) {
         found.push(note(
             "swap",
@@ -158,6 +171,7 @@ fn system(system: &System) -> Vec<Finding> {
             "give the machine enough memory and run swapoff -a",
         ));
     }
+
     if system.huge_pages.as_deref() == Some("always") {
         found.push(note(
             "huge-pages",
@@ -166,6 +180,7 @@ fn system(system: &System) -> Vec<Finding> {
             "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled",
         ));
     }
+
     if let Some(files) = system.open_files.filter(|files| *files < OPEN_FILES) {
         found.push(note(
             "open-files",
@@ -192,20 +207,31 @@ fn network(cards: &[NetworkCard]) -> Vec<Finding> {
 
 /// What processes waited for in the last ten seconds. After a benchmark, these were its own.
 pub(crate) fn load(system: &System) -> Vec<Finding> {
-    let waited = system.waited_percent;
-    let waits = [
-        ("busy-cores", waited.cpu, "a core", "find the processes with top"),
-        ("busy-disks", waited.disk, "a disk", "find the processes with iotop or pidstat -d"),
-        ("little-memory", waited.memory, "memory", "find the processes with top, sorted by memory"),
-    ];
-    let found = waits.into_iter().zip(WAITED_PERCENT).filter_map(|((id, percent, what, remedy), normal)| {
-        let percent = percent.filter(|percent| *percent > normal)?;
-        Some(slow(
-            id,
-            format!("processes waited for {what} during {percent:.0} % of the last ten seconds"),
-            "a commit waits in the same queue",
-            remedy,
-        ))
-    });
-    found.collect()
+    let pressure = system.waited_percent;
+    let mut found = Vec::new();
+    if let Some(percent) = pressure.cpu
+        && percent > CPU_PRESSURE_PERCENT
+    {
+        found.push(contention("busy-cores", "a core", percent, "find the processes with top"));
+    }
+    if let Some(percent) = pressure.disk
+        && percent > DISK_PRESSURE_PERCENT
+    {
+        found.push(contention("busy-disks", "a disk", percent, "find the processes with iotop or pidstat -d"));
+    }
+    if let Some(percent) = pressure.memory
+        && percent > MEMORY_PRESSURE_PERCENT
+    {
+        found.push(contention("little-memory", "memory", percent, "find the processes with top, sorted by memory"));
+    }
+    found
+}
+
+fn contention(id: &'static str, resource: &str, percent: f64, remedy: &str) -> Finding {
+    slow(
+        id,
+        format!("processes waited for {resource} during {percent:.0} % of the last ten seconds"),
+        "a commit waits in the same queue",
+        remedy,
+    )
 }

@@ -40,7 +40,8 @@ impl NetworkInfo {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut found = of_messages(&self.cpu, &self.cgroup, &self.network);
         for Finding { what, remedy, .. } in &mut found {
-            (*what, *remedy) = (printable(what), printable(remedy));
+            *what = printable(what);
+            *remedy = printable(remedy);
         }
         found
     }

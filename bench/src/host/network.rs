@@ -12,6 +12,7 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink::GENERIC, recv, send, socket_with,
 };
 use serde::{Deserialize, Serialize};
+use std::os::fd::OwnedFd;
 
 /// A network card that is in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,33 +50,40 @@ const BUFFER_BYTES: usize = 64 << 10;
 pub(crate) fn cards(root: &Root) -> Vec<NetworkCard> {
     // Other devices are made of these, or lead nowhere.
     let is_card = |card: &NetworkCard| {
-        let about = |file: &str| root.path(&format!("/sys/class/net/{}/{file}", card.name));
-        about("device").exists()
-            && root.text(&format!("/sys/class/net/{}/operstate", card.name)).as_deref() == Some("up")
+        let dir = format!("/sys/class/net/{}", card.name);
+        root.path(&dir).join("device").exists() && root.text(&format!("{dir}/operstate")).as_deref() == Some("up")
     };
-    ask().unwrap_or_default().into_iter().filter(is_card).collect()
+    query_coalescing().unwrap_or_default().into_iter().filter(is_card).collect()
 }
 
-fn ask() -> rustix::io::Result<Vec<NetworkCard>> {
+fn query_coalescing() -> rustix::io::Result<Vec<NetworkCard>> {
     let kernel = socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, Some(GENERIC))?;
     let mut buffer = vec![0; BUFFER_BYTES];
-    // The kernel answers before `send` returns.
-    let mut answer = |request: &[u8]| {
-        send(&kernel, request, SendFlags::empty())?;
-        let mut answer = Vec::new();
-        while let Ok((len, _)) = recv(&kernel, &mut buffer[..], RecvFlags::DONTWAIT) {
-            answer.extend_from_slice(&buffer[..len.min(BUFFER_BYTES)]);
-            if len == 0 || messages(&buffer[..len.min(BUFFER_BYTES)]).any(|(kind, _)| kind <= END) {
-                break;
-            }
-        }
-        Ok::<_, rustix::io::Errno>(answer)
-    };
-    let families = answer(&message(CONTROL, REQUEST, GET_FAMILY, &attribute(FAMILY_NAME, b"ethtool\0")))?;
-    let family = messages(&families).find_map(|(_, body)| short(value(body, FAMILY_ID)?, 0));
+
+    let request = message(CONTROL, REQUEST, GET_FAMILY, &attribute(FAMILY_NAME, b"ethtool\0"));
+    let reply = round_trip(&kernel, &request, &mut buffer)?;
+    let family = messages(&reply).find_map(|(_, body)| read_u16(value(body, FAMILY_ID)?, 0));
     let Some(family) = family else { return Ok(Vec::new()) };
-    let answer = answer(&message(family, REQUEST | DUMP, GET_COALESCING, &attribute(HEADER | NESTED, &[])))?;
-    Ok(messages(&answer).filter(|(kind, _)| *kind == family).filter_map(|(_, body)| card(body)).collect())
+
+    let request = message(family, REQUEST | DUMP, GET_COALESCING, &attribute(HEADER | NESTED, &[]));
+    let reply = round_trip(&kernel, &request, &mut buffer)?;
+    Ok(messages(&reply).filter(|(kind, _)| *kind == family).filter_map(|(_, body)| card(body)).collect())
+}
+
+/// Sends a request and collects the messages of its reply.
+fn round_trip(kernel: &OwnedFd, request: &[u8], buffer: &mut [u8]) -> rustix::io::Result<Vec<u8>> {
+    // The kernel answers before `send` returns.
+    send(kernel, request, SendFlags::empty())?;
+
+    let mut reply = Vec::new();
+    while let Ok((len, _)) = recv(kernel, &mut *buffer, RecvFlags::DONTWAIT) {
+        let received = &buffer[..len.min(buffer.len())];
+        reply.extend_from_slice(received);
+        if len == 0 || messages(received).any(|(kind, _)| kind <= END) {
+            break;
+        }
+    }
+    Ok(reply)
 }
 
 /// Reads the attributes of one device. `None` if it has no such time.
@@ -92,7 +100,8 @@ fn card(body: &[u8]) -> Option<NetworkCard> {
 fn message(kind: u16, flags: u16, command: u8, attributes: &[u8]) -> Vec<u8> {
     let len = (HEADS + attributes.len()) as u32;
     let mut out = len.to_ne_bytes().to_vec();
-    out.extend([kind.to_ne_bytes(), flags.to_ne_bytes()].concat());
+    out.extend(kind.to_ne_bytes());
+    out.extend(flags.to_ne_bytes());
     // A sequence number and a port, which the kernel only repeats; then the family's header with its version.
     out.extend([0; 8]);
     out.extend([command, 1, 0, 0]);
@@ -111,7 +120,8 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
 fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let len = u32::from_ne_bytes(rest.get(..4)?.try_into().ok()?) as usize;
-        let (kind, whole) = (short(rest, 4)?, rest.get(..len).filter(|whole| whole.len() >= 16)?);
+        let kind = read_u16(rest, 4)?;
+        let whole = rest.get(..len).filter(|whole| whole.len() >= 16)?;
         rest = rest.get(len.next_multiple_of(4)..).unwrap_or_default();
         Some((kind, whole.get(HEADS..).unwrap_or_default()))
     })
@@ -120,8 +130,9 @@ fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 /// The value of the first attribute of this kind.
 fn value(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
-        let len = usize::from(short(attributes, 0)?);
-        let (kind, value) = (short(attributes, 2)? & !NESTED, attributes.get(4..len)?);
+        let len = usize::from(read_u16(attributes, 0)?);
+        let kind = read_u16(attributes, 2)? & !NESTED;
+        let value = attributes.get(4..len)?;
         if kind == wanted {
             return Some(value);
         }
@@ -129,7 +140,7 @@ fn value(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     }
 }
 
-fn short(bytes: &[u8], at: usize) -> Option<u16> {
+fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_ne_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 

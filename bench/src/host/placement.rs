@@ -35,6 +35,7 @@ impl Placement {
         // The server may not have created its directory yet.
         let log_dir = std::path::absolute(log_dir).ok()?;
         let device = log_dir.ancestors().find(|dir| dir.exists()).and_then(BlockDevice::of);
+
         let mask = sched_getaffinity(None).ok()?;
         let allowed = (0..CpuSet::MAX_CPU).filter(|cpu| mask.is_set(*cpu)).collect();
         Placement::choose(&Cpu::nodes(&Root::real()), &allowed, device.as_ref(), settings)
@@ -51,11 +52,13 @@ impl Placement {
         let usable = nodes.iter().map(|(node, list)| (*node, &cpu::parse_list(list) & allowed));
         let usable: BTreeMap<u64, BTreeSet<usize>> = usable.filter(|(_, cpus)| !cpus.is_empty()).collect();
         let count = usable.values().map(BTreeSet::len).min()?;
+
         let is_pinned = setting(settings, "cpu.pin").is_some_and(|cpus| cpus != "off");
         let threads = setting(settings, "coreThreads").and_then(|threads| threads.parse::<usize>().ok());
         if usable.len() == 1 || is_pinned || threads.is_some_and(|threads| threads > count) {
             return None;
         }
+
         let disk_nodes: BTreeSet<Option<u64>> =
             log.iter().flat_map(|device| device.disks()).map(|disk| disk.numa_node).collect();
         let nearest = disk_nodes.iter().flatten().find_map(|node| usable.get_key_value(node));
@@ -70,8 +73,12 @@ impl Placement {
     /// Runs `body` on the CPUs of this placement. The threads and programs that it starts stay there.
     fn run<T>(&self, body: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         let explain = |error| format!("cannot move the server to NUMA node {}: {error}; set cpu.pin", self.node);
-        let (before, mut mask) = (sched_getaffinity(None).map_err(explain)?, CpuSet::new());
-        self.cpus.iter().for_each(|cpu| mask.set(*cpu));
+        let before = sched_getaffinity(None).map_err(explain)?;
+        let mut mask = CpuSet::new();
+        for &cpu in &self.cpus {
+            mask.set(cpu);
+        }
+
         sched_setaffinity(None, &mask).map_err(explain)?;
         let result = body();
         sched_setaffinity(None, &before).map_err(explain)?;

@@ -10,33 +10,58 @@ use std::time::Instant;
 
 /// Throttling in this share of the periods can determine the p99.
 const THROTTLED_SHARE: f64 = 0.01;
-/// Each I/O limit, its counters in both versions of cgroups, and the share of it from which requests are likely to be delayed.
-/// Bytes come in bursts, when a segment is preallocated.
-const IO_LIMITS: [(&str, &str, &str, f64); 2] =
-    [("wiops", "wios", "io_serviced", 0.8), ("wbps", "wbytes", "io_service_bytes", 0.5)];
 
-/// For each quota, its usage so far and the usage from which it distorts a measurement. Both only grow.
-type Counters = BTreeMap<String, (f64, f64)>;
+/// A limit in `io.max`, with its counters in both versions of cgroups.
+struct IoLimit {
+    key: &'static str,
+    v2_counter: &'static str,
+    v1_counter: &'static str,
+    /// The share of the limit from which requests are likely to be delayed.
+    share: f64,
+}
+
+const IO_LIMITS: [IoLimit; 2] = [
+    IoLimit { key: "wiops", v2_counter: "wios", v1_counter: "io_serviced", share: 0.8 },
+    // Bytes come in bursts, when a segment is preallocated.
+    IoLimit { key: "wbps", v2_counter: "wbytes", v1_counter: "io_service_bytes", share: 0.5 },
+];
+
+/// The usage of a quota so far, and the usage from which it distorts a measurement. Both only grow.
+#[derive(Debug, Default)]
+struct Usage {
+    used: f64,
+    threshold: f64,
+}
+
+type Counters = BTreeMap<String, Usage>;
 
 /// The counters at the start of a measurement.
 #[derive(Debug)]
-pub(crate) struct QuotaMeter(Instant, Counters);
+pub(crate) struct QuotaMeter {
+    started: Instant,
+    counters: Counters,
+}
 
 impl QuotaMeter {
     pub(crate) fn start() -> QuotaMeter {
-        QuotaMeter(Instant::now(), read(&Root::real(), 0.0))
+        QuotaMeter { started: Instant::now(), counters: read(&Root::real(), 0.0) }
     }
 
     /// One line about a quota that has been exhausted since the start.
     pub(crate) fn exhausted(&self) -> Option<String> {
-        exhausted(&self.1, &read(&Root::real(), self.0.elapsed().as_secs_f64()))
+        exhausted(&self.counters, &read(&Root::real(), self.started.elapsed().as_secs_f64()))
     }
 }
 
 fn exhausted(before: &Counters, after: &Counters) -> Option<String> {
-    let (quota, _) =
-        after.iter().find(|(quota, now)| before.get(*quota).is_some_and(|then| now.0 - then.0 > now.1 - then.1))?;
-    Some(format!("the cgroup's {quota} throttled the run; raise or remove that limit"))
+    for (quota, now) in after {
+        if let Some(start) = before.get(quota)
+            && now.used - start.used > now.threshold - start.threshold
+        {
+            return Some(format!("the cgroup's {quota} throttled the run; raise or remove that limit"));
+        }
+    }
+    None
 }
 
 fn read(root: &Root, seconds: f64) -> Counters {
@@ -47,22 +72,34 @@ fn read(root: &Root, seconds: f64) -> Counters {
             let count = |name| field(&stat, name).and_then(|count| count.parse::<f64>().ok()).unwrap_or(0.0);
             // A container and its pod often have the same quota, and either of them may be the one that throttles.
             let counter = counters.entry(format!("CPU quota of {} cores", short(cores))).or_default();
-            *counter = (counter.0 + count("nr_throttled"), count("nr_periods") * THROTTLED_SHARE);
+            counter.used += count("nr_throttled");
+            counter.threshold = count("nr_periods") * THROTTLED_SHARE;
         }
+
         for limits in io_limits(read) {
             let device = limits.split(' ').next().unwrap_or_default();
-            for (limit, usage, file, share) in IO_LIMITS {
-                let version_2 = || value(field(&read("io.stat")?, device)?, usage);
-                let version_1 = || {
-                    field(&read(&format!("blkio.throttle.{file}_recursive"))?, &format!("{device} Write"))?.parse().ok()
-                };
-                let Some(rate) = value(&limits, limit) else { continue };
-                let used = version_2().or_else(version_1).unwrap_or(0.0);
-                counters.insert(format!("I/O quota ({device} {limit}={rate})"), (used, rate * seconds * share));
+            for limit in &IO_LIMITS {
+                let Some(rate) = value(&limits, limit.key) else { continue };
+                let used = io_usage(read, device, limit).unwrap_or(0.0);
+                let usage = Usage { used, threshold: rate * seconds * limit.share };
+                counters.insert(format!("I/O quota ({device} {}={rate})", limit.key), usage);
             }
         }
     }
     counters
+}
+
+/// The counter of `limit` for a device, in the group whose files `read` returns.
+fn io_usage(read: impl Fn(&str) -> Option<String>, device: &str, limit: &IoLimit) -> Option<f64> {
+    if let Some(stat) = read("io.stat")
+        && let Some(counters) = field(&stat, device)
+        && let Some(used) = value(counters, limit.v2_counter)
+    {
+        return Some(used);
+    }
+
+    let stat = read(&format!("blkio.throttle.{}_recursive", limit.v1_counter))?;
+    field(&stat, &format!("{device} Write"))?.parse().ok()
 }
 
 /// The number in the word `key=number`.

@@ -72,29 +72,33 @@ impl MemberCounters {
 
     /// What the members have written since then. Those with too few writes are left out.
     pub(crate) fn writes_since(self) -> Vec<MemberWrites> {
-        let since = |Member { array, name: member, counter_files, before }| {
-            let now = DiskStat::read(&counter_files)?;
-            let (writes, ms) = (now.writes - before.writes, now.write_ms - before.write_ms);
-            let mean_us = tenths(ms * 1e3 / writes);
-            (writes >= WRITES_MIN && ms >= 0.0).then_some(MemberWrites {
-                array,
-                member,
-                writes: writes as u64,
-                mean_us,
-            })
-        };
-        self.members.into_iter().filter_map(since).collect()
+        let mut results = Vec::new();
+        for Member { array, name, counter_files, before } in self.members {
+            let Some(now) = DiskStat::read(&counter_files) else { continue };
+            let writes = now.writes - before.writes;
+            let write_ms = now.write_ms - before.write_ms;
+            if writes >= WRITES_MIN && write_ms >= 0.0 {
+                let mean_us = tenths(write_ms * 1e3 / writes);
+                results.push(MemberWrites { array, member: name, writes: writes as u64, mean_us });
+            }
+        }
+        results
     }
 }
 
 /// A finding for each member that is much slower than the others of its array.
 pub(crate) fn slow_members(members: &[MemberWrites]) -> Vec<Finding> {
-    let finding = |MemberWrites { array, member, mean_us, .. }: &MemberWrites| {
+    let mut findings = Vec::new();
+    for MemberWrites { array, member, mean_us, .. } in members {
         let others = members.iter().filter(|other| other.array == *array && other.member != *member);
         let others: Vec<f64> = others.map(|other| other.mean_us).collect();
-        let usual_us = (!others.is_empty()).then(|| median(others))?;
-        (*mean_us >= (usual_us * SLOW_RATIO).max(usual_us + SLOW_US)).then(|| {
-            slow(
+        if others.is_empty() {
+            continue;
+        }
+
+        let usual_us = median(others);
+        if *mean_us >= (usual_us * SLOW_RATIO).max(usual_us + SLOW_US) {
+            findings.push(slow(
                 "slow-raid-member",
                 format!(
                     "{member} took {mean_us:.0} us per write, and the other members of {array} took {usual_us:.0} us"
@@ -103,10 +107,10 @@ pub(crate) fn slow_members(members: &[MemberWrites]) -> Vec<Finding> {
                 format!(
                     "check /dev/{member} with smartctl -x, and for other I/O on its disk; replace it if it stays slow"
                 ),
-            )
-        })
-    };
-    members.iter().filter_map(finding).collect()
+            ));
+        }
+    }
+    findings
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ impl Storage {
             free_bytes: system.f_bavail.saturating_mul(system.f_frsize),
             free_files: (system.f_files > 0).then_some(system.f_favail),
         });
+
         storage.copies_on_write |= in_place::copies_in(dir);
         if storage.file_system.as_ref().is_some_and(zfs::ignores_syncs) {
             storage.durability.volatile = Some(Volatile::Unflushed(zfs::SYNC_DISABLED.to_owned()));

@@ -70,32 +70,34 @@ const VIRTUAL_DRIVERS: [&str; 2] = ["virtio_blk", "vbd"];
 /// Findings that make commits slow, for the directory of the log. Virtual disks often say that they rotate, so
 /// that is believed of real ones only.
 pub(crate) fn latency(storage: &Storage, is_virtual: bool) -> Vec<Finding> {
-    let volumes = storage.devices().flat_map(|(device, settings)| volume(device, settings));
-    let disks = storage.disks().flat_map(|(device, settings)| disk(device, settings));
+    let mut found = mounted_slowly(storage);
+    found.extend(storage.devices().flat_map(|(device, settings)| volume(device, settings)));
+    found.extend(storage.disks().flat_map(|(device, settings)| disk(device, settings)));
+
     let is_real = |driver: &str| !is_virtual && !VIRTUAL_DRIVERS.contains(&driver);
-    let rotates =
-        |device: &BlockDevice| device.rotational == Some(true) && device.driver.as_deref().is_some_and(is_real);
-    let rotating = storage.disks().filter(|(device, _)| rotates(device)).map(|(device, _)| {
-        slow(
-            "rotating-disk",
-            format!("{} is a rotating disk", device.name),
-            "each commit incurs rotational latency of up to 8 ms",
-            "put the log on an SSD with power-loss protection",
-        )
-    });
-    mounted_slowly(storage)
-        .into_iter()
-        .chain(volumes)
-        .chain(disks)
-        .chain(rotating)
-        .chain(empty_ssd(storage, is_virtual))
-        .collect()
+    for (device, _) in storage.disks() {
+        if device.rotational == Some(true) && device.driver.as_deref().is_some_and(is_real) {
+            found.push(slow(
+                "rotating-disk",
+                format!("{} is a rotating disk", device.name),
+                "each commit incurs rotational latency of up to 8 ms",
+                "put the log on an SSD with power-loss protection",
+            ));
+        }
+    }
+
+    found.extend(empty_ssd(storage, is_virtual));
+    found
 }
 
 /// An SSD with many erased blocks needs no garbage collection. The file system's usage is the only evidence, and a virtual disk
 /// counts only if it accepts discards, as the local SSDs of cloud machines do.
 fn empty_ssd(storage: &Storage, is_virtual: bool) -> Option<Finding> {
-    storage.space.filter(|space| space.free_bytes > space.total_bytes / 2)?;
+    let space = storage.space?;
+    if space.free_bytes <= space.total_bytes / 2 {
+        return None;
+    }
+
     let (disk, _) = storage.disks().find(|(disk, settings)| {
         let is_hardware = disk.file.is_none() && !disk.name.starts_with("zram") && !disk.name.starts_with("ram");
         is_hardware && disk.rotational == Some(false) && (!is_virtual || settings.discards == Some(true))
@@ -123,9 +125,11 @@ pub(crate) fn shared(log: &Storage, snapshots: &Storage) -> Option<Finding> {
 fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
     let Some(system) = &storage.file_system else { return Vec::new() };
     let mut found = Vec::new();
-    let (kind, device) = (&system.kind, &system.device);
+    let kind = &system.kind;
+    let device = &system.device;
     let without =
         |option: &str| format!("remove {option} from the options of {device} in /etc/fstab, and mount it again");
+
     if system.is_served() {
         found.push(slow(
             "served-file-system",
@@ -134,6 +138,7 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
             "put the log on a local disk",
         ));
     }
+
     if storage.journal.as_deref() == Some("journal") || system.has_option("data=journal") {
         found.push(slow(
             "journaled-data",
@@ -142,6 +147,7 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
             without("data=journal"),
         ));
     }
+
     if system.has_option("sync") {
         found.push(slow(
             "synchronous-mount",
@@ -150,6 +156,7 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
             without("sync"),
         ));
     }
+
     if system.has_option("discard") {
         let finding = slow(
             "mounted-discard",
@@ -159,6 +166,7 @@ fn mounted_slowly(storage: &Storage) -> Vec<Finding> {
         );
         found.push(finding.slows(Part::Snapshot));
     }
+
     if storage.copies_on_write {
         found.push(slow(
             "copy-on-write",
@@ -184,6 +192,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
                 "put the log on a mirror (RAID 1 or 10)",
             ));
         }
+
         if let Some(action) = raid.action.as_ref().filter(|action| !matches!(action.as_str(), "idle" | "frozen")) {
             found.push(slow(
                 "busy-raid",
@@ -192,6 +201,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
                 format!("wait for it to finish, or throttle it: echo 10000 > /sys/block/{name}/md/sync_speed_max"),
             ));
         }
+
         if raid.bitmap.as_ref().is_some_and(|location| location != "none") {
             found.push(note(
                 "raid-bitmap",
@@ -201,6 +211,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             ));
         }
     }
+
     if settings.volume.as_ref().is_some_and(|uuid| uuid.starts_with("CRYPT-")) {
         let volume = device.model.as_deref().unwrap_or("NAME");
         found.push(note(
@@ -210,6 +221,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             format!("cryptsetup refresh --perf-no_write_workqueue --perf-no_read_workqueue {volume}"),
         ));
     }
+
     if settings.volume.as_ref().is_some_and(|uuid| uuid.ends_with("-tpool")) {
         found.push(slow(
             "thin-volume",
@@ -218,6 +230,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             "use an ordinary logical volume for the log",
         ));
     }
+
     if settings.volume.as_ref().is_some_and(|uuid| uuid.ends_with("-real")) {
         found.push(slow(
             "volume-snapshot",
@@ -226,6 +239,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             "remove the snapshot with lvremove when the backup is done",
         ));
     }
+
     if let Some(file) = &device.file {
         found.push(slow(
             "loop-device",
@@ -252,6 +266,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             .slows(Part::Flush),
         );
     }
+
     let block = device.physical_block_bytes.unwrap_or(0).max(ALIGN_BYTES);
     if let Some(start) = settings.partition_start_bytes.filter(|start| !start.is_multiple_of(block)) {
         let partition = device.partition.as_ref().unwrap_or(name);
@@ -262,6 +277,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             "recreate the partition, aligned to a multiple of 1 MiB",
         ));
     }
+
     if let Some(scheduler @ ("bfq" | "cfq")) = device.scheduler.as_deref() {
         found.push(slow(
             "fair-scheduler",
@@ -270,6 +286,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             format!("echo none > /sys/block/{name}/queue/scheduler"),
         ));
     }
+
     if let Some(tolerance) = settings.sleep_tolerance_us.as_ref().filter(|tolerance| *tolerance != "0") {
         let tolerance =
             tolerance.parse::<u64>().map_or(String::new(), |us| format!(", which may take up to {} ms", us / 1000));
@@ -283,6 +300,7 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
             .slows(Part::WakeUp),
         );
     }
+
     let saves = |policy: &&String| matches!(policy.as_str(), "min_power" | "medium_power") || policy.contains("dipm");
     if let Some(policy) = settings.link_power.as_ref().filter(saves) {
         found.push(

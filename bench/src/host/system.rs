@@ -53,9 +53,11 @@ impl System {
     pub(crate) fn read(root: &Root, ring: io::Result<()>) -> System {
         let memory = root.text("/proc/meminfo").unwrap_or_default();
         let mib = |name| Some(field(&memory, name)?.strip_suffix(" kB")?.parse::<u64>().ok()? / 1024);
+
         let limits = root.text("/proc/self/limits").unwrap_or_default();
         // The name is followed by the soft limit, the hard one, and the unit.
         let limit = |name, column| field(&limits, name)?.split_whitespace().nth(column)?.parse::<u64>().ok();
+
         let clock = |file: &str| root.text(&format!("/sys/devices/system/clocksource/clocksource0/{file}"));
         let waited = |file: &str| waited_percent(&root.text(&format!("/proc/pressure/{file}"))?);
         System {

@@ -45,7 +45,8 @@ impl Volume {
     fn of(dir: &Path) -> Option<Volume> {
         let dir = dir.ancestors().chain([Path::new(".")]).find(|dir| dir.is_dir())?;
         let device = dir.metadata().ok()?.dev();
-        let (free, servers) = (free_bytes(dir).ok().flatten(), live_servers::on_volume(dir, device));
+        let free = free_bytes(dir).ok().flatten();
+        let servers = live_servers::on_volume(dir, device);
         Some(Volume { dir: dir.to_owned(), device, free, servers })
     }
 
@@ -91,13 +92,14 @@ impl Volume {
     }
 
     fn warning(&self) -> Option<String> {
-        (!self.servers.is_empty()).then(|| {
-            format!(
-                "a live server uses the volume of {}: {}. This run slows it down, and its I/O affects the results",
-                self.dir.display(),
-                self.servers.join(", ")
-            )
-        })
+        if self.servers.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "a live server uses the volume of {}: {}. This run slows it down, and its I/O affects the results",
+            self.dir.display(),
+            self.servers.join(", ")
+        ))
     }
 }
 
@@ -106,21 +108,29 @@ fn inspect(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<Volume> {
     let mut volumes: Vec<Volume> = Vec::new();
     for dir in dirs {
         let is_known = |device| volumes.iter().any(|volume| volume.device == device);
-        if !dir.as_ref().metadata().is_ok_and(|it| is_known(it.dev())) {
-            let volume = Volume::of(dir.as_ref()).filter(|volume| !is_known(volume.device));
-            volumes.extend(volume);
+        if dir.as_ref().metadata().is_ok_and(|metadata| is_known(metadata.dev())) {
+            continue;
+        }
+        if let Some(volume) = Volume::of(dir.as_ref())
+            && !is_known(volume.device)
+        {
+            volumes.push(volume);
         }
     }
-    volumes.iter().filter_map(Volume::warning).for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
+
+    for warning in volumes.iter().filter_map(Volume::warning) {
+        print_stderr(&format!("WARNING: {warning}"));
+    }
     volumes
 }
 
 /// For a command that writes `bytes` to each of `dirs` and no more. Warns of live servers, and fails if a volume is too full.
 pub(crate) fn check_free_space(dirs: &[PathBuf], bytes: u64) -> Result<(), String> {
-    inspect(dirs).iter().try_for_each(|volume| {
-        let sharing = dirs.iter().filter(|dir| dir.metadata().is_ok_and(|it| it.dev() == volume.device));
-        volume.admit(bytes.saturating_mul(sharing.count() as u64))
-    })
+    for volume in inspect(dirs) {
+        let sharing = dirs.iter().filter(|dir| dir.metadata().is_ok_and(|metadata| metadata.dev() == volume.device));
+        volume.admit(bytes.saturating_mul(sharing.count() as u64))?;
+    }
+    Ok(())
 }
 
 /// For a step that fills the volume of `dir` on purpose. Fails if a live server uses that volume.
@@ -150,14 +160,22 @@ impl VolumeGuard {
         stop: &Arc<AtomicBool>,
     ) -> Result<VolumeGuard, String> {
         let volumes = inspect(dirs);
-        let ((running, ended), polled, stop) = (mpsc::channel(), volumes.clone(), stop.clone());
-        let guard = move || poll(&polled, &ended).inspect(|_| stop.store(true, Relaxed));
+
+        let (running, ended) = mpsc::channel();
+        let polled = volumes.clone();
+        let stop = stop.clone();
+        let guard = move || {
+            let reason = poll(&polled, &ended)?;
+            stop.store(true, Relaxed);
+            Some(reason)
+        };
+
         let thread = thread::Builder::new().name("free-space".to_owned()).spawn(guard);
         let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
         Ok(VolumeGuard { volumes, poller: Some((running, thread)) })
     }
 
-    /// The guarded volume with the least room.
+    /// The guarded volume with the smallest budget.
     pub(crate) fn tightest(&self) -> Option<&Volume> {
         self.volumes.iter().min_by_key(|volume| volume.budget())
     }
@@ -177,7 +195,9 @@ impl VolumeGuard {
 
 impl Drop for VolumeGuard {
     fn drop(&mut self) {
-        self.finish().iter().for_each(|why| print_stderr(why));
+        if let Some(reason) = self.finish() {
+            print_stderr(&reason);
+        }
     }
 }
 
@@ -187,13 +207,18 @@ fn poll(volumes: &[Volume], ended: &Receiver<()>) -> Option<String> {
         let mut pause_ms = POLL_MS_MAX;
         for volume in volumes.iter().filter(|volume| volume.free.is_some()) {
             // A volume that was unmounted or has failed is reported by the run itself.
-            let is_mounted = volume.dir.metadata().is_ok_and(|it| it.dev() == volume.device);
-            let Some(free) = free_bytes(&volume.dir).ok().flatten().filter(|_| is_mounted) else { continue };
+            let is_mounted = volume.dir.metadata().is_ok_and(|metadata| metadata.dev() == volume.device);
+            let Ok(Some(free)) = free_bytes(&volume.dir) else { continue };
+            if !is_mounted {
+                continue;
+            }
+
             match volume.margin(free) {
                 Some(bytes) => pause_ms = pause_ms.min(bytes / BYTES_PER_MS),
                 None => return Some(format!("the run was stopped early because {}", volume.shortage(free))),
             }
         }
+
         if ended.recv_timeout(Duration::from_millis(pause_ms.max(POLL_MS_MIN))) != Err(RecvTimeoutError::Timeout) {
             return None;
         }

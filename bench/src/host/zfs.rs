@@ -8,16 +8,22 @@ pub(super) const SYNC_DISABLED: &str = "sync=disabled";
 
 /// False also if the property cannot be read, as in most containers.
 pub(super) fn ignores_syncs(system: &FileSystem) -> bool {
+    if system.kind != "zfs" {
+        return false;
+    }
+
     let get = |program| {
         Command::new(program).args(["get", "-H", "-o", "value", "sync", &system.device]).stdin(Stdio::null()).output()
     };
-    system.kind == "zfs"
-        && get("zfs").or_else(|_| get("/sbin/zfs")).is_ok_and(|it| it.stdout.trim_ascii() == b"disabled")
+    get("zfs").or_else(|_| get("/sbin/zfs")).is_ok_and(|output| output.stdout.trim_ascii() == b"disabled")
 }
 
 /// The device of a file system, or the pool of a dataset. File systems with the same one share their disks.
 pub(super) fn device_or_pool(system: &FileSystem) -> &str {
-    system.device.split_once('/').filter(|_| system.kind == "zfs").map_or(&system.device, |(pool, _)| pool)
+    match system.device.split_once('/') {
+        Some((pool, _)) if system.kind == "zfs" => pool,
+        _ => &system.device,
+    }
 }
 
 /// What a report cannot know about a dataset.
