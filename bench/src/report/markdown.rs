@@ -14,7 +14,6 @@ pub(crate) const HEAD: &str =
 
 /// The row for a result.
 pub(crate) fn row(best: &Best<'_>) -> String {
-    let time = |(us, interval): Percentile, decimals| time(us, interval, decimals);
     let cells = [
         code(best.device),
         code(best.firmware),
@@ -23,14 +22,15 @@ pub(crate) fn row(best: &Best<'_>) -> String {
         time(best.p50, 1),
         time(best.p99, 0),
         time(best.p99_9, 0),
-        time((best.floor_us, None), 1),
+        cell(best.floor_us, 1),
         code(Some(best.version)),
     ];
     format!("| {} |", cells.join(" | "))
 }
 
 /// A time with its interval, such as `751 (640–900)`.
-fn time(us: Option<f64>, interval: Option<(f64, f64)>, decimals: usize) -> String {
+fn time(percentile: Percentile, decimals: usize) -> String {
+    let Percentile { us, interval } = percentile;
     let ends = interval.map(|(low, high)| format!(" ({}–{})", grouped(low, decimals), grouped(high, decimals)));
     cell(us, decimals) + &ends.unwrap_or_default()
 }
@@ -43,6 +43,7 @@ fn code(text: Option<&str>) -> String {
         c => c,
     };
     let text: String = text.unwrap_or_default().chars().map(plain).collect();
+
     // A backslash of the text could take the one before the bar for itself.
     let text = text.trim().replace('\\', "/").replace('|', "\\|");
     if text.is_empty() { "-".to_owned() } else { format!("`{text}`") }

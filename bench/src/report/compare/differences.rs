@@ -40,37 +40,67 @@ const SHOWN: usize = 20;
 
 /// One line for each difference, and for what is unknown. Empty only if both sides are known to be the same.
 pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
-    let (was, is) = (values(before), values(after));
-    let (were, are) = (owners(&was), owners(&is));
+    let before = Environment::of(before);
+    let after = Environment::of(after);
+    let owners_before = owners(&before.values);
+    let owners_after = owners(&after.values);
+    let mut lines = Vec::new();
+
     // All facts of a directory that only one side has would hide the others. If each side has its own, they are what differs. And a
     // server may only have kept its settings to itself.
-    let is_one_sided = were.is_subset(&are) || are.is_subset(&were);
-    let alone = were.symmetric_difference(&are).copied();
-    let alone: Vec<&str> = alone.filter(|owner| is_one_sided && !owner.starts_with("server ")).collect();
-    let side = |owner: &&str| if were.contains(owner) { "before" } else { "after" };
-    let alone_lines = alone.iter().map(|owner| format!("DIFFERENT  {owner}: only {}", side(owner)));
-    let is_of_both = |name: &str| owner(name).is_none_or(|owner| !alone.contains(&owner));
-    let names: BTreeSet<&String> = was.keys().chain(is.keys()).filter(|name| is_of_both(name)).collect();
-    let servers = [before, after].map(|files| files.iter().flat_map(Saved::servers).collect::<Vec<_>>());
-    let is_unknown = |name: &str| {
-        let lacks = |server: &Server| part_of_server(name).is_some_and(|part| !part.is_known(server));
-        [&was, &is]
-            .iter()
-            .zip(&servers)
-            .any(|(values, servers)| !values.contains_key(name) && servers.iter().any(lacks))
-    };
-    let mut different: Vec<&String> =
-        names.into_iter().filter(|name| was.get(*name) != is.get(*name) && !is_unknown(name)).collect();
+    let is_one_sided = owners_before.is_subset(&owners_after) || owners_after.is_subset(&owners_before);
+    let mut unmatched = Vec::new();
+    for &owner in owners_before.symmetric_difference(&owners_after) {
+        if is_one_sided && !owner.starts_with("server ") {
+            let side = if owners_before.contains(owner) { "before" } else { "after" };
+            lines.push(format!("DIFFERENT  {owner}: only {side}"));
+            unmatched.push(owner);
+        }
+    }
+
+    let names: BTreeSet<&String> = before.values.keys().chain(after.values.keys()).collect();
+    let mut different: Vec<&String> = names
+        .into_iter()
+        .filter(|name| owner(name).is_none_or(|owner| !unmatched.contains(&owner)))
+        .filter(|name| before.values.get(*name) != after.values.get(*name))
+        .filter(|name| !before.is_unknown(name) && !after.is_unknown(name))
+        .collect();
     // Another host or disk explains the most, so it must not be among the lines that are cut off.
     different.sort_by_key(|name| !matches!(part_of_server(name), Some(Part::Host | Part::Disk)));
-    let text = |values: Option<&BTreeSet<String>>| {
-        values.map_or("-".to_owned(), |values| values.iter().cloned().collect::<Vec<_>>().join(" or "))
-    };
-    let line =
-        |name: &&String| format!("DIFFERENT  {name}: {} before, {} after", text(was.get(*name)), text(is.get(*name)));
-    let more = different.len().saturating_sub(SHOWN);
-    let more = (more > 0).then(|| format!("DIFFERENT  and {more} more"));
-    alone_lines.chain(different.iter().take(SHOWN).map(line)).chain(more).chain(unknown(&servers)).collect()
+
+    for name in different.iter().take(SHOWN) {
+        lines.push(format!("DIFFERENT  {name}: {} before, {} after", before.describe(name), after.describe(name)));
+    }
+    if different.len() > SHOWN {
+        lines.push(format!("DIFFERENT  and {} more", different.len() - SHOWN));
+    }
+    lines.extend(unknown(&before.servers, &after.servers));
+    lines
+}
+
+/// The machines and settings of one side.
+struct Environment {
+    values: BTreeMap<String, BTreeSet<String>>,
+    servers: Vec<Server>,
+}
+
+impl Environment {
+    fn of(files: &[Saved]) -> Environment {
+        Environment { values: values(files), servers: files.iter().flat_map(Saved::servers).collect() }
+    }
+
+    /// True if the fact is missing because a server did not report it.
+    fn is_unknown(&self, name: &str) -> bool {
+        let Some(part) = part_of_server(name) else { return false };
+        !self.values.contains_key(name) && self.servers.iter().any(|server| !part.is_known(server))
+    }
+
+    fn describe(&self, name: &str) -> String {
+        match self.values.get(name) {
+            Some(values) => values.iter().cloned().collect::<Vec<_>>().join(" or "),
+            None => "-".to_owned(),
+        }
+    }
 }
 
 /// What a server reports either as a whole or not at all.
@@ -101,9 +131,10 @@ fn part_of_server(name: &str) -> Option<Part> {
 }
 
 /// One line for each gap in what the servers before and after have reported.
-fn unknown(servers: &[Vec<Server>; 2]) -> Vec<String> {
-    let [before, after] =
-        servers.each_ref().map(|side| side.iter().filter_map(Server::unknown).collect::<BTreeSet<_>>());
+fn unknown(before: &[Server], after: &[Server]) -> Vec<String> {
+    let before: BTreeSet<_> = before.iter().filter_map(Server::unknown).collect();
+    let after: BTreeSet<_> = after.iter().filter_map(Server::unknown).collect();
+
     let line = |gap: &String| match (before.contains(gap), after.contains(gap)) {
         (true, true) => format!("UNKNOWN    on both sides: {gap}"),
         (true, false) => format!("UNKNOWN    before: {gap}"),

@@ -33,6 +33,7 @@ impl Fit {
         let mut fit = Fit { errors: ErrorRates::of(&before, &after), ..Fit::default() };
         let from_before = before.len();
         let all: Vec<(&Path, Saved)> = before.into_iter().chain(after).collect();
+
         let why = |at: usize| {
             let (_, report) = &all[at];
             let same = all[..at].iter().find(|(_, other)| other.json == report.json);
@@ -40,20 +41,25 @@ impl Fit {
             same.or_else(|| why_unfit(&report.figures))
         };
         let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
+
         for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
             let name = name.display();
-            fit.omissions.extend(
-                why_unfit(&report.figures)
-                    .or_else(|| why_incomplete(&report.figures))
-                    .map(|why| format!("{name} {why}")),
-            );
+            if let Some(why) = why_unfit(&report.figures).or_else(|| why_incomplete(&report.figures)) {
+                fit.omissions.push(format!("{name} {why}"));
+            }
             if let Some(why) = why {
                 fit.left_out.push(format!("{name} {why}"));
                 continue;
             }
+
             fit.warnings.extend(warnings(&report).iter().map(|warning| format!("{name}: {warning}")));
-            if at < from_before { fit.before.push(report) } else { fit.after.push(report) }
+            if at < from_before {
+                fit.before.push(report);
+            } else {
+                fit.after.push(report);
+            }
         }
+
         for (side, name) in [(&fit.before, "before"), (&fit.after, "after")] {
             if side.is_empty() {
                 return Err(format!("no run from {name} the change can be compared: {}", fit.left_out.join("; ")));
@@ -88,12 +94,18 @@ fn why_incomplete(figures: &Figures) -> Option<String> {
 }
 
 fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {
-    let failed = (0..disks.cells.len()).filter_map(|cell| Some((cell, disks.why_unreliable(cell)?)));
-    let failed = failed.chain(disks.retries.iter().map(|it| (it.cell, it.why.clone())));
-    let failed = failed.map(|(cell, why)| format!("has a failed measurement of {}: {why}", disks.stable_name(cell)));
-    let limits =
-        disks.tables.iter().filter_map(|it| Some(format!("is not valid at {}: {}", it.title(), it.limit.as_ref()?)));
-    failed.chain(limits).chain(disks.interrupted.then(|| "was interrupted".to_owned())).next()
+    let unreliable = (0..disks.cells.len()).find_map(|cell| Some((cell, disks.why_unreliable(cell)?)));
+    let failure = unreliable.or_else(|| disks.retries.first().map(|retry| (retry.cell, retry.why.clone())));
+    if let Some((cell, why)) = failure {
+        return Some(format!("has a failed measurement of {}: {why}", disks.stable_name(cell)));
+    }
+
+    for table in &disks.tables {
+        if let Some(limit) = &table.limit {
+            return Some(format!("is not valid at {}: {limit}", table.title()));
+        }
+    }
+    disks.interrupted.then(|| "was interrupted".to_owned())
 }
 
 fn warnings(report: &Saved) -> Vec<String> {

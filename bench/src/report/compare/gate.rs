@@ -25,47 +25,70 @@ impl Gate<'_> {
     /// # Errors
     /// One line if complete and valid reports of this kind and number cannot evaluate a condition at all.
     pub(super) fn check(&self, conditions: &[Condition]) -> Result<Verdict, String> {
-        let met = conditions.iter().filter_map(|condition| {
-            if condition.metric == Metric::Errors {
-                let errors = self.errors.filter(|errors| errors.after > condition.percent)?;
-                return Some(format!("{condition} holds: {}", errors.describe()));
-            }
-
-            let met: Vec<String> =
-                self.subjects_of(condition).filter_map(|it| Some(evidence(condition, it)? + &place(it))).collect();
-            (!met.is_empty()).then(|| format!("{condition} holds: {}", met.join(", ")))
-        });
-        if let Some(met) = met.reduce(|all, next| format!("{all}; {next}")) {
-            return Ok(Verdict::Fail(printable(&met)));
+        let violations: Vec<String> = conditions.iter().filter_map(|condition| self.violation(condition)).collect();
+        if !violations.is_empty() {
+            return Ok(Verdict::Fail(printable(&violations.join("; "))));
         }
+
         let mut reasons = if conditions.is_empty() { Vec::new() } else { self.omissions.to_vec() };
         reasons.extend(self.unexpected_errors(conditions));
-        for condition @ Condition { metric, .. } in conditions.iter().filter(|_| self.omissions.is_empty()) {
-            if *metric == Metric::Errors && self.errors.is_some() {
-                continue;
+        if self.omissions.is_empty() {
+            for condition in conditions {
+                reasons.extend(self.why_undecided(condition)?);
             }
-            if self.subjects_of(condition).all(|it| !it.before.contains_key(metric) && !it.after.contains_key(metric)) {
-                return Err(format!("\"{condition}\" cannot be checked: the reports do not have {}", condition.name()));
-            }
-            if self.subjects_of(condition).all(|it| {
-                it.line(*metric).is_some_and(|line| self.is_complete(&line) && line.change.interval.is_none())
-            }) {
-                return Err(format!("\"{condition}\" cannot be decided: it needs at least four repeats on each side"));
-            }
-            let reason = |it| {
-                Some(format!(
-                    "{condition}{}: {}",
-                    place(it),
-                    self.why_not_refuted(condition, it).or_else(|| new_stalls(condition, it))?
-                ))
-            };
-            reasons.extend(self.subjects_of(condition).filter_map(reason));
         }
+
         Ok(match &reasons[..] {
             [] => Verdict::Pass,
             [only] => Verdict::Undecided(printable(only)),
             [first, more @ ..] => Verdict::Undecided(format!("{} (and {} more)", printable(first), more.len())),
         })
+    }
+
+    /// Describes where the condition holds, if it does.
+    fn violation(&self, condition: &Condition) -> Option<String> {
+        if condition.metric == Metric::Errors {
+            let errors = self.errors.filter(|errors| errors.after > condition.percent)?;
+            return Some(format!("{condition} holds: {}", errors.describe()));
+        }
+
+        let changes: Vec<String> = self
+            .subjects_of(condition)
+            .filter_map(|subject| Some(evidence(condition, subject)? + &place(subject)))
+            .collect();
+        if changes.is_empty() {
+            return None;
+        }
+        Some(format!("{condition} holds: {}", changes.join(", ")))
+    }
+
+    /// A reason for each subject that does not refute the condition. Fails if no subject can evaluate it.
+    fn why_undecided(&self, condition: &Condition) -> Result<Vec<String>, String> {
+        let metric = condition.metric;
+        if metric == Metric::Errors && self.errors.is_some() {
+            return Ok(Vec::new());
+        }
+
+        let has_metric =
+            |subject: &Subject| subject.before.contains_key(&metric) || subject.after.contains_key(&metric);
+        if !self.subjects_of(condition).any(has_metric) {
+            return Err(format!("\"{condition}\" cannot be checked: the reports do not have {}", condition.name()));
+        }
+
+        let lacks_repeats = |subject: &Subject| {
+            subject.line(metric).is_some_and(|line| self.is_complete(&line) && line.change.interval.is_none())
+        };
+        if self.subjects_of(condition).all(lacks_repeats) {
+            return Err(format!("\"{condition}\" cannot be decided: it needs at least four repeats on each side"));
+        }
+
+        let mut reasons = Vec::new();
+        for subject in self.subjects_of(condition) {
+            if let Some(why) = self.why_not_refuted(condition, subject).or_else(|| new_stalls(condition, subject)) {
+                reasons.push(format!("{condition}{}: {why}", place(subject)));
+            }
+        }
+        Ok(reasons)
     }
 
     fn subjects_of(&self, condition: &Condition) -> impl Iterator<Item = &Subject> {
@@ -95,6 +118,7 @@ impl Gate<'_> {
         let Some((low, high)) = change.wide_interval else {
             return Some("it has fewer than four repeats on a side; use more or longer runs".to_owned());
         };
+
         // Stalls in a few rounds change the percentile of the run, but not that of the typical round.
         let overall = median(after.shown.clone()) / median(before.shown.clone());
         let estimate = Estimate { ratios: [change.ratio, overall], interval: [low.min(overall), high.max(overall)] };
@@ -109,28 +133,33 @@ impl Gate<'_> {
 }
 
 /// Says so if a closed loop has new stalls that its p99 hides, even if they are too rare to be significant.
-fn new_stalls(condition: &Condition, Subject { before, after, .. }: &Subject) -> Option<String> {
+fn new_stalls(condition: &Condition, subject: &Subject) -> Option<String> {
+    let Subject { before, after, .. } = subject;
     let sorted = |metrics: &Metrics, metric| {
         let mut runs = metrics.get(&metric)?.shown.clone();
         runs.sort_by(|a, b| b.total_cmp(a));
         Some(runs)
     };
+    let new = sorted(after, Metric::CorrectedP99)?;
     // Reports of earlier versions have no corrected p99, and it may have been as low as their p99.
-    let (new, old) =
-        (sorted(after, Metric::CorrectedP99)?, sorted(before, Metric::CorrectedP99).or(sorted(before, Metric::P99))?);
+    let old = sorted(before, Metric::CorrectedP99).or(sorted(before, Metric::P99))?;
+
     // The runs are paired by quantile, so that one old run with a stall does not excuse stalls in all new ones.
     let ratios =
         new.iter().zip(0..).filter_map(|(us, nth)| Some(us / old.get((2 * nth + 1) * old.len() / (2 * new.len()))?));
     let ratio = ratios.reduce(f64::max)?;
+
     let matters = condition.metric == Metric::P99 && ratio >= MATERIAL && !condition.tolerates(ratio);
-    matters.then(|| match before.contains_key(&Metric::CorrectedP99) {
-        true => {
-            format!("stalls changed the corrected p99 by {}; repeat the runs to see whether they recur", percent(ratio))
-        }
-        false => {
-            "the new runs have stalls, and the old reports have no corrected p99; record the baseline again".to_owned()
-        }
-    })
+    if !matters {
+        return None;
+    }
+
+    let reason = if before.contains_key(&Metric::CorrectedP99) {
+        format!("stalls changed the corrected p99 by {}; repeat the runs to see whether they recur", percent(ratio))
+    } else {
+        "the new runs have stalls, and the old reports have no corrected p99; record the baseline again".to_owned()
+    };
+    Some(reason)
 }
 
 /// The change that makes a condition hold, if there is one.
@@ -138,17 +167,34 @@ fn evidence(condition: &Condition, subject: &Subject) -> Option<String> {
     let change = |metric| {
         subject.line(metric).filter(|line| condition.holds(&line.change)).map(|line| percent(line.change.ratio))
     };
+    if let Some(change) = change(condition.metric) {
+        return Some(change);
+    }
+
     let is_latency_limit = condition.is_above && condition.metric != Metric::Ops;
-    let corrected = change(Metric::CorrectedP99).filter(|_| is_latency_limit && condition.metric == Metric::P99);
-    // No percentile is below the median.
-    let bound = || {
-        let (medians, old) = (&subject.after.get(&Metric::P50)?.shown, &subject.before.get(&condition.metric)?.shown);
-        let ratio = medians.iter().copied().reduce(f64::min)? / old.iter().copied().reduce(f64::max)?;
-        let decides =
-            is_latency_limit && condition.metric != Metric::P50 && ratio > 1.0 && condition.excess(ratio) > 0.0;
-        decides.then(|| format!("at least {} (the new median against the old {})", percent(ratio), condition.metric))
-    };
-    change(condition.metric).or_else(bound).or(corrected.map(|change| format!("{change} (corrected p99)")))
+    if !is_latency_limit {
+        return None;
+    }
+
+    if condition.metric != Metric::P50
+        && let Some(ratio) = ratio_lower_bound(subject, condition.metric)
+        && ratio > 1.0
+        && condition.excess(ratio) > 0.0
+    {
+        return Some(format!("at least {} (the new median against the old {})", percent(ratio), condition.metric));
+    }
+
+    if condition.metric == Metric::P99 {
+        return change(Metric::CorrectedP99).map(|change| format!("{change} (corrected p99)"));
+    }
+    None
+}
+
+/// A lower bound for the change of a percentile, because no percentile is below the median.
+fn ratio_lower_bound(subject: &Subject, metric: Metric) -> Option<f64> {
+    let lowest_new_median = subject.after.get(&Metric::P50)?.shown.iter().copied().reduce(f64::min)?;
+    let highest_old = subject.before.get(&metric)?.shown.iter().copied().reduce(f64::max)?;
+    Some(lowest_new_median / highest_old)
 }
 
 fn place(subject: &Subject) -> String {

@@ -35,7 +35,6 @@ use errors::ErrorRates;
 use fitness::Fit;
 use gate::{Gate, percent};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use subjects::{Line, Metrics, Side, Subject, subjects};
 use workloads::Workload;
@@ -94,10 +93,12 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
             option.display()
         ));
     }
+
     let fit = Fit::of(read(before)?, read(after)?)?;
     if let Some(svg) = &options.svg {
         return by_workload(options, svg, &fit).map(|done| done.map(|()| 0));
     }
+
     let comparison = Comparison::new(fit, &options.fail_if)?;
     let verdict = comparison.gate().check(&options.fail_if);
     if let Err(why) = print(&comparison.text()) {
@@ -122,7 +123,11 @@ fn by_workload(options: &CompareOptions, svg: &Path, fit: &Fit) -> Result<Result
     if svg.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("svg")) {
         return Err(format!("--svg would overwrite {}; name a file that ends in .svg", svg.display()));
     }
-    fit.left_out.iter().for_each(|why| print_stderr(&format!("skipped: {why}")));
+
+    for why in &fit.left_out {
+        print_stderr(&format!("skipped: {why}"));
+    }
+
     let workloads = Workload::all([&fit.before, &fit.after])?;
     let chart = workloads::chart(&workloads, names);
     let written = overwrite(&create(svg)?, chart.as_bytes()).map_err(|error| cannot_write(svg, &error));
@@ -158,7 +163,9 @@ impl Comparison {
     /// Also compares each operation that one of the `conditions` names.
     fn new(fit: Fit, conditions: &[Condition]) -> Result<Comparison, String> {
         let Fit { before, after, left_out, warnings, mut omissions, errors } = fit;
-        let (before, after) = (before.as_slice(), after.as_slice());
+        let before = before.as_slice();
+        let after = after.as_slice();
+
         let kind = |file: &Saved| file.json["benchmark"].as_str().unwrap_or_default().to_owned();
         let first = kind(&before[0]);
         if let Some(other) = before.iter().chain(after).map(kind).find(|kind| *kind != first) {
@@ -168,17 +175,19 @@ impl Comparison {
         if let Some(other) = before.iter().chain(after).map(Saved::tree).find(|other| *other != tree) {
             return Err(format!("cannot compare a run on {tree} with one on {other}: repeat it on the same tree"));
         }
+
         let by_round = before.len() == 1 && after.len() == 1;
-        let was = subjects(before, by_round);
-        let mut is: BTreeMap<String, Metrics> = subjects(after, by_round).into_iter().collect();
-        let (mut alone, mut both) = (Vec::new(), Vec::new());
-        for (name, before) in was {
-            match is.remove(&name) {
+        let old_subjects = subjects(before, by_round);
+        let mut new_subjects: BTreeMap<String, Metrics> = subjects(after, by_round).into_iter().collect();
+        let mut alone = Vec::new();
+        let mut both = Vec::new();
+        for (name, before) in old_subjects {
+            match new_subjects.remove(&name) {
                 Some(after) => both.push(Subject { name, operation: None, before, after }),
                 None => alone.push(format!("only before: {name}")),
             }
         }
-        alone.extend(is.into_keys().map(|name| format!("only after: {name}")));
+        alone.extend(new_subjects.into_keys().map(|name| format!("only after: {name}")));
         if both.is_empty() {
             let why = omissions.last().map_or(String::new(), |why| format!(": {why}"));
             return Err(format!("the reports have no configuration in common{why}"));
@@ -211,73 +220,91 @@ impl Comparison {
         Gate { subjects: &self.subjects, omissions: &self.omissions, files: self.files, errors: self.errors }
     }
 
-    /// The comparison for people. With many figures, only those that changed are listed.
+    /// The comparison for people. With many metrics, only those that changed are listed.
     fn text(&self) -> String {
-        let mut out = String::new();
-        let mut line = |text: &str| writeln!(out, "{}", text.trim_end()).expect("a string grows");
-        self.remarks.iter().chain(&self.differences).chain(&self.alone).for_each(|text| line(text));
+        let mut out: Vec<String> = self.remarks.iter().chain(&self.differences).chain(&self.alone).cloned().collect();
         if self.differences.is_empty() {
-            line("same machine and settings on both sides");
+            out.push("same machine and settings on both sides".to_owned());
         }
-        let lines: Vec<(&str, Line<'_>)> = self
-            .subjects
-            .iter()
-            .flat_map(|it| Metric::COMPARED.into_iter().filter_map(|metric| Some((it.name.as_str(), it.line(metric)?))))
-            .collect();
-        let all = || lines.iter().map(|(name, line)| (*name, line));
-        // The number of figures that can be told from chance.
-        let known = all().filter(|(_, it)| it.change.interval.is_some()).count();
+
+        let mut lines = self.lines();
+        let total = lines.len();
+        // The number of metrics that can be tested for significance.
+        let testable = lines.iter().filter(|(_, line)| line.change.interval.is_some()).count();
         let is_notable = |change: &Change| match change.interval {
             Some(_) => change.is_certain(),
-            None => known == 0 && (change.ratio - 1.0).abs() > NOTABLE,
+            None => testable == 0 && (change.ratio - 1.0).abs() > NOTABLE,
         };
         let cells = self.subjects.iter().filter(|subject| subject.operation.is_none()).count();
-        let is_listed = |it: &Line<'_>| cells == 1 || is_notable(&it.change);
-        let listed: Vec<(&str, &Line<'_>)> = all().filter(|(_, it)| is_listed(it)).collect();
-        let mut table = Table::new().align_left(&[0, 1, 6]);
-        table.row("", ["", "before", "after", "change", "95% CI"]);
-        let mut above = "";
-        for (name, it) in &listed {
-            let (unit, decimals) = if it.metric == Metric::Ops { ("/s", 0) } else { (" us", 1) };
-            let middle = |side: &Side| grouped(median(side.shown.clone()), decimals);
-            let interval = it.change.interval.map(|(low, high)| format!("{} to {}", percent(low), percent(high)));
-            let word = match it.change.interval {
-                None => "too few repeats",
-                Some(_) if it.change.is_certain() => "changed",
-                Some(_) => "not significant",
-            };
-            let (metric, change) = (format!("{}{unit}", it.metric), percent(it.change.ratio));
-            let cells =
-                [&metric, &middle(it.before), &middle(it.after), &change, interval.as_deref().unwrap_or("-"), word];
-            table.row(if *name == above { "" } else { name }, cells);
-            above = name;
+        if cells != 1 {
+            lines.retain(|(_, line)| is_notable(&line.change));
         }
-        line(&format!("\n{table}"));
+        out.push(format!("\n{}", change_table(&lines)));
+
         if let Some(errors) = self.errors {
-            line(&format!("\nerrors: {}", errors.describe()));
+            out.push(format!("\nerrors: {}", errors.describe()));
         }
-        let count = all().count();
-        if listed.len() < count {
-            let others = count - listed.len();
-            // At 95 %, one of twenty intervals is wrong.
-            let chance = match known {
-                0 => "there are too few repeats to test for significance".to_owned(),
-                known => {
-                    format!(
-                        "about {} of the {known} with a confidence interval may be false positives",
-                        known.div_ceil(20)
-                    )
-                }
-            };
-            line(&format!("\n{others} other metrics show no significant change; {chance}"));
+        if lines.len() < total {
+            let others = total - lines.len();
+            out.push(format!("\n{others} other metrics show no significant change; {}", significance_caveat(testable)));
         }
         if self.by_round {
-            line(
-                "the rounds of one run are not independent, so two runs can differ without a real change: repeat both",
-            );
+            let caveat =
+                "the rounds of one run are not independent, so two runs can differ without a real change: repeat both";
+            out.push(caveat.to_owned());
         }
-        out
+
+        out.iter().flat_map(|text| [text.trim_end(), "\n"]).collect()
     }
+
+    /// Every metric that both sides have, with the name of its subject.
+    fn lines(&self) -> Vec<(&str, Line<'_>)> {
+        let mut lines = Vec::new();
+        for subject in &self.subjects {
+            for metric in Metric::COMPARED {
+                if let Some(line) = subject.line(metric) {
+                    lines.push((subject.name.as_str(), line));
+                }
+            }
+        }
+        lines
+    }
+}
+
+fn change_table(lines: &[(&str, Line<'_>)]) -> Table {
+    let mut table = Table::new().align_left(&[0, 1, 6]);
+    table.row("", ["", "before", "after", "change", "95% CI"]);
+
+    let mut previous_name = "";
+    for (name, line) in lines {
+        let (unit, decimals) = if line.metric == Metric::Ops { ("/s", 0) } else { (" us", 1) };
+        let metric = format!("{}{unit}", line.metric);
+        let median_of = |side: &Side| grouped(median(side.shown.clone()), decimals);
+        let change = percent(line.change.ratio);
+        let interval = match line.change.interval {
+            Some((low, high)) => format!("{} to {}", percent(low), percent(high)),
+            None => "-".to_owned(),
+        };
+        let verdict = match line.change.interval {
+            None => "too few repeats",
+            Some(_) if line.change.is_certain() => "changed",
+            Some(_) => "not significant",
+        };
+
+        let label = if *name == previous_name { "" } else { name };
+        table.row(label, [&metric, &median_of(line.before), &median_of(line.after), &change, &interval, verdict]);
+        previous_name = name;
+    }
+    table
+}
+
+/// How far the significance tests of this number of metrics can be trusted.
+fn significance_caveat(testable: usize) -> String {
+    if testable == 0 {
+        return "there are too few repeats to test for significance".to_owned();
+    }
+    // At 95 %, one of twenty intervals is wrong.
+    format!("about {} of the {testable} with a confidence interval may be false positives", testable.div_ceil(20))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! **Not here**: statistics.
 
 use crate::cli::condition::Metric;
-use crate::commands::disks::Table;
+use crate::commands::disks::{DisksReport, Table};
 use crate::report::saved::{Figures, Saved};
 use corral_measure::load::latency::Latency;
 use corral_measure::load::workload::Operation;
@@ -57,7 +57,8 @@ impl Subject {
 
     /// `None` unless both sides have the metric.
     pub(crate) fn line(&self, metric: Metric) -> Option<Line<'_>> {
-        let (before, after) = (self.before.get(&metric)?, self.after.get(&metric)?);
+        let before = self.before.get(&metric)?;
+        let after = self.after.get(&metric)?;
         Some(Line { metric, before, after, change: Change::between(&before.repeats, &after.repeats)? })
     }
 }
@@ -67,15 +68,20 @@ pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)
     let mut subjects: Vec<(String, Metrics)> = Vec::new();
     let mut indices: BTreeMap<String, usize> = BTreeMap::new();
     for file in files {
-        for Figure { subject, metric, shown, rounds } in figures(file) {
-            let index = *indices.entry(subject).or_insert_with_key(|name| {
-                subjects.push((name.clone(), Metrics::new()));
-                subjects.len() - 1
-            });
+        for Measurement { subject, metric, shown, rounds } in measurements(file) {
+            let index = *indices.entry(subject.clone()).or_insert(subjects.len());
+            if index == subjects.len() {
+                subjects.push((subject, Metrics::new()));
+            }
+
             let Some(shown) = shown else { continue };
             let side = subjects[index].1.entry(metric).or_default();
             side.shown.push(shown);
-            if by_round && !rounds.is_empty() { side.repeats.extend(rounds) } else { side.repeats.push(shown) }
+            if by_round && !rounds.is_empty() {
+                side.repeats.extend(rounds);
+            } else {
+                side.repeats.push(shown);
+            }
         }
     }
     subjects
@@ -108,16 +114,16 @@ fn latency_metrics(latency: &Latency, corrected_p99_us: Option<f64>) -> [(Metric
     ]
 }
 
-/// A figure of a report, and its rounds if it has them.
-struct Figure {
+/// A metric of a report, and its rounds if it has them.
+struct Measurement {
     subject: String,
     metric: Metric,
     shown: Option<f64>,
     rounds: Vec<f64>,
 }
 
-fn figures(file: &Saved) -> Vec<Figure> {
-    let single = |metric, shown| Figure { subject: String::new(), metric, shown, rounds: Vec::new() };
+fn measurements(file: &Saved) -> Vec<Measurement> {
+    let single = |metric, shown| Measurement { subject: String::new(), metric, shown, rounds: Vec::new() };
     match &file.figures {
         Figures::Load(load) => {
             let latencies = latency_metrics(&load.latency_us, load.corrected_p99_us);
@@ -125,37 +131,42 @@ fn figures(file: &Saved) -> Vec<Figure> {
             all.map(|(metric, shown)| single(metric, shown)).collect()
         }
         Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
-        Figures::Disks(disks) => {
-            let tables = disks.tables.iter().filter(|table| table.limit.is_none());
-            let rows = tables.flat_map(|table| table.rows.iter().map(move |row| (table, row)));
-            let figures = rows.flat_map(|(table, row)| {
-                let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
-                // Short rounds have no p99.
-                let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
-                [
-                    (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
-                    (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
-                    (Metric::CorrectedP99, row.figures.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
-                    (Metric::Max, Some(row.figures.max_us), Vec::new()),
-                    (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
-                    (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
-                ]
-                .map(|(metric, shown, rounds)| Figure {
-                    subject: subject.clone(),
-                    metric,
-                    shown,
-                    rounds,
-                })
-            });
-            figures.collect()
+        Figures::Disks(disks) => disk_measurements(disks),
+    }
+}
+
+fn disk_measurements(disks: &DisksReport) -> Vec<Measurement> {
+    let mut measurements = Vec::new();
+    for table in disks.tables.iter().filter(|table| table.limit.is_none()) {
+        for row in &table.rows {
+            let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
+            // Short rounds have no p99.
+            let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
+            let metrics = [
+                (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
+                (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
+                (Metric::CorrectedP99, row.figures.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
+                (Metric::Max, Some(row.figures.max_us), Vec::new()),
+                (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
+                (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
+            ];
+
+            for (metric, shown, rounds) in metrics {
+                measurements.push(Measurement { subject: subject.clone(), metric, shown, rounds });
+            }
         }
     }
+    measurements
 }
 
 /// The load and the scenario, such as `1x1, 1000 nodes`.
 fn title(table: &Table) -> String {
-    let nodes = (table.nodes > 0).then(|| format!("{} nodes", table.nodes));
-    let noise = Some(&table.noise).filter(|noise| !matches!(noise.as_str(), "" | "none"));
-    let parts = [Some(table.load.clone()), nodes, noise.map(|noise| format!("noise: {noise}"))];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let mut title = table.load.clone();
+    if table.nodes > 0 {
+        title += &format!(", {} nodes", table.nodes);
+    }
+    if !matches!(table.noise.as_str(), "" | "none") {
+        title += &format!(", noise: {}", table.noise);
+    }
+    title
 }

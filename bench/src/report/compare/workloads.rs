@@ -38,24 +38,29 @@ impl<'a> Workload<'a> {
     /// One line if a report is not one of `load`, or if a workload was measured on one side only.
     pub(super) fn all(sides: [&'a [Saved]; 2]) -> Result<Vec<Workload<'a>>, String> {
         let mut groups: Vec<(String, [Vec<&LoadReport>; 2])> = Vec::new();
-        for (side, saved) in sides.into_iter().enumerate().flat_map(|(side, all)| all.iter().map(move |it| (side, it)))
-        {
-            let Figures::Load(report) = &saved.figures else {
-                return Err("--svg needs reports of `load` without --sweep".to_owned());
-            };
-            let name = name(report);
-            let index = groups.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
-                groups.push((name, Default::default()));
-                groups.len() - 1
-            });
-            groups[index].1[side].push(report);
+        for (side, files) in sides.into_iter().enumerate() {
+            for saved in files {
+                let Figures::Load(report) = &saved.figures else {
+                    return Err("--svg needs reports of `load` without --sweep".to_owned());
+                };
+                let name = name(report);
+                let index = groups.iter().position(|(known, _)| *known == name).unwrap_or(groups.len());
+                if index == groups.len() {
+                    groups.push((name, Default::default()));
+                }
+                groups[index].1[side].push(report);
+            }
         }
-        let workload = |(name, runs): (String, [Vec<&'a LoadReport>; 2])| {
-            let [first, second] = runs.each_ref().map(|runs| Vec::from_iter(runs.iter().map(|run| run.ops_per_s)));
-            let missing = || format!("{name} has no valid run on one side; measure it on both, or leave its files out");
-            Ok(Workload { throughput: Change::between(&first, &second).ok_or_else(missing)?, name, runs })
+
+        groups.into_iter().map(|(name, runs)| Workload::new(name, runs)).collect()
+    }
+
+    fn new(name: String, runs: [Vec<&'a LoadReport>; 2]) -> Result<Workload<'a>, String> {
+        let [first, second] = runs.each_ref().map(|runs| Vec::from_iter(runs.iter().map(|run| run.ops_per_s)));
+        let Some(throughput) = Change::between(&first, &second) else {
+            return Err(format!("{name} has no valid run on one side; measure it on both, or leave its files out"));
         };
-        groups.into_iter().map(workload).collect()
+        Ok(Workload { name, runs, throughput })
     }
 
     /// The median of a metric on each side. `None` if no run of that side has it.
@@ -74,7 +79,11 @@ impl<'a> Workload<'a> {
 /// A name such as `set 16x64`, or `set 8x64, deep 1M` on a deep tree of a million keys.
 fn name(report: &LoadReport) -> String {
     let load = &report.environment.parameters;
-    let arrivals = load.rate.map_or_else(|| format!("{}x{}", load.connections, load.outstanding), |it| rate(it) + "/s");
+    let arrivals = match load.rate {
+        Some(per_s) => rate(per_s) + "/s",
+        None => format!("{}x{}", load.connections, load.outstanding),
+    };
+
     let name = plain(&format!("{} {arrivals}", load.workload), NAME_MAX);
     match load.tree {
         Layout::Flat => name,
@@ -85,32 +94,42 @@ fn name(report: &LoadReport) -> String {
 
 /// The table. `names` are those of the two servers.
 pub(super) fn table(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
-    let escaped = |text: &str| {
-        let is_markup = |c: &char| "\\|`*_[]<>&".contains(*c);
-        text.chars().flat_map(|c| Some(c).filter(is_markup).map(|_| '\\').into_iter().chain([c])).collect::<String>()
-    };
-    let [first, second] = names.map(|name| escaped(&plain(name, NAME_MAX)));
+    let [first, second] = names.map(|name| escape_markdown(&plain(name, NAME_MAX)));
     let mut table = format!(
         "| Workload | {first}, ops/s | {second}, ops/s | Ratio (95% CI) | p50 of each, µs | p99 of each, µs |\n\
          |---|---:|---:|---:|---:|---:|\n"
     );
-    for it in workloads {
-        let Change { ratio, interval, .. } = it.throughput;
+
+    for workload in workloads {
+        let Change { ratio, interval, .. } = workload.throughput;
         let interval = interval.map_or_else(String::new, |(low, high)| format!(" ({low:.1}–{high:.1})"));
-        let [p50, p99] = [it.medians(|run| run.latency_us.p50), it.medians(|run| run.latency_us.p99)]
-            .map(|both| both.map(|us| cell(us, 0)).join(" / "));
-        let (name, ops) = (escaped(&it.name), it.ops_per_s().join(" | "));
+        let p50 = workload.medians(|run| run.latency_us.p50).map(|us| cell(us, 0)).join(" / ");
+        let p99 = workload.medians(|run| run.latency_us.p99).map(|us| cell(us, 0)).join(" / ");
+        let name = escape_markdown(&workload.name);
+        let ops = workload.ops_per_s().join(" | ");
         table += &format!("| {name} | {ops} | {ratio:.1}{interval} | {p50} | {p99} |\n");
     }
     table
 }
 
+fn escape_markdown(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if "\\|`*_[]<>&".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
+}
+
 /// The chart: for each workload, the throughput of both servers relative to the first.
 pub(super) fn chart(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
     let [first, second] = names.map(|name| plain(name, NAME_MAX));
-    let unit = BAR_MAX / workloads.iter().map(|it| it.throughput.ratio).fold(1.0, f64::max);
+    let unit = BAR_MAX / workloads.iter().map(|workload| workload.throughput.ratio).fold(1.0, f64::max);
     let height = ROWS_TOP + ROW * workloads.len() as f64 + 8.0;
     let title = format!("Throughput of {second} relative to {first}");
+
     let svg = html! {
         svg xmlns="http://www.w3.org/2000/svg" role="img" width=(WIDTH) height=(height) viewBox={ "0 0 " (WIDTH) " " (height) } {
             title { (title) }
@@ -122,13 +141,14 @@ pub(super) fn chart(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
             rect.disc x=(BARS_LEFT + 160.0) y="38" width="10" height="6" {}
             text x=(BARS_LEFT + 175.0) y="45" { (second) }
             text x=(WIDTH - 20.0) y="45" text-anchor="end" { "operations per second" }
-            @for (nth, it) in workloads.iter().enumerate() {
-                @let (y, ratio) = (ROWS_TOP + ROW * nth as f64, it.throughput.ratio);
-                text x="20" y=(y + 11.0) { (it.name) }
+            @for (nth, workload) in workloads.iter().enumerate() {
+                @let y = ROWS_TOP + ROW * nth as f64;
+                @let ratio = workload.throughput.ratio;
+                text x="20" y=(y + 11.0) { (workload.name) }
                 rect.baseline x=(BARS_LEFT) y=(y) width=(format!("{unit:.1}")) height="6" {}
                 rect.disc x=(BARS_LEFT) y=(y + 7.0) width=(format!("{:.1}", unit * ratio)) height="7" {}
                 text x=(format!("{:.1}", BARS_LEFT + unit * ratio.max(1.0) + 6.0)) y=(y + 12.0) { (grouped(ratio, 1)) "×" }
-                text x=(WIDTH - 20.0) y=(y + 11.0) text-anchor="end" { (it.ops_per_s().join(" → ")) }
+                text x=(WIDTH - 20.0) y=(y + 11.0) text-anchor="end" { (workload.ops_per_s().join(" → ")) }
             }
         }
     };

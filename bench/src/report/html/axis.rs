@@ -20,9 +20,19 @@ pub(crate) struct Axis {
 impl Axis {
     /// A logarithmic axis that covers `values`.
     pub(crate) fn log(values: impl IntoIterator<Item = f64>) -> Axis {
-        let values = values.into_iter().filter(|value| *value > 0.0).map(|value| value.clamp(LEAST, MOST));
-        let (low, high) = values.fold((MOST, LEAST), |(low, high), value| (low.min(value), high.max(value)));
-        let (low, high) = if low > high { (1.0, 10.0) } else { (round_down(low), round_up(high)) };
+        let mut min = MOST;
+        let mut max = LEAST;
+        for value in values.into_iter().filter(|value| *value > 0.0) {
+            let value = value.clamp(LEAST, MOST);
+            min = min.min(value);
+            max = max.max(value);
+        }
+        if min > max {
+            return Axis { low: 1.0, high: 10.0, is_log: true };
+        }
+
+        let low = round_down(min);
+        let high = round_up(max);
         Axis { low, high: if high > low { high } else { low * 10.0 }, is_log: true }
     }
 
@@ -47,10 +57,8 @@ impl Axis {
     /// The place of a value: 0 at the beginning, 1 at the end.
     pub(crate) fn at(&self, value: f64) -> f64 {
         let Axis { low, high, is_log } = *self;
-        let position = match is_log {
-            true => (value.max(LEAST) / low).ln() / (high / low).ln(),
-            false => (value - low) / (high - low),
-        };
+        let position =
+            if is_log { (value.max(LEAST) / low).ln() / (high / low).ln() } else { (value - low) / (high - low) };
         position.clamp(0.0, 1.0)
     }
 
@@ -64,11 +72,13 @@ impl Axis {
             let first = (low / step).ceil();
             return (0..most).map(|nth| (first + nth as f64) * step).filter(inside).collect();
         }
+
         let next = |value: &f64| Some(round_up(value * 1.5));
         let all: Vec<f64> = std::iter::successors(Some(round_up(low)), next).take_while(inside).collect();
         if all.len() <= most {
             return all;
         }
+
         let is_power_of_ten = |value: &f64| (value.log10() - value.log10().round()).abs() < 1e-6;
         let tens: Vec<f64> = all.into_iter().filter(is_power_of_ten).collect();
         let every = tens.len().div_ceil(most).max(1);

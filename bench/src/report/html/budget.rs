@@ -22,45 +22,70 @@ const CSS_CLASSES: [(&str, &str); 5] = [
     ("flush", "device flush"),
 ];
 
-/// A bar: its name, what it is, and the parts of the latency.
-pub(crate) type Bar = (String, Rank, Vec<Part>);
+/// The mean latency of a configuration, in its parts.
+pub(crate) struct Bar {
+    pub name: String,
+    pub rank: Rank,
+    pub parts: Vec<Part>,
+}
 
-/// The floor of a directory: its name, the durable append and the TCP echo, in µs.
-pub(crate) type Floor = (String, f64, f64);
+impl Bar {
+    fn chart_row(&self) -> Row<Vec<Segment>> {
+        let segments = CSS_CLASSES.map(|(css_class, name)| {
+            let parts = self.parts.iter().filter(|part| css_class_of(&part.part) == css_class);
+            segment(css_class, name, parts.map(|part| part.us).sum())
+        });
+        Row::of_parts(self.name.clone(), self.rank, segments.to_vec())
+    }
 
-/// The section with the bars of some configurations (name, rank, parts) and the floors to compare them with.
+    fn table_row(&self, columns: &[&str]) -> (bool, Vec<String>) {
+        let mut cells = vec![self.name.clone()];
+        for column in columns {
+            let part = self.parts.iter().find(|part| part.part == *column);
+            cells.push(number(part.map(|part| part.us), 1));
+        }
+        cells.push(number(Some(self.parts.iter().map(|part| part.us).sum()), 1));
+
+        let is_main = matches!(self.rank, Rank::Cell(Standing::Best | Standing::Alone));
+        (is_main, cells)
+    }
+}
+
+/// The floor of a directory: a durable append and a TCP echo.
+pub(crate) struct Floor {
+    pub name: String,
+    pub append_us: f64,
+    pub echo_us: f64,
+}
+
+impl Floor {
+    fn chart_row(&self) -> Row<Vec<Segment>> {
+        let echo = segment("client", "TCP echo", self.echo_us);
+        let append = segment("device", "durable append", self.append_us);
+        Row::of_parts(self.name.clone(), Rank::Floor, vec![echo, append])
+    }
+}
+
+fn segment(css_class: &'static str, name: &str, us: f64) -> Segment {
+    Segment { css_class, length: us, text: format!("{name} {}", time(us)) }
+}
+
+/// The section with the bars of some configurations and the floors to compare them with.
 pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
-    let part = |css_class: &'static str, name: &str, us: f64| Segment {
-        css_class,
-        length: us,
-        text: format!("{name} {}", time(us)),
-    };
-    let bar = |(name, rank, parts): &Bar| {
-        let sum = |css_class: &str| parts.iter().filter(|it| css_class_of(&it.part) == css_class).map(|it| it.us).sum();
-        let parts = CSS_CLASSES.map(|(css_class, name)| part(css_class, name, sum(css_class)));
-        Row::of_parts(name.clone(), *rank, parts.to_vec())
-    };
-    let floor = |(name, append, echo): &Floor| {
-        let parts = vec![part("client", "TCP echo", *echo), part("device", "durable append", *append)];
-        Row::of_parts(name.clone(), Rank::Floor, parts)
-    };
-    let rows: Vec<Row<Vec<Segment>>> = floors.iter().map(floor).chain(bars.iter().map(bar)).collect();
+    let most_detailed = bars.iter().max_by_key(|bar| bar.parts.len())?;
+    // Loads of reads have no parts, and neither has a server that does not report its stages.
+    if most_detailed.parts.is_empty() {
+        return None;
+    }
+
+    let rows: Vec<_> = floors.iter().map(Floor::chart_row).chain(bars.iter().map(Bar::chart_row)).collect();
+    let axis = Axis::linear(rows.iter().map(|row| row.marks.iter().map(|part| part.length).sum()));
     let is_used = |css_class: &str| {
-        bars.iter().flat_map(|(.., parts)| parts).any(|part| part.us > 0.0 && css_class_of(&part.part) == css_class)
+        bars.iter().flat_map(|bar| &bar.parts).any(|part| part.us > 0.0 && css_class_of(&part.part) == css_class)
     };
     let css_classes: Vec<_> = CSS_CLASSES.iter().filter(|(css_class, _)| is_used(css_class)).collect();
-    let axis = Axis::linear(rows.iter().map(|row| row.marks.iter().map(|part| part.length).sum()));
-    // Loads of reads have no parts, and neither has a server that does not report its stages.
-    let (.., most) = bars.iter().max_by_key(|(.., parts)| parts.len()).filter(|(.., parts)| !parts.is_empty())?;
-    let columns: Vec<&str> = most.iter().map(|it| it.part.as_str()).collect();
-    let numbers = bars.iter().map(|(name, rank, parts)| {
-        let of = |column: &&str| number(parts.iter().find(|it| it.part == **column).map(|it| it.us), 1);
-        let sum = number(Some(parts.iter().map(|it| it.us).sum()), 1);
-        (
-            matches!(rank, Rank::Cell(Standing::Best | Standing::Alone)),
-            std::iter::once(name.clone()).chain(columns.iter().map(of)).chain([sum]).collect(),
-        )
-    });
+
+    let columns: Vec<&str> = most_detailed.parts.iter().map(|part| part.part.as_str()).collect();
     let head = columns.iter().map(|column| column.replace('_', " "));
     Some(Section {
         heading: "Write latency breakdown".into(),
@@ -73,7 +98,7 @@ pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
         numbers: Some(Table {
             caption: "Components of the mean latency in µs".into(),
             head: std::iter::once("configuration".into()).chain(head).chain(["sum".into()]).collect(),
-            rows: numbers.collect(),
+            rows: bars.iter().map(|bar| bar.table_row(&columns)).collect(),
         }),
         is_open: false,
     })
@@ -95,7 +120,7 @@ mod tests {
 
     #[test]
     fn without_parts_there_is_no_section() {
-        let bar = |parts| [("this load".to_owned(), Rank::Other, parts)];
+        let bar = |parts| [Bar { name: "this load".to_owned(), rank: Rank::Other, parts }];
         assert!(section(&bar(vec![]), &[]).is_none());
         assert!(section(&bar(vec![Part { part: "log".into(), us: 5.0 }]), &[]).is_some());
     }

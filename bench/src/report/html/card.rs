@@ -31,32 +31,34 @@ const LINE_MAX: usize = 70;
 /// The picture.
 pub(crate) fn draw(best: &Best<'_>) -> String {
     let device = plain(best.device.unwrap_or("unknown device"), NAME_MAX);
-    let how: Vec<&str> = best.file_system.into_iter().chain([best.mode]).collect();
-    let figures = [("p50", best.p50.0), ("p99", best.p99.0), ("p99.9", best.p99_9.0), ("floor", best.floor_us)];
-    let axis = Axis::log(figures.iter().filter_map(|(_, us)| *us));
+    let setup: Vec<&str> = best.file_system.into_iter().chain([best.mode]).collect();
+    let metrics = [("p50", best.p50.us), ("p99", best.p99.us), ("p99.9", best.p99_9.us), ("floor", best.floor_us)];
+    let axis = Axis::log(metrics.iter().filter_map(|(_, us)| *us));
     let x = |us: f64| format!("{:.1}", MARGIN + axis.at(us) * (WIDTH - 2.0 * MARGIN));
+
     let load = match best.load.as_str() {
         "1x1" => "one durable write at a time".to_owned(),
         load => format!("load {load}"),
     };
     let text = |us: Option<f64>| us.map_or(NONE.to_owned(), time);
-    let words = figures.map(|(name, us)| format!("{name} {}", text(us))).join(", ");
+    let words = metrics.map(|(name, us)| format!("{name} {}", text(us))).join(", ");
+
     let svg = html! {
         svg xmlns="http://www.w3.org/2000/svg" role="img" width=(WIDTH) height="168" viewBox="0 0 480 168" {
             title { (device) ": " (words) }
             style { (PreEscaped(STYLE)) }
             rect.paper x="0.5" y="0.5" width="479" height="167" rx="8" {}
             text.device x=(MARGIN) y="34" { (device) }
-            text x=(MARGIN) y="54" { (plain(&how.join(", "), LINE_MAX)) }
-            @for (nth, (name, us)) in (0..).zip(figures) {
+            text x=(MARGIN) y="54" { (plain(&setup.join(", "), LINE_MAX)) }
+            @for (nth, (name, us)) in (0..).zip(metrics) {
                 text x=(MARGIN as u32 + 115 * nth) y="82" { (name) }
                 text.value x=(MARGIN as u32 + 115 * nth) y="103" { (text(us)) }
             }
             line.track x1=(MARGIN) x2=(WIDTH - MARGIN) y1="124" y2="124" {}
             @if let Some(us) = best.floor_us { line.floor x1=(x(us)) x2=(x(us)) y1="115" y2="133" {} }
-            @if let Some(us) = best.p99_9.0 { line.bar x1=(x(us)) x2=(x(us)) y1="118" y2="130" {} }
-            @if let Some(us) = best.p99.0 { circle.ring cx=(x(us)) cy="124" r="4" {} }
-            @if let Some(us) = best.p50.0 { circle.disc cx=(x(us)) cy="124" r="5" {} }
+            @if let Some(us) = best.p99_9.us { line.bar x1=(x(us)) x2=(x(us)) y1="118" y2="130" {} }
+            @if let Some(us) = best.p99.us { circle.ring cx=(x(us)) cy="124" r="4" {} }
+            @if let Some(us) = best.p50.us { circle.disc cx=(x(us)) cy="124" r="5" {} }
             text x=(MARGIN) y="153" { (plain(&load, LINE_MAX / 2)) }
             text x=(WIDTH - MARGIN) y="153" text-anchor="end" { "corral-bench " (plain(best.version, LINE_MAX / 4)) }
         }
@@ -77,6 +79,7 @@ pub(crate) fn plain(text: &str, most: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::model::best::Percentile;
 
     #[test]
     fn the_picture_has_the_whole_result_and_no_markup_of_others() {
@@ -87,9 +90,9 @@ mod tests {
             file_system: Some("ext4"),
             mode: "uring-direct/dsync",
             load: "1x1".into(),
-            p50: (Some(119.0), None),
-            p99: (Some(751.0), None),
-            p99_9: (None, None),
+            p50: Percentile { us: Some(119.0), interval: None },
+            p99: Percentile { us: Some(751.0), interval: None },
+            p99_9: Percentile { us: None, interval: None },
             floor_us: Some(74.0),
             version: "1.2.3",
         };

@@ -16,14 +16,15 @@ pub(super) fn of_run(checks: &[Check]) -> Option<Section> {
 
 /// The section of a sweep whose `points` are sorted by rate.
 pub(super) fn of_sweep(points: &[Point]) -> Option<Section> {
-    let charts = points.first()?.conditions.iter().enumerate().map(|(index, check)| {
+    let mut charts = Vec::new();
+    for (index, check) in points.first()?.conditions.iter().enumerate() {
         let rates = points.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).map(|steps| {
             let checks = steps.iter().filter_map(|step| step.conditions.get(index)).collect();
             (format!("{}/s", short(steps[0].asked_per_s)), checks)
         });
-        chart(&check.condition, check, rates.collect())
-    });
-    section("Each row is a target rate, with the median and the range of its repeats.", charts.collect())
+        charts.push(chart(&check.condition, check, rates.collect()));
+    }
+    section("Each row is a target rate, with the median and the range of its repeats.", charts)
 }
 
 fn section(about: &str, charts: Vec<Markup>) -> Option<Section> {

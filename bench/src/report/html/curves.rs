@@ -15,48 +15,36 @@ use maud::{Markup, html};
 /// Room for a label such as `99.99 %`, as a part of a picture's width.
 const LABEL_WIDTH: f64 = 0.26;
 
-/// A curve: its name, whether it matters most, and its points as in [`corral_measure::statistics::percentiles::points`].
-pub(crate) type Curve = (String, bool, Vec<(f64, f64)>);
+pub(crate) struct Curve {
+    pub name: String,
+    /// True for the curve that matters most.
+    pub is_main: bool,
+    /// As in [`corral_measure::statistics::percentiles::points`].
+    pub points: Vec<(f64, f64)>,
+}
 
 /// The section with all curves that have at least two points. The first `pictures` of them get a picture.
 pub(crate) fn section(heading: &str, about: Markup, mut curves: Vec<Curve>, pictures: usize) -> Option<Section> {
-    curves.retain(|(.., points)| points.len() > 1);
-    let longest = curves.iter().map(|(.., points)| points).max_by_key(|points| points.len())?;
-    let latencies = curves.iter().flat_map(|(.., points)| points).map(|(_, us)| *us);
-    let (x, y) = (Axis::exactly(2.0, longest[longest.len() - 1].0.max(10.0), true), Axis::log(latencies));
-    let mut ticks = vec![2.0];
-    for tick in [10.0, 100.0, 1e3, 1e4, 1e5].into_iter().filter(|tick| *tick <= x.high() * 1.01) {
-        if x.at(tick) - x.at(ticks[ticks.len() - 1]) >= LABEL_WIDTH {
-            ticks.push(tick);
-        }
-    }
-    let value = |(one_in, us): &(f64, f64)| (*one_in, format!("{} within {}", percentile(*one_in), time(*us)));
-    let panel = |nth: usize| {
-        let (name, is_main, points) = &curves[nth];
-        let others = curves.iter().enumerate().filter(|(other, _)| *other != nth);
-        let others = others.map(|(_, (.., points))| Line { name: "", css_class: "other", points: points.clone() });
-        let own = Line { name: "", css_class: "own", points: points.clone() };
-        let chart = Chart {
-            title: format!("Percentiles: {name}"),
-            description: points.iter().map(|point| value(point).1).collect::<Vec<_>>().join(", "),
-            x: (x, &ticks, percentile),
-            y: (y, time),
-            lines: others.chain([own]).collect(),
-            bound: None,
-            events: vec![],
-            values: points.iter().map(value).collect(),
-        };
-        html! { div.panel { h3.main[*is_main] { (name) } (chart.draw()) } }
-    };
-    let row = |(name, is_main, points): &Curve| {
+    curves.retain(|curve| curve.points.len() > 1);
+    let longest = curves.iter().map(|curve| &curve.points).max_by_key(|points| points.len())?;
+    let (last_one_in, _) = longest[longest.len() - 1];
+    let x = Axis::exactly(2.0, last_one_in.max(10.0), true);
+    let y = Axis::log(curves.iter().flat_map(|curve| &curve.points).map(|(_, us)| *us));
+
+    let row = |Curve { name, is_main, points }: &Curve| {
         let cells = (0..longest.len()).map(|at| number(points.get(at).map(|(_, us)| *us), 0));
         (*is_main, std::iter::once(name.clone()).chain(cells).collect())
     };
     let head = longest.iter().map(|(one_in, _)| percentile(*one_in));
+
     Some(Section {
         heading: heading.to_owned(),
         about,
-        chart: html! { div.panels.single[curves.len() == 1] { @for nth in 0..curves.len().min(pictures) { (panel(nth)) } } },
+        chart: html! {
+            div.panels.single[curves.len() == 1] {
+                @for nth in 0..curves.len().min(pictures) { (panel(&curves, nth, x, y)) }
+            }
+        },
         numbers: Some(Table {
             caption: "Latency in µs by percentile".into(),
             head: std::iter::once(String::new()).chain(head).collect(),
@@ -64,4 +52,39 @@ pub(crate) fn section(heading: &str, about: Markup, mut curves: Vec<Curve>, pict
         }),
         is_open: false,
     })
+}
+
+/// The picture of the nth curve, with the others behind it.
+fn panel(curves: &[Curve], nth: usize, x: Axis, y: Axis) -> Markup {
+    let Curve { name, is_main, points } = &curves[nth];
+    let others = curves.iter().enumerate().filter(|(other, _)| *other != nth);
+    let others = others.map(|(_, curve)| Line { name: "", css_class: "other", points: curve.points.clone() });
+    let own = Line { name: "", css_class: "own", points: points.clone() };
+
+    let value = |(one_in, us): &(f64, f64)| (*one_in, format!("{} within {}", percentile(*one_in), time(*us)));
+    let chart = Chart {
+        title: format!("Percentiles: {name}"),
+        description: points.iter().map(|point| value(point).1).collect::<Vec<_>>().join(", "),
+        x,
+        x_ticks: &ticks(&x),
+        x_unit: percentile,
+        y,
+        y_unit: time,
+        lines: others.chain([own]).collect(),
+        bound: None,
+        events: vec![],
+        values: points.iter().map(value).collect(),
+    };
+    html! { div.panel { h3.main[*is_main] { (name) } (chart.draw()) } }
+}
+
+/// The median, and the decades whose labels do not overlap.
+fn ticks(x: &Axis) -> Vec<f64> {
+    let mut ticks = vec![2.0];
+    for tick in [10.0, 100.0, 1e3, 1e4, 1e5].into_iter().filter(|tick| *tick <= x.high() * 1.01) {
+        if x.at(tick) - x.at(ticks[ticks.len() - 1]) >= LABEL_WIDTH {
+            ticks.push(tick);
+        }
+    }
+    ticks
 }

@@ -20,7 +20,7 @@ use crate::commands::load::events::Event;
 use crate::report::model::{Conclusion, DisksModel, snapshots};
 use corral_measure::numbers::{counted, grouped};
 use corral_measure::statistics::percentiles::points;
-use maud::html;
+use maud::{Markup, html};
 use serde_json::Value;
 
 const CHARTED: usize = 24;
@@ -36,9 +36,11 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
     let comparisons: Vec<Comparison<'_>> =
         disks.deciding_tables().into_iter().map(|table| Comparison { disks, table }).collect();
     let main = comparisons.first();
-    let mut sections: Vec<Option<Section>> = disks.time_series.iter().flat_map(|it| over_time(disks, it)).collect();
+
+    let mut sections: Vec<Option<Section>> =
+        disks.time_series.iter().flat_map(|series| over_time(disks, series)).collect();
     sections.extend(comparisons.iter().map(Comparison::section).map(Some));
-    let single = comparisons.iter().find(|it| it.table.closed() == Some((1, 1)));
+    let single = comparisons.iter().find(|other| other.table.closed() == Some((1, 1)));
     sections.extend([
         settings(&model),
         main.and_then(Comparison::budget),
@@ -51,22 +53,11 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
         environment::findings(&disks.environment),
         Some(environment::section(&disks.environment, dir_reports(disks), json)),
     ]);
+
     let mut lead = lead(&model);
-    let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
-    let has_closed_loop = disks.tables.iter().any(|table| table.closed().is_some());
-    let loads = has_closed_loop.then(|| "NxM is a load of N connections with M writes in flight on each".to_owned());
-    let mut words: Vec<String> = loads.into_iter().chain(disks.corral_modes()).collect();
-    words.extend(modes::explained(modes.map(String::as_str)));
-    words.push("The corrected p99 counts stalls by their duration".to_owned());
-    words.extend(model.subject.map(|_| {
-        format!(
-            "Ranges are {} confidence intervals. Those of ratios to the best are \
-             family-wise: the level applies to all configurations together",
-            percentile(20.0)
-        )
-    }));
     lead.remarks.push(("Workload", format!("The results are for {}.", disks.parameters.writes_in_words())));
-    lead.remarks.extend((!words.is_empty()).then(|| ("Legend", format!("{}.", words.join(". ")))));
+    lead.remarks.push(("Legend", legend(&model)));
+
     Page {
         origin: environment::origin("disks", &disks.environment),
         verdict: model.conclusion.recommendation.unwrap_or(model.conclusion.headline),
@@ -76,6 +67,29 @@ pub(crate) fn page(disks: &DisksReport, json: &Value) -> Page {
         sections: sections.into_iter().flatten().collect(),
         command: disks.command.clone(),
     }
+}
+
+/// Explains the terms that the page uses.
+fn legend(model: &DisksModel<'_>) -> String {
+    let disks = model.report;
+    let mut sentences = Vec::new();
+    if disks.tables.iter().any(|table| table.closed().is_some()) {
+        sentences.push("NxM is a load of N connections with M writes in flight on each".to_owned());
+    }
+
+    let modes = disks.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
+    sentences.extend(disks.corral_modes());
+    sentences.extend(modes::explained(modes.map(String::as_str)));
+
+    sentences.push("The corrected p99 counts stalls by their duration".to_owned());
+    if model.subject.is_some() {
+        sentences.push(format!(
+            "Ranges are {} confidence intervals. Those of ratios to the best are \
+             family-wise: the level applies to all configurations together",
+            percentile(20.0)
+        ));
+    }
+    format!("{}.", sentences.join(". "))
 }
 
 /// The configurations under one load.
@@ -95,16 +109,20 @@ impl Comparison<'_> {
 
     /// The load in words.
     fn load(&self) -> String {
-        let load = match self.table.closed() {
+        let mut load = match self.table.closed() {
             Some((1, 1)) => "One write at a time".to_owned(),
             Some((connections, 1)) => format!("{connections} clients with one write at a time"),
             Some((connections, outstanding)) => format!("{connections} × {outstanding} writes at once"),
             None => format!("{} writes per second", self.table.rate().map_or(self.table.load.clone(), short)),
         };
-        let nodes = Some(self.table.nodes).filter(|nodes| *nodes > 0);
-        let nodes = nodes.map(|nodes| format!("with {} nodes", grouped(nodes as f64, 0)));
-        let noise = noise::in_words(&self.table.noise).map(str::to_owned);
-        [Some(load), nodes, noise].into_iter().flatten().collect::<Vec<_>>().join(", ")
+
+        if self.table.nodes > 0 {
+            load += &format!(", with {} nodes", grouped(self.table.nodes as f64, 0));
+        }
+        if let Some(noise) = noise::in_words(&self.table.noise) {
+            load += &format!(", {noise}");
+        }
+        load
     }
 
     /// The tail metric by which the winner beat its fastest rival. `None` if speed decided.
@@ -121,105 +139,130 @@ impl Comparison<'_> {
 
     fn section(&self) -> Section {
         let deciding = self.deciding_tail().unwrap_or(Criterion::Median);
-        let metrics = [deciding, if deciding == Criterion::Median { Criterion::P99 } else { Criterion::Median }];
         let mut charted: Vec<&disks::Row> = self.table.rows.iter().collect();
         if deciding != Criterion::Median {
             charted.sort_by_key(|row| (!self.is_winner(row), latency(row, deciding).map(|(_, us, _)| us as u64)));
         }
         charted.truncate(CHARTED);
 
-        let latencies = |row| metrics.into_iter().filter_map(move |metric| latency(row, metric));
-        let names: Vec<&str> = charted.iter().copied().take(1).flat_map(latencies).map(|(name, ..)| name).collect();
-        let spread = |middle: f64, rounds: &[f64]| Spread {
-            middle,
-            low: rounds.iter().copied().fold(middle, f64::min),
-            high: rounds.iter().copied().fold(middle, f64::max),
-        };
-        let by_rate = self.table.compares_throughput() && deciding == Criterion::Median;
-        let row = |it: &disks::Row| {
-            let (marks, text) = if by_rate {
-                let at = spread(it.figures.ops_per_s, &it.rounds.ops_per_s);
-                (vec![at], format!("{} writes/s ({} to {})", short(at.middle), short(at.low), short(at.high)))
-            } else {
-                let mut marks = Vec::new();
-                let mut texts = Vec::new();
-                for (name, us, rounds) in metrics.into_iter().filter_map(|metric| latency(it, metric)) {
-                    if marks.is_empty() {
-                        let at = spread(us, rounds);
-                        texts.push(format!("{name} {} ({} to {})", time(us), time(at.low), time(at.high)));
-                        marks.push(at);
-                    } else {
-                        texts.push(format!("{name} {}", time(us)));
-                        marks.push(spread(us, &[]));
-                    }
-                }
-                (marks, texts.join(", "))
-            };
-            Row { name: self.disks.full_name(it.cell), rank: self.rank(it), text, marks }
-        };
-        let rows: Vec<Row<Vec<Spread>>> = charted.into_iter().map(row).collect();
-        let ends = rows.iter().flat_map(|row| &row.marks).flat_map(|it| [it.low, it.high]);
-        let parameters = &self.disks.parameters;
-        let rounds = format!("{} of {}", counted(parameters.rounds, "round", "rounds"), parameters.duration_in_words());
-        let pace = match self.table.closed() {
-            Some(_) => "Closed loop: a client sends its next write when an earlier one is answered.",
-            None => "Open loop: latency is measured from a write's scheduled time, even if it was sent late.",
-        };
-        let (about, chart) = if by_rate {
-            (
-                html! {
-                    "Writes per second: median of " (rounds) ", with a band from the lowest to the highest. " (pace)
-                    @if let Some(text) = self.disks.new_servers() { " Note that " (text) "." }
-                },
-                rows::dots(&rows, &[], &Axis::linear(ends), per_second, None),
-            )
+        let (about, chart) = if self.table.compares_throughput() && deciding == Criterion::Median {
+            self.throughput_chart(&charted)
         } else {
-            // What is not durable needs no disk.
-            let durable = self.disks.dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none());
-            let floors: Vec<f64> = durable.filter_map(floor).map(|(append, echo)| append + echo).collect();
-            let name = if floors.len() > 1 { "lowest floor + echo" } else { "floor + echo" };
-            let floor = floors.into_iter().reduce(f64::min).filter(|_| self.table.closed() == Some((1, 1)));
-            let axis = Axis::log(ends.chain(floor));
-            (
-                html! {
-                    "Write latency over " (rounds) ". The number is the " (names.first().unwrap_or(&"p50"))
-                    ", and the band spans its lowest to its highest value in a round. " (pace)
-                },
-                rows::dots(&rows, &names, &axis, time, floor.map(|us| (us, format!("{name} {}", time(us))))),
-            )
+            self.latency_chart(&charted, deciding)
         };
         Section {
             heading: self.load(),
             about: html! { (about) @for text in snapshots::coverage(self.disks, self.table) { " " (text) } },
             chart,
-            numbers: Some(self.figures()),
+            numbers: Some(self.metrics_table()),
             is_open: self.table.rows.len() <= OPEN,
         }
     }
 
-    fn figures(&self) -> Table {
+    /// The explanation and the chart of the rows' throughput.
+    fn throughput_chart(&self, charted: &[&disks::Row]) -> (Markup, Markup) {
+        let mut rows = Vec::new();
+        for row in charted {
+            let mark = spread(row.figures.ops_per_s, &row.rounds.ops_per_s);
+            let text = format!("{} writes/s ({} to {})", short(mark.middle), short(mark.low), short(mark.high));
+            rows.push(Row { name: self.disks.full_name(row.cell), rank: self.rank(row), text, marks: vec![mark] });
+        }
+
+        let about = html! {
+            "Writes per second: median of " (self.rounds()) ", with a band from the lowest to the highest. "
+            (self.pace())
+            @if let Some(text) = self.disks.new_servers() { " Note that " (text) "." }
+        };
+        (about, rows::dots(&rows, &[], &Axis::linear(extremes(&rows)), per_second, None))
+    }
+
+    /// The explanation and the chart of the rows' latencies, with the `deciding` metric first.
+    fn latency_chart(&self, charted: &[&disks::Row], deciding: Criterion) -> (Markup, Markup) {
+        let secondary = if deciding == Criterion::Median { Criterion::P99 } else { Criterion::Median };
+        let metrics = [deciding, secondary];
+        let rows: Vec<_> = charted.iter().map(|row| self.latency_row(row, metrics)).collect();
+        let latencies = metrics.into_iter().filter_map(|metric| latency(charted.first()?, metric));
+        let names: Vec<&str> = latencies.map(|(name, ..)| name).collect();
+
+        let floor = self.floor_line();
+        let axis = Axis::log(extremes(&rows).chain(floor.as_ref().map(|(us, _)| *us)));
+
+        let about = html! {
+            "Write latency over " (self.rounds()) ". The number is the " (names.first().unwrap_or(&"p50"))
+            ", and the band spans its lowest to its highest value in a round. " (self.pace())
+        };
+        (about, rows::dots(&rows, &names, &axis, time, floor))
+    }
+
+    /// A row of the latency chart. Only its first mark shows the spread over the rounds.
+    fn latency_row(&self, row: &disks::Row, metrics: [Criterion; 2]) -> Row<Vec<Spread>> {
+        let mut marks = Vec::new();
+        let mut texts = Vec::new();
+        for (name, us, rounds) in metrics.into_iter().filter_map(|metric| latency(row, metric)) {
+            if marks.is_empty() {
+                let mark = spread(us, rounds);
+                texts.push(format!("{name} {} ({} to {})", time(us), time(mark.low), time(mark.high)));
+                marks.push(mark);
+            } else {
+                texts.push(format!("{name} {}", time(us)));
+                marks.push(spread(us, &[]));
+            }
+        }
+        Row { name: self.disks.full_name(row.cell), rank: self.rank(row), text: texts.join(", "), marks }
+    }
+
+    /// The lower bound for one write at a time in µs, with its label. `None` for other loads.
+    fn floor_line(&self) -> Option<(f64, String)> {
+        if self.table.closed() != Some((1, 1)) {
+            return None;
+        }
+
+        // What is not durable needs no disk.
+        let durable = self.disks.dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none());
+        let floors: Vec<f64> = durable.filter_map(floor).map(|(append, echo)| append + echo).collect();
+        let name = if floors.len() > 1 { "lowest floor + echo" } else { "floor + echo" };
+        let us = floors.into_iter().reduce(f64::min)?;
+        Some((us, format!("{name} {}", time(us))))
+    }
+
+    /// The number and the length of the rounds in words.
+    fn rounds(&self) -> String {
+        let parameters = &self.disks.parameters;
+        format!("{} of {}", counted(parameters.rounds, "round", "rounds"), parameters.duration_in_words())
+    }
+
+    fn pace(&self) -> &'static str {
+        match self.table.closed() {
+            Some(_) => "Closed loop: a client sends its next write when an earlier one is answered.",
+            None => "Open loop: latency is measured from a write's scheduled time, even if it was sent late.",
+        }
+    }
+
+    fn metrics_table(&self) -> Table {
         let with_interval = |us: Option<f64>, interval: Option<(f64, f64)>| {
             let ends = interval.map(|(low, high)| format!(" ({}–{})", grouped(low, 0), grouped(high, 0)));
             number(us, 0) + &ends.unwrap_or_default()
         };
-        let row = |it: &disks::Row| {
+
+        let row = |row: &disks::Row| {
             let stalls = |stalls: Option<u64>| number(stalls.map(|stalls| stalls as f64), 0);
-            let found = &it.figures;
+            let metrics = &row.figures;
             let cells = vec![
-                self.disks.full_name(it.cell),
-                number(Some(found.p50_us), 1),
-                number(found.corrected_p99_us, 0),
-                number(Some(found.ops_per_s), 0),
-                self.table.versus_best(it, '–').unwrap_or_else(|| NONE.to_owned()),
-                number(it.to_floor, 2),
-                with_interval(found.p99_us, found.p99_interval_us),
-                stalls(found.p99_stalls),
-                with_interval(found.p99_9_us, found.p99_9_interval_us),
-                stalls(found.p99_9_stalls),
-                number(Some(found.max_us), 0),
+                self.disks.full_name(row.cell),
+                number(Some(metrics.p50_us), 1),
+                number(metrics.corrected_p99_us, 0),
+                number(Some(metrics.ops_per_s), 0),
+                self.table.versus_best(row, '–').unwrap_or_else(|| NONE.to_owned()),
+                number(row.to_floor, 2),
+                with_interval(metrics.p99_us, metrics.p99_interval_us),
+                stalls(metrics.p99_stalls),
+                with_interval(metrics.p99_9_us, metrics.p99_9_interval_us),
+                stalls(metrics.p99_9_stalls),
+                number(Some(metrics.max_us), 0),
             ];
-            (self.is_winner(it), cells)
+            (self.is_winner(row), cells)
         };
+
         let with_unit = |name: &str, interval: fn(&Figures) -> Option<(f64, f64)>| {
             let has_interval = self.table.rows.iter().any(|row| interval(&row.figures).is_some());
             format!("{name} µs{}", if has_interval { " (95% CI)" } else { "" })
@@ -232,12 +275,13 @@ impl Comparison<'_> {
             "writes/s",
             "vs best (95% CI)",
             "× floor",
-            &with_unit("p99", |it| it.p99_interval_us),
+            &with_unit("p99", |metrics| metrics.p99_interval_us),
             "stalls",
-            &with_unit("p99.9", |it| it.p99_9_interval_us),
+            &with_unit("p99.9", |metrics| metrics.p99_9_interval_us),
             "stalls",
             "max µs",
         ];
+
         let listed = LISTED / self.disks.tables.len();
         let left_out = match self.table.rows.len().saturating_sub(listed) {
             0 => String::new(),
@@ -253,14 +297,18 @@ impl Comparison<'_> {
     }
 
     fn matrix(&self) -> Option<Section> {
-        let item = |it: &disks::Row| {
-            let cell = &self.disks.cells[it.cell];
+        let item = |row: &disks::Row| {
+            let cell = &self.disks.cells[row.cell];
             let logs = cell.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ");
             let dirs = [("log in", logs), ("snapshots in", cell.data_dir.display().to_string())];
             let dirs = dirs.into_iter().map(|(name, dir)| (name.to_owned(), dir));
             let settings = cell.settings.iter().filter_map(|setting| setting.split_once('='));
             let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            (dirs.chain(settings).collect(), it.figures.p50_us, self.is_winner(it))
+            matrix::Item {
+                settings: dirs.chain(settings).collect(),
+                latency_us: row.figures.p50_us,
+                is_best: self.is_winner(row),
+            }
         };
         matrix::section(&self.load(), &self.table.rows.iter().take(LISTED).map(item).collect::<Vec<_>>())
     }
@@ -276,6 +324,7 @@ impl Comparison<'_> {
             let peer = rows.remove(peer);
             rows.insert(PICTURES - 1, peer);
         }
+
         rows.extend(volatile);
         rows.truncate(CHARTED);
         rows
@@ -287,21 +336,31 @@ impl Comparison<'_> {
             "The fraction of writes that took at most this time." (others) " A curve ends where fewer than \
                 ten writes were slower."
         };
-        let curve =
-            |it: &disks::Row| (self.disks.full_name(it.cell), self.is_winner(it), points(&it.figures.percentiles_us));
+
+        let curve = |row: &disks::Row| curves::Curve {
+            name: self.disks.full_name(row.cell),
+            is_main: self.is_winner(row),
+            points: points(&row.figures.percentiles_us),
+        };
         curves::section("Tail latency", about, self.pictured().into_iter().map(curve).collect(), PICTURES)
     }
 
     fn budget(&self) -> Option<Section> {
-        let bars = self.table.rows.iter().take(CHARTED).filter(|it| !it.figures.budget.is_empty());
-        let bars: Vec<budget::Bar> =
-            bars.map(|it| (self.disks.full_name(it.cell), self.rank(it), it.figures.budget.clone())).collect();
+        let rows = self.table.rows.iter().take(CHARTED).filter(|row| !row.figures.budget.is_empty());
+        let bar = |row: &disks::Row| budget::Bar {
+            name: self.disks.full_name(row.cell),
+            rank: self.rank(row),
+            parts: row.figures.budget.clone(),
+        };
+        let bars: Vec<_> = rows.map(bar).collect();
+
         let several = self.disks.dir_reports.len() > 1;
         let floor = |dir_report: &DirReport| {
             let name = if several { format!("floor of {}", dir_report.dir.display()) } else { "floor".to_owned() };
             // The bars are means.
             let mean_us = dir_report.floor.as_ref().and_then(|floor| floor.mean_us);
-            floor(dir_report).map(|(append, echo)| (name, mean_us.unwrap_or(append), echo))
+            let (append_us, echo_us) = floor(dir_report)?;
+            Some(budget::Floor { name, append_us: mean_us.unwrap_or(append_us), echo_us })
         };
         budget::section(&bars, &self.disks.dir_reports.iter().filter_map(floor).collect::<Vec<_>>())
     }
@@ -311,6 +370,19 @@ impl Comparison<'_> {
         let whose = format!("{}, with {}. ", self.load(), self.disks.full_name(best.cell));
         slow_writes::section(&whose, &best.figures.slowest_writes)
     }
+}
+
+fn spread(middle: f64, rounds: &[f64]) -> Spread {
+    Spread {
+        middle,
+        low: rounds.iter().copied().fold(middle, f64::min),
+        high: rounds.iter().copied().fold(middle, f64::max),
+    }
+}
+
+/// The values that the axis of these rows must cover.
+fn extremes(rows: &[Row<Vec<Spread>>]) -> impl Iterator<Item = f64> {
+    rows.iter().flat_map(|row| &row.marks).flat_map(|mark| [mark.low, mark.high])
 }
 
 /// A metric of a row: its name, its value in µs, and its value in each round.
@@ -326,17 +398,18 @@ fn latency(row: &disks::Row, metric: Criterion) -> Option<(&'static str, f64, &[
 }
 
 /// How a configuration did over time, with its stalls.
-fn over_time(disks: &DisksReport, it: &TimeSeries) -> [Option<Section>; 2] {
-    let name = disks.full_name(it.cell);
+fn over_time(disks: &DisksReport, series: &TimeSeries) -> [Option<Section>; 2] {
+    let name = disks.full_name(series.cell);
     let change = |pair: &[Phase]| {
         let ratio = pair[0].ops_per_s / pair[1].ops_per_s.max(0.1);
         let (times, how) = if ratio >= 1.0 { (ratio, "slower") } else { (1.0 / ratio.max(1e-9), "faster") };
         Event { at_s: pair[1].from_s, server: String::new(), what: format!("{} × {how}", short(times)) }
     };
-    let changes: Vec<Event> = it.phases.windows(2).map(change).collect();
-    let about = format!("{} Load: {}.", sentence(&it.summary), it.load);
-    let series = time_series::section(&format!("{name} over time"), about, &it.intervals, &changes);
-    [series, stalls::section(&format!("{name}. "), &it.longest_stalls)]
+    let changes: Vec<Event> = series.phases.windows(2).map(change).collect();
+
+    let about = format!("{} Load: {}.", sentence(&series.summary), series.load);
+    let chart = time_series::section(&format!("{name} over time"), about, &series.intervals, &changes);
+    [chart, stalls::section(&format!("{name}. "), &series.longest_stalls)]
 }
 
 /// The metrics and the sentences below the headline.
@@ -345,25 +418,29 @@ fn lead(model: &DisksModel<'_>) -> Lead {
     let summary = if recommendation.is_some() { format!("{headline}.") } else { String::new() };
     let remarks = [("Summary", summary), ("Caveat", caveats.join(" ")), ("Result", details.join(" "))];
     let remarks = remarks.into_iter().filter(|(_, text)| !text.is_empty()).chain(model.remarks.clone()).collect();
-    let Some((_, disks::Row { cell, figures: it, .. })) = model.subject else {
+    let Some((_, disks::Row { cell, figures: metrics, .. })) = model.subject else {
         return Lead { figures: Vec::new(), remarks };
     };
-    let times = [
-        ("Median write".to_owned(), Some(it.p50_us), it.p50_interval_us),
-        (format!("{} within", percentile(100.0)), it.p99_us, it.p99_interval_us),
-        (format!("{} within", percentile(1e3)), it.p99_9_us, it.p99_9_interval_us),
-        ("Slowest write".to_owned(), Some(it.max_us).filter(|_| it.p99_9_us.is_none()), None),
+
+    let mut times = vec![
+        ("Median write".to_owned(), Some(metrics.p50_us), metrics.p50_interval_us),
+        (format!("{} within", percentile(100.0)), metrics.p99_us, metrics.p99_interval_us),
+        (format!("{} within", percentile(1e3)), metrics.p99_9_us, metrics.p99_9_interval_us),
     ];
+    if metrics.p99_9_us.is_none() {
+        times.push(("Slowest write".to_owned(), Some(metrics.max_us), None));
+    }
     let times = times.into_iter().filter_map(|(name, us, interval)| {
-        let note = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
-        Some(KeyFigure { name, value: time(us?), note: note.unwrap_or_default() })
+        let caption = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
+        Some(KeyFigure { name, value: time(us?), caption: caption.unwrap_or_default() })
     });
+
     let dir_report =
-        model.report.dir_reports.iter().find(|it| model.report.cells[*cell].log_dirs == [it.dir.as_path()]);
+        model.report.dir_reports.iter().find(|report| model.report.cells[*cell].log_dirs == [report.dir.as_path()]);
     let floor = dir_report.and_then(floor).map(|(append, _)| KeyFigure {
         name: "The disk alone".to_owned(),
         value: time(append),
-        note: format!("4{SPACE}KiB, durable"),
+        caption: format!("4{SPACE}KiB, durable"),
     });
     Lead { figures: times.chain(floor).collect(), remarks }
 }
@@ -375,7 +452,11 @@ fn floor(dir_report: &DirReport) -> Option<(f64, f64)> {
 
 /// What goes into `zoo.cfg`.
 fn settings(model: &DisksModel<'_>) -> Option<Section> {
-    (!model.zoo_cfg.is_empty()).then(|| Section {
+    if model.zoo_cfg.is_empty() {
+        return None;
+    }
+
+    Some(Section {
         heading: if model.report.has_choice() { "Recommended settings" } else { "Settings" }.into(),
         about: html! { "These lines are for zoo.cfg." },
         chart: html! { pre tabindex="0" { code { (model.zoo_cfg.join("\n")) } } },
@@ -388,23 +469,33 @@ fn settings(model: &DisksModel<'_>) -> Option<Section> {
 /// different latencies, so only one of the two is there: that of the first load.
 fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
     let main = comparisons.first()?;
-    let scenario = |it: &Comparison<'_>| (it.table.nodes, it.table.noise.clone(), it.table.closed().is_some());
-    let same_scene = || comparisons.iter().filter(|it| scenario(it) == scenario(main));
-    let curve = |it: &disks::Row| {
+    let scenario =
+        |other: &Comparison<'_>| (other.table.nodes, other.table.noise.clone(), other.table.closed().is_some());
+    let same_scenario = || comparisons.iter().filter(|other| scenario(other) == scenario(main));
+
+    let curve = |row: &disks::Row| {
         let point = |other: &Comparison<'_>| {
-            let found = other.table.rows.iter().find(|row| row.cell == it.cell)?;
+            let found = other.table.rows.iter().find(|candidate| candidate.cell == row.cell)?;
             let Figures { ops_per_s, p50_us, p99_us, .. } = found.figures;
             Some(rates::Point { load: other.table.load.clone(), ops_per_s, p50_us, p99_us })
         };
-        (main.disks.full_name(it.cell), main.is_winner(it), same_scene().filter_map(point).collect())
+        rates::Curve {
+            name: main.disks.full_name(row.cell),
+            is_main: main.is_winner(row),
+            points: same_scenario().filter_map(point).collect(),
+        }
     };
     rates::section(main.pictured().into_iter().take(PICTURES).map(curve).collect(), None)
 }
 
 fn failures(disks: &DisksReport) -> Option<Section> {
-    let lines: Vec<(String, String)> =
-        disks.failures.iter().take(LISTED).map(|it| (disks.full_name(it.cell), it.why.clone())).collect();
-    (!disks.failures.is_empty()).then(|| Section {
+    if disks.failures.is_empty() {
+        return None;
+    }
+
+    let failures = disks.failures.iter().take(LISTED);
+    let lines: Vec<_> = failures.map(|failure| (disks.full_name(failure.cell), failure.why.clone())).collect();
+    Some(Section {
         heading: "Failed".into(),
         about: html! {},
         chart: environment::list(&lines),
@@ -414,25 +505,33 @@ fn failures(disks: &DisksReport) -> Option<Section> {
 }
 
 fn dir_reports(disks: &DisksReport) -> Vec<(String, String)> {
-    let line = |dir_report: &DirReport| {
-        let storage = dir_report.file_system.as_ref().map(|it| format!("{} on {}", it.kind, it.device));
-        let device = dir_report.block_device.as_ref().map(|it| {
-            let fua = it.passes_fua().map(|fua| if fua { "with FUA" } else { "without FUA" }.to_owned());
-            let cache = it.disks().into_iter().filter_map(|disk| disk.write_cache.as_deref()).min();
-            let cache = cache.map(|cache| format!("write cache: {cache}"));
-            [it.model.clone(), it.driver.clone(), cache, fua].into_iter().flatten().collect::<Vec<_>>().join(", ")
-        });
-        let floor = dir_report.floor.as_ref().map(|floor| format!("floor {} with {}", time(floor.p50_us), floor.mode));
-        let text = [storage, device, floor].into_iter().flatten().collect::<Vec<_>>().join("; ");
-        // Elsewhere, nobody knows what a relative path stood for.
-        let dir =
-            dir_report.file_system.as_ref().map_or_else(|| dir_report.dir.display().to_string(), |it| it.dir.clone());
-        (format!("Directory {dir}"), text)
+    let mut lines: Vec<_> = disks.dir_reports.iter().map(directory_line).collect();
+    if !disks.load_average.is_empty() {
+        lines.push(("Load average".to_owned(), format!("{} before the run", disks.load_average)));
+    }
+    if let Some(percent) = disks.cpu_busy_percent {
+        lines.push(("CPU utilization".to_owned(), format!("{percent} % before the run")));
+    }
+    lines
+}
+
+fn directory_line(dir_report: &DirReport) -> (String, String) {
+    let storage = dir_report.file_system.as_ref().map(|system| format!("{} on {}", system.kind, system.device));
+    let device = dir_report.block_device.as_ref().map(|device| {
+        let fua = device.passes_fua().map(|fua| if fua { "with FUA" } else { "without FUA" }.to_owned());
+        let cache = device.disks().into_iter().filter_map(|disk| disk.write_cache.as_deref()).min();
+        let cache = cache.map(|cache| format!("write cache: {cache}"));
+        [device.model.clone(), device.driver.clone(), cache, fua].into_iter().flatten().collect::<Vec<_>>().join(", ")
+    });
+    let floor = dir_report.floor.as_ref().map(|floor| format!("floor {} with {}", time(floor.p50_us), floor.mode));
+    let text = [storage, device, floor].into_iter().flatten().collect::<Vec<_>>().join("; ");
+
+    // Elsewhere, nobody knows what a relative path stood for.
+    let dir = match &dir_report.file_system {
+        Some(system) => system.dir.clone(),
+        None => dir_report.dir.display().to_string(),
     };
-    let load = Some(("Load average".to_owned(), format!("{} before the run", disks.load_average)));
-    let busy =
-        disks.cpu_busy_percent.map(|percent| ("CPU utilization".to_owned(), format!("{percent} % before the run")));
-    disks.dir_reports.iter().map(line).chain(load.filter(|_| !disks.load_average.is_empty())).chain(busy).collect()
+    (format!("Directory {dir}"), text)
 }
 
 #[cfg(test)]

@@ -14,10 +14,14 @@ use serde_json::Value;
 
 /// The first line of a page: command, time and machine.
 pub(crate) fn origin(command: &str, machine: &Machine) -> String {
-    let time = Timestamp::from_second(machine.unix_seconds as i64).ok().filter(|_| machine.unix_seconds > 0);
-    let time = time.map(|time| time.to_zoned(TimeZone::UTC).strftime("%-d %B %Y, %H:%M UTC").to_string());
-    let cores = format!("{} × {}", machine.cores, machine.cpu_model);
-    [Some(format!("corral-bench {command}")), time, Some(cores)].into_iter().flatten().collect::<Vec<_>>().join(" · ")
+    let mut parts = vec![format!("corral-bench {command}")];
+    if machine.unix_seconds > 0
+        && let Ok(time) = Timestamp::from_second(machine.unix_seconds as i64)
+    {
+        parts.push(time.to_zoned(TimeZone::UTC).strftime("%-d %B %Y, %H:%M UTC").to_string());
+    }
+    parts.push(format!("{} × {}", machine.cores, machine.cpu_model));
+    parts.join(" · ")
 }
 
 /// The lines with the most important facts, and all others in a table.
@@ -32,6 +36,7 @@ pub(crate) fn section(machine: &Machine, more: Vec<(String, String)>, json: &Val
         ("Corral".to_owned(), build),
     ];
     lines.extend(more);
+
     Section {
         heading: "Environment".into(),
         about: html! {},
@@ -48,21 +53,26 @@ pub(crate) fn list(lines: &[(String, String)]) -> Markup {
 
 /// What makes commits slow or unsafe on this machine.
 pub(crate) fn findings(machine: &Machine) -> Option<Section> {
+    if machine.findings.is_empty() {
+        return None;
+    }
+
     let name = |severity: Severity| match severity {
         Severity::Loss => "Writes can be lost",
         Severity::Slow => "Commits are slower",
         Severity::Note => "Good to know",
     };
-    let finding = |it: &Finding| {
+    let entry = |finding: &Finding| {
         html! {
-            dt.loss[it.severity == Severity::Loss] { (name(it.severity)) }
-            dd { (it.what) p { (sentence(&it.why)) " " (sentence(&it.remedy)) } }
+            dt.loss[finding.severity == Severity::Loss] { (name(finding.severity)) }
+            dd { (finding.what) p { (sentence(&finding.why)) " " (sentence(&finding.remedy)) } }
         }
     };
-    (!machine.findings.is_empty()).then(|| Section {
+
+    Some(Section {
         heading: "Findings about this machine".into(),
         about: html! {},
-        chart: html! { dl { @for it in &machine.findings { (finding(it)) } } },
+        chart: html! { dl { @for finding in &machine.findings { (entry(finding)) } } },
         numbers: None,
         is_open: false,
     })

@@ -13,11 +13,16 @@ const ROWS_MAX: usize = 300;
 
 /// `None` if the servers ran on the load generator's machine.
 pub(super) fn section(disks: &DisksReport) -> Option<Section> {
-    disks.hosts.first()?;
-    let row = |(host, it): (&HostReport, &MemberReport)| {
-        let name = format!("{}, {}: {}", disks.full_name(it.cell), it.title(), host.name);
-        let stalls = it.stalls().unwrap_or_else(|| NONE.to_owned());
-        (false, vec![name, it.role().to_owned(), number(it.device_p50_us, 1), number(it.device_max_us, 0), stalls])
+    if disks.hosts.is_empty() {
+        return None;
+    }
+
+    let row = |(host, member): (&HostReport, &MemberReport)| {
+        let name = format!("{}, {}: {}", disks.full_name(member.cell), member.title(), host.name);
+        let stalls = member.stalls().unwrap_or_else(|| NONE.to_owned());
+        let p50 = number(member.device_p50_us, 1);
+        let max = number(member.device_max_us, 0);
+        (false, vec![name, member.role().to_owned(), p50, max, stalls])
     };
     let table = Table {
         caption: "The members of each ensemble".to_owned(),
@@ -26,12 +31,7 @@ pub(super) fn section(disks: &DisksReport) -> Option<Section> {
             .into(),
         rows: members(&disks.hosts).into_iter().take(ROWS_MAX).map(row).collect(),
     };
-    let lines = |host: &HostReport| {
-        let findings =
-            host.environment.findings.iter().map(|it| ("Finding".to_owned(), format!("{}: {}", it.what, it.remedy)));
-        let labels = [host.name.clone()].into_iter().chain(std::iter::repeat("Directory".to_owned()));
-        labels.zip(host.lines()).chain(findings).collect::<Vec<_>>()
-    };
+
     Some(Section {
         heading: "Hosts of the ensemble".into(),
         about: html! {
@@ -43,4 +43,13 @@ pub(super) fn section(disks: &DisksReport) -> Option<Section> {
         numbers: Some(table),
         is_open: false,
     })
+}
+
+fn lines(host: &HostReport) -> Vec<(String, String)> {
+    let labels = [host.name.clone()].into_iter().chain(std::iter::repeat("Directory".to_owned()));
+    let mut lines: Vec<_> = labels.zip(host.lines()).collect();
+    for finding in &host.environment.findings {
+        lines.push(("Finding".to_owned(), format!("{}: {}", finding.what, finding.remedy)));
+    }
+    lines
 }

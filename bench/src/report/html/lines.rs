@@ -28,9 +28,12 @@ pub(crate) struct Chart<'a> {
     /// Its main values in words.
     pub description: String,
     /// The horizontal axis and its labels.
-    pub x: (Axis, &'a [f64], fn(f64) -> String),
+    pub x: Axis,
+    pub x_ticks: &'a [f64],
+    pub x_unit: fn(f64) -> String,
     /// The vertical axis and the unit of its labels.
-    pub y: (Axis, fn(f64) -> String),
+    pub y: Axis,
+    pub y_unit: fn(f64) -> String,
     pub lines: Vec<Line<'a>>,
     /// A limit, with its label.
     pub bound: Option<(f64, String)>,
@@ -53,8 +56,9 @@ pub(crate) struct Line<'a> {
 impl Chart<'_> {
     /// The chart as SVG.
     pub(crate) fn draw(&self) -> Markup {
-        let ((x, x_ticks, x_unit), (y, y_unit)) = (&self.x, &self.y);
+        let Chart { x, x_ticks, x_unit, y, y_unit, .. } = self;
         let down = |value: f64| format!("{:.1}", (1.0 - y.at(value)) * HEIGHT);
+
         html! {
             svg.lines role="img" width="100%" height=(HEIGHT + 22.0) {
                 title { (self.title) }
@@ -82,8 +86,11 @@ impl Chart<'_> {
                     @for (at, value) in &line.points { circle class=(line.css_class) cx=(percent(x, *at)) cy=(down(*value)) r="3" {} }
                 }
                 @for (line, at) in self.lines.iter().zip(self.name_positions()) {
-                    @if let Some((end, _)) = line.points.last().filter(|_| !line.name.is_empty()) {
-                        text class={ "name " (line.css_class) } x=(percent(x, *end)) y=(at) dx="6" dy="4" { (line.name) }
+                    @if !line.name.is_empty() {
+                        @if let Some((end, _)) = line.points.last() {
+                            text class={ "name " (line.css_class) } x=(percent(x, *end)) y=(at)
+                                dx="6" dy="4" { (line.name) }
+                        }
                     }
                 }
                 (self.pointer())
@@ -96,9 +103,11 @@ impl Chart<'_> {
         let mut free_from = 0.0;
         let mut events = Vec::new();
         for (value, label) in &self.events {
-            let position = self.x.0.at(*value);
+            let position = self.x.at(*value);
             let label = if position < free_from { "" } else { label };
-            free_from = if label.is_empty() { free_from } else { position + EVENT_WIDTH };
+            if !label.is_empty() {
+                free_from = position + EVENT_WIDTH;
+            }
             events.push((*value, label));
         }
         events
@@ -106,18 +115,19 @@ impl Chart<'_> {
 
     fn points(&self, line: &Line<'_>) -> String {
         let position = |(x, y): &(f64, f64)| {
-            let down = 1.0 - self.y.0.at(*y);
-            format!("{:.0},{:.0}", self.x.0.at(*x) * 1000.0, down * 1000.0)
+            let down = 1.0 - self.y.at(*y);
+            format!("{:.0},{:.0}", self.x.at(*x) * 1000.0, down * 1000.0)
         };
         line.points.iter().map(position).collect::<Vec<_>>().join(" ")
     }
 
     /// The height of each name: that of the line's end, or below the name before it.
     fn name_positions(&self) -> Vec<f64> {
-        let end = |line: &Line<'_>| line.points.last().map_or(0.0, |(_, value)| (1.0 - self.y.0.at(*value)) * HEIGHT);
+        let end = |line: &Line<'_>| line.points.last().map_or(0.0, |(_, value)| (1.0 - self.y.at(*value)) * HEIGHT);
         let mut positions: Vec<f64> = self.lines.iter().map(end).collect();
         let mut order: Vec<usize> = (0..positions.len()).filter(|at| !self.lines[*at].name.is_empty()).collect();
         order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
+
         for pair in 1..order.len() {
             positions[order[pair]] = positions[order[pair]].max(positions[order[pair - 1]] + NAME_HEIGHT);
         }
@@ -126,7 +136,7 @@ impl Chart<'_> {
 
     /// Invisible columns that show their text when the pointer is over them.
     fn pointer(&self) -> Markup {
-        let positions: Vec<f64> = self.values.iter().map(|(value, _)| self.x.0.at(*value) * 100.0).collect();
+        let positions: Vec<f64> = self.values.iter().map(|(value, _)| self.x.at(*value) * 100.0).collect();
         let between = |a: usize| (positions[a] + positions[a + 1]) / 2.0;
         html! {
             @for (nth, (_, text)) in self.values.iter().enumerate() {
@@ -153,8 +163,11 @@ mod tests {
         Chart {
             title: "t".into(),
             description: "d".into(),
-            x: (Axis::exactly(0.0, 10.0, false), &[0.0, 10.0], time),
-            y: (Axis::linear([100.0]), time),
+            x: Axis::exactly(0.0, 10.0, false),
+            x_ticks: &[0.0, 10.0],
+            x_unit: time,
+            y: Axis::linear([100.0]),
+            y_unit: time,
             lines: ends.iter().map(line).collect(),
             bound: None,
             events: vec![(5.0, "<election>".into()), (5.1, "too close".into())],

@@ -19,7 +19,7 @@ use serde_json::Value;
 pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
     let about = html! { "The fraction of requests that took at most this time. The curve ends where fewer \
     than ten were slower." };
-    let tail = vec![("all requests".into(), true, points(&load.percentiles_us))];
+    let tail = vec![curves::Curve { name: "all requests".into(), is_main: true, points: points(&load.percentiles_us) }];
     let has_silent_member = load.silent_members().next().is_some();
     let mut results = [
         (Topic::Conditions, conditions::of_run(&load.conditions)),
@@ -35,32 +35,44 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
 
     let details = [
         stalls::section("", &load.longest_stalls),
-        budget::section(&[("this load".into(), Rank::Other, load.budget.clone())], &[]),
+        budget::section(
+            &[budget::Bar { name: "this load".into(), rank: Rank::Other, parts: load.budget.clone() }],
+            &[],
+        ),
         slow_writes::section("", load.servers.iter().flat_map(|server| &server.slowest_writes)),
         environment::findings(&load.environment.machine),
         Some(environment::section(&load.environment.machine, servers(&load.servers, &load.environment), json)),
     ];
-    let interrupted =
-        load.interrupted.then(|| "The run was interrupted. The results cover only the time before that.".to_owned());
-    let problems = load.problems.iter().map(|problem| {
-        if load.passed() {
-            return sentence(&problem.why);
-        }
 
-        // The figures of a server that failed are right.
-        let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
-        sentence(&format!("{what}: {}", problem.why))
-    });
-    let warnings = load.warnings.iter().filter(|warning| **warning != headline).map(|warning| sentence(warning));
     Page {
         origin: environment::origin("load", &load.environment.machine),
         verdict: title(&headline),
         lead: Lead::default(),
         summary: summary(load),
-        warnings: problems.chain(interrupted).chain(warnings).collect(),
+        warnings: warnings(load, &headline),
         sections: results.into_iter().map(|(_, section)| section).chain(details).flatten().collect(),
         command: load.command.clone(),
     }
+}
+
+/// The problems and warnings of a run, without the warning that is its `headline`.
+fn warnings(load: &LoadReport, headline: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for problem in &load.problems {
+        if load.passed() {
+            warnings.push(sentence(&problem.why));
+        } else {
+            // The metrics of a server that failed are right.
+            let what = if problem.kind.is_failure() { "the server failed" } else { "these results are not valid" };
+            warnings.push(sentence(&format!("{what}: {}", problem.why)));
+        }
+    }
+
+    if load.interrupted {
+        warnings.push("The run was interrupted. The results cover only the time before that.".to_owned());
+    }
+    warnings.extend(load.warnings.iter().filter(|warning| *warning != headline).map(|warning| sentence(warning)));
+    warnings
 }
 
 /// A headline with the typography of a page.
@@ -76,27 +88,32 @@ fn title(headline: &str) -> String {
 }
 
 fn summary(load: &LoadReport) -> Vec<String> {
-    let p = &load.environment.parameters;
-    let connections = counted(p.connections, "connection", "connections");
-    let pace = match p.rate {
+    let parameters = &load.environment.parameters;
+    let connections = counted(parameters.connections, "connection", "connections");
+    let pace = match parameters.rate {
         Some(rate) => format!("open loop: {} requests per second scheduled over {connections}", short(rate)),
         None => format!(
             "closed loop: {connections}, always with {} in flight on each",
-            counted(p.outstanding, "request", "requests")
+            counted(parameters.outstanding, "request", "requests")
         ),
     };
-    let (size, seconds, warmup) = (&p.value_size, short(load.seconds), short(p.warmup_s));
+
+    let size = &parameters.value_size;
+    let seconds = short(load.seconds);
+    let warmup = short(parameters.warmup_s);
     let mut summary = vec![
         sentence(&format!("{pace}, for {seconds} s after {warmup} s of warm-up. The value size is {size} bytes")),
-        format!("The workload is {}, on {}.", p.workload_in_words(), p.tree_in_words()),
+        format!("The workload is {}, on {}.", parameters.workload_in_words(), parameters.tree_in_words()),
     ];
+
     if load.errors.total > 0 {
         let kinds: Vec<String> =
             load.errors.by_kind.iter().map(|(kind, count)| format!("{count} {}", kind.replace('_', " "))).collect();
         summary.push(format!("Errors: {}.", listed(&kinds)));
     }
-    let advice = load.servers.iter().find_map(Server::why_no_breakdown);
-    summary.extend(advice.map(|advice| format!("To see where the time went in the server, {advice}.")));
+    if let Some(advice) = load.servers.iter().find_map(Server::why_no_breakdown) {
+        summary.push(format!("To see where the time went in the server, {advice}."));
+    }
     summary
 }
 
@@ -107,10 +124,13 @@ fn latency(load: &LoadReport) -> Section {
     }
     let all = if load.latency_from_send_us.is_some() { "all, from the scheduled time" } else { "all" };
     rows.push((all.to_owned(), &load.latency_us));
-    rows.extend(load.latency_from_send_us.iter().map(|latency| ("all, from the send time".to_owned(), latency)));
-    let row = |(name, it): (String, &Latency)| {
-        let figures = [it.p50, it.p90, it.p99, it.p99_9, it.max].map(duration);
-        (name == all, std::iter::once(name).chain(figures).collect())
+    if let Some(latency) = &load.latency_from_send_us {
+        rows.push(("all, from the send time".to_owned(), latency));
+    }
+
+    let row = |(name, latency): (String, &Latency)| {
+        let cells = [latency.p50, latency.p90, latency.p99, latency.p99_9, latency.max].map(duration);
+        (name == all, std::iter::once(name).chain(cells).collect())
     };
     Section {
         heading: "Latency".into(),
@@ -132,7 +152,7 @@ fn steadiness(load: &LoadReport) -> String {
     }
 
     match load.steadiness {
-        Some(it @ Steadiness { change: None, .. }) => match it.words() {
+        Some(steadiness @ Steadiness { change: None, .. }) => match steadiness.words() {
             Some(words) => format!("The run was not steady: {words}."),
             None => "The latency was steady.".to_owned(),
         },
@@ -145,21 +165,25 @@ fn steadiness(load: &LoadReport) -> String {
 
 /// The lines about the servers in the section on the environment.
 pub(super) fn servers(servers: &[Server], environment: &Environment) -> Vec<(String, String)> {
-    let server = |it: &Server| {
-        let parts = [Some(&it.address), it.mode.as_ref(), it.version.as_ref()];
-        let head = ("Server".to_owned(), parts.into_iter().flatten().cloned().collect::<Vec<_>>().join(", "));
-        let line = |(label, text): (&str, String)| (sentence(label).trim_end_matches('.').to_owned(), text);
-        std::iter::once(head).chain(it.lines().into_iter().map(line)).collect::<Vec<_>>()
-    };
-    let generator = "the processor, memory and kernel above are those of the load generator";
-    let generator = (!environment.embedded).then(|| ("Client".to_owned(), generator.to_owned()));
-    generator.into_iter().chain(servers.iter().flat_map(server)).chain(storage(environment)).collect()
-}
+    let mut lines = Vec::new();
+    if !environment.embedded {
+        let text = "the processor, memory and kernel above are those of the load generator";
+        lines.push(("Client".to_owned(), text.to_owned()));
+    }
 
-/// The disk of a server that the benchmark started itself.
-fn storage(environment: &Environment) -> Vec<(String, String)> {
-    let storage = environment.storage.as_ref();
-    storage.map(|it| ("Storage".to_owned(), format!("{} on {}", it.kind, it.device))).into_iter().collect()
+    for server in servers {
+        let parts = [Some(&server.address), server.mode.as_ref(), server.version.as_ref()];
+        lines.push(("Server".to_owned(), parts.into_iter().flatten().cloned().collect::<Vec<_>>().join(", ")));
+        for (label, text) in server.lines() {
+            lines.push((sentence(label).trim_end_matches('.').to_owned(), text));
+        }
+    }
+
+    // This is the disk of a server that the benchmark started itself.
+    if let Some(storage) = &environment.storage {
+        lines.push(("Storage".to_owned(), format!("{} on {}", storage.kind, storage.device)));
+    }
+    lines
 }
 
 #[cfg(test)]

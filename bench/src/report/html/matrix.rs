@@ -9,42 +9,43 @@ use super::page::Section;
 use super::table::{Cell, HeatMap};
 use maud::html;
 
-/// A configuration: its settings, its latency in µs, and whether it is the best one.
-pub(crate) type Item = (Vec<(String, String)>, f64, bool);
+/// A configuration, with its latency.
+#[derive(Clone)]
+pub(crate) struct Item {
+    pub settings: Vec<(String, String)>,
+    pub latency_us: f64,
+    pub is_best: bool,
+}
+
+impl Item {
+    /// The value of a setting; empty if it is not set.
+    fn value(&self, key: &str) -> &str {
+        self.settings.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value)
+    }
+}
 
 /// The section; `None` if fewer than two settings vary. `load` says what the latencies are of.
 pub(crate) fn section(load: &str, items: &[Item]) -> Option<Section> {
     // Servers of other kinds lack some of the settings.
-    let most = items.iter().map(|(settings, ..)| settings.len()).max()?;
-    let items: Vec<&Item> = items.iter().filter(|(settings, ..)| settings.len() == most).collect();
-    let (first, ..) = items[0];
-    let value = |(settings, ..): &Item, key: &str| {
-        settings.iter().find(|(name, _)| name == key).map_or_else(String::new, |(_, value)| value.clone())
-    };
-    let keys = first.iter().map(|(key, _)| key.as_str());
-    let mut varying: Vec<&str> = Vec::new();
-    for key in keys.filter(|key| items.iter().any(|it| value(it, key) != value(items[0], key))) {
-        // Log and snapshots are often in the same directory. One of the two is enough then.
-        if !varying.iter().any(|other| items.iter().all(|it| value(it, key) == value(it, other))) {
-            varying.push(key);
-        }
+    let most = items.iter().map(|item| item.settings.len()).max()?;
+    let items: Vec<&Item> = items.iter().filter(|item| item.settings.len() == most).collect();
+    let varying = varying_keys(&items);
+    let (across, down) = varying.split_last()?;
+    if down.is_empty() {
+        return None;
     }
-    let (across, down) = varying.split_last().filter(|(_, down)| !down.is_empty())?;
-    let row_of = |it: &Item| down.iter().map(|key| value(it, key)).collect::<Vec<_>>().join(", ");
-    let sorted = |mut names: Vec<String>| {
-        names.sort();
-        names.dedup();
-        names
-    };
-    let columns = sorted(items.iter().map(|it| value(it, across)).collect());
+
+    let row_of = |item: &Item| down.iter().map(|key| item.value(key)).collect::<Vec<_>>().join(", ");
+    let columns = sorted_unique(items.iter().map(|item| item.value(across).to_owned()).collect());
     let cell = |row: &str, column: &str| {
-        let found = items.iter().find(|it| row_of(it) == row && value(it, across) == column);
-        found.map(|(_, us, is_best)| Cell { value: *us, text: time(*us), is_best: *is_best })
+        let item = items.iter().find(|item| row_of(item) == row && item.value(across) == column)?;
+        Some(Cell { value: item.latency_us, text: time(item.latency_us), is_best: item.is_best })
     };
-    let rows = sorted(items.iter().copied().map(row_of).collect()).into_iter().map(|row| {
+    let rows = sorted_unique(items.iter().copied().map(row_of).collect()).into_iter().map(|row| {
         let cells = columns.iter().map(|column| cell(&row, column)).collect();
         (row, cells)
     });
+
     let map = HeatMap {
         caption: format!("p50 write latency. {load}"),
         corner: format!("{} / {across}", down.join(", ")),
@@ -60,12 +61,34 @@ pub(crate) fn section(load: &str, items: &[Item]) -> Option<Section> {
     })
 }
 
+/// The settings whose values differ between the items, of which there is at least one.
+fn varying_keys<'a>(items: &[&'a Item]) -> Vec<&'a str> {
+    let first = items[0];
+    let mut varying: Vec<&str> = Vec::new();
+    for (key, _) in &first.settings {
+        let varies = items.iter().any(|item| item.value(key) != first.value(key));
+        // Log and snapshots are often in the same directory. One of the two is enough then.
+        let is_redundant = varying.iter().any(|other| items.iter().all(|item| item.value(key) == item.value(other)));
+        if varies && !is_redundant {
+            varying.push(key);
+        }
+    }
+    varying
+}
+
+fn sorted_unique(mut names: Vec<String>) -> Vec<String> {
+    names.sort();
+    names.dedup();
+    names
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn item(settings: &[(&str, &str)], us: f64) -> Item {
-        (settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(), us, false)
+        let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        Item { settings, latency_us: us, is_best: false }
     }
 
     #[test]

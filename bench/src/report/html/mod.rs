@@ -75,28 +75,35 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     if !options.row && options.svg.is_none() {
         return Ok(write(options, &saved));
     }
+
     let file = options.file.display();
     let Figures::Disks(disks) = &saved.figures else {
         return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
     let model = DisksModel::new(disks, corral_measure::numbers::time);
     let best = Best::of(&model).map_err(|why| format!("{file} {why}"))?;
-    if let Some(why) = best.unlike_others.as_ref().filter(|_| options.row) {
+    if options.row
+        && let Some(why) = &best.unlike_others
+    {
         return Err(format!("{file} {why}"));
     }
+
     // Neither a row nor a picture has room for them.
-    model
-        .conclusion
-        .caveats
-        .iter()
-        .chain(&model.risks)
-        .chain(&model.warnings)
-        .for_each(|warning| print_stderr(&format!("WARNING: {warning}")));
-    let drawn = options.svg.as_ref().map_or(Ok(()), |name| write_card(name, options, &best));
-    Ok(drawn.and_then(|()| match options.row {
-        true => print(&format!("{}\n", markdown::row(&best))),
-        false => Ok(()),
-    }))
+    for warning in model.conclusion.caveats.iter().chain(&model.risks).chain(&model.warnings) {
+        print_stderr(&format!("WARNING: {warning}"));
+    }
+    Ok(write_best(options, &best))
+}
+
+/// Writes the outputs of `--svg` and `--row`.
+fn write_best(options: &ReportOptions, best: &Best<'_>) -> Result<(), String> {
+    if let Some(name) = &options.svg {
+        write_card(name, options, best)?;
+    }
+    if options.row {
+        print(&format!("{}\n", markdown::row(best)))?;
+    }
+    Ok(())
 }
 
 /// Writes a result as a picture. Prints the name of its file, unless standard output is for the row.
@@ -104,6 +111,7 @@ fn write_card(name: &Path, options: &ReportOptions, best: &Best<'_>) -> Result<(
     if name == options.file {
         return Err(format!("{} is the report itself: choose another file with --svg", name.display()));
     }
+
     let file = create(name)?;
     overwrite(&file, card::draw(best).as_bytes()).map_err(|error| cannot_write(name, &error))?;
     if options.row { Ok(()) } else { print(&format!("{}\n", name.display())) }
@@ -115,6 +123,7 @@ fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
     if name == options.file {
         return Err(format!("{} is the report itself: choose another file with --html", name.display()));
     }
+
     PageFile::open(&name)?.write(saved)?;
     print(&format!("{}\n", name.display()))
 }

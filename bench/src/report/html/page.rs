@@ -41,14 +41,18 @@ pub(crate) struct KeyFigure {
     pub name: String,
     pub value: String,
     /// Its interval, or what was measured.
-    pub note: String,
+    pub caption: String,
 }
 
 impl Lead {
     fn draw(&self) -> Markup {
         html! {
             @if !self.figures.is_empty() {
-                dl.figures { @for it in &self.figures { div { dt { (it.name) } dd { b { (it.value) } " " (it.note) } } } }
+                dl.figures {
+                    @for figure in &self.figures {
+                        div { dt { (figure.name) } dd { b { (figure.value) } " " (figure.caption) } }
+                    }
+                }
             }
             @if !self.remarks.is_empty() {
                 dl.remarks { @for (name, text) in &self.remarks { dt { (name) } dd { (text) } } }
@@ -113,6 +117,7 @@ impl Page {
             (false, None) => "Data",
             (false, Some(_)) => "Data and command",
         };
+
         html! {
             section aria-labelledby=(id) {
                 h2 id=(id) { (section.heading) }

@@ -40,7 +40,7 @@ pub(crate) enum Rank {
 
 impl Rank {
     /// The words behind the name.
-    fn note(self) -> &'static str {
+    fn caption(self) -> &'static str {
         match self {
             Rank::Cell(standing) => standing.legend().1,
             Rank::Other => "",
@@ -83,7 +83,8 @@ pub(crate) fn dots(
 ) -> Markup {
     let track = |nth: usize, row: &Row<Vec<Spread>>| {
         let top = if nth == 0 && !names.is_empty() { LABEL_HEIGHT } else { 0 };
-        let (middle, height) = (top + 13, top + 26);
+        let middle = top + 13;
+        let height = top + 26;
         html! {
             svg class={ "track " (row.rank.css_class()) } role="img" width="100%" height=(height) {
                 title { (row.name) ": " (row.text) }
@@ -103,6 +104,7 @@ pub(crate) fn dots(
             }
         }
     };
+
     html! {
         div.rows.dots {
             @if let Some((value, label)) = &floor {
@@ -171,12 +173,13 @@ impl Row<Vec<Segment>> {
 pub(crate) fn bars(rows: &[Row<Vec<Segment>>], axis: &Axis, unit: fn(f64) -> String) -> Markup {
     let bar = |row: &Row<Vec<Segment>>| {
         let mut end = 0.0;
-        let position = |part: &Segment| {
+        let mut placed = Vec::new();
+        for part in &row.marks {
             let begin = end;
             end += part.length;
-            (part.clone(), begin, end)
-        };
-        let placed: Vec<(Segment, f64, f64)> = row.marks.iter().map(position).collect();
+            placed.push((part, begin, end));
+        }
+
         html! {
             svg class={ "track " (row.rank.css_class()) } role="img" width="100%" height="30" {
                 title { (row.name) ": " (row.text) }
@@ -189,6 +192,7 @@ pub(crate) fn bars(rows: &[Row<Vec<Segment>>], axis: &Axis, unit: fn(f64) -> Str
             }
         }
     };
+
     html! {
         div.rows.bars {
             @for row in rows { (name(row)) (bar(row)) }
@@ -198,8 +202,10 @@ pub(crate) fn bars(rows: &[Row<Vec<Segment>>], axis: &Axis, unit: fn(f64) -> Str
 }
 
 fn name<T>(row: &Row<T>) -> Markup {
-    let note = row.rank.note();
-    html! { div class={ "name " (row.rank.css_class()) } { (row.name) @if !note.is_empty() { " " small { (note) } } } }
+    let caption = row.rank.caption();
+    html! {
+        div class={ "name " (row.rank.css_class()) } { (row.name) @if !caption.is_empty() { " " small { (caption) } } }
+    }
 }
 
 fn grid(axis: &Axis) -> Markup {

@@ -26,6 +26,7 @@ const PARTS: [(&str, &str, &[&str]); 4] = [
 pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a SlowWrite>) -> Option<Section> {
     let mut writes: Vec<&SlowWrite> = writes.into_iter().collect();
     writes.sort_by(|a, b| b.total_us.total_cmp(&a.total_us));
+
     let us = |write: &SlowWrite, stage: &str| write.stages_us.get(stage).copied();
     let clock = |write: &SlowWrite| write.time_of_day().to_owned();
     let bar = |write: &&SlowWrite| {
@@ -38,20 +39,23 @@ pub(crate) fn section<'a>(whose: &str, writes: impl IntoIterator<Item = &'a Slow
     let rows: Vec<Row<Vec<Segment>>> = writes.iter().take(CHARTED).map(bar).collect();
     let axis = Axis::linear([writes.first()?.total_us]);
     let is_used = |stages: &[&str]| stages.iter().any(|stage| writes.iter().any(|write| us(write, stage) > Some(0.0)));
+    let used_parts = PARTS.iter().filter(|(_, _, stages)| is_used(stages));
+
     let cells = |write: &&SlowWrite| {
-        let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| us(write, stage)));
-        let (bytes, txns) = (write.bytes.to_string(), write.batch_txns.to_string());
-        let cells = [clock(write)].into_iter().chain(times.map(|us| number(us, 1)));
-        (false, cells.chain([write.op.clone(), bytes, txns]).collect())
+        let mut cells = vec![clock(write), number(Some(write.total_us), 1)];
+        cells.extend(STAGES.map(|stage| number(us(write, stage), 1)));
+        cells.extend([write.op.clone(), write.bytes.to_string(), write.batch_txns.to_string()]);
+        (false, cells)
     };
     let head =
         ["answered (UTC)", "total µs"].into_iter().chain(STAGES).chain(["operation", "bytes", "writes in batch"]);
+
     Some(Section {
         heading: "The slowest writes".into(),
         about: html! {
             (whose) "Each bar shows one write's latency inside the server, labelled with the time of its reply \
                      (UTC). Only the slowest write of each log batch is shown. "
-            span.key { @for (css_class, name, _) in PARTS.iter().filter(|it| is_used(it.2)) { span { i class=(css_class) {} (name) } " " } }
+            span.key { @for (css_class, name, _) in used_parts { span { i class=(css_class) {} (name) } " " } }
         },
         chart: rows::bars(&rows, &axis, time),
         numbers: Some(Table {

@@ -5,7 +5,7 @@
 use super::page::Section;
 use super::table::{NONE, Table, number};
 use crate::commands::load::report::LongStall;
-use corral_measure::host::origin::{Counts, Origin};
+use corral_measure::host::origin::Origin;
 use maud::html;
 use std::collections::BTreeSet;
 
@@ -24,18 +24,14 @@ fn words(origin: Origin) -> &'static str {
 
 /// The section with these stalls, if there are any. `whose` is a sentence that says whose they are.
 pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
+    if stalls.is_empty() {
+        return None;
+    }
+
     let origins: BTreeSet<Origin> = stalls.iter().map(|stall| stall.origin).collect();
     let words = origins.into_iter().map(|origin| format!("{origin}: {}", words(origin)));
     let words = words.collect::<Vec<_>>().join("; ");
-    let row = |it: &LongStall| {
-        let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = it.counts;
-        let [busy, requests, core_wait, stolen] =
-            [disk_busy_ms, requests_ms, core_wait_ms, stolen_ms].map(|ms| number(Some(ms), 1));
-        let others = number(Some(it.counts.others_total_kib()), 0);
-        let beside = it.beside.clone().unwrap_or_else(|| NONE.to_owned());
-        let first = [number(Some(it.at_s), 2), number(Some(it.ms), 1), it.origin.to_string()];
-        (false, first.into_iter().chain([busy, requests, others, core_wait, stolen, beside]).collect())
-    };
+
     let head = [
         "at s",
         "ms",
@@ -47,7 +43,7 @@ pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
         "CPU steal ms",
         "concurrent server activity",
     ];
-    (!stalls.is_empty()).then(|| Section {
+    Some(Section {
         heading: "Origins of the longest stalls".into(),
         about: html! { (whose) "The origin of each stall is inferred from the system's counters \
         during it. " (words) "." },
@@ -55,15 +51,31 @@ pub(crate) fn section(whose: &str, stalls: &[LongStall]) -> Option<Section> {
         numbers: Some(Table {
             caption: "The longest stalls".into(),
             head: head.map(str::to_owned).to_vec(),
-            rows: stalls.iter().map(row).collect(),
+            rows: stalls.iter().map(|stall| (false, cells(stall))).collect(),
         }),
         is_open: true,
     })
 }
 
+fn cells(stall: &LongStall) -> Vec<String> {
+    let counts = &stall.counts;
+    vec![
+        number(Some(stall.at_s), 2),
+        number(Some(stall.ms), 1),
+        stall.origin.to_string(),
+        number(Some(counts.disk_busy_ms), 1),
+        number(Some(counts.requests_ms), 1),
+        number(Some(counts.others_total_kib()), 0),
+        number(Some(counts.core_wait_ms), 1),
+        number(Some(counts.stolen_ms), 1),
+        stall.beside.clone().unwrap_or_else(|| NONE.to_owned()),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corral_measure::host::origin::Counts;
 
     #[test]
     fn only_the_origins_that_there_are_are_explained() {

@@ -21,39 +21,18 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
         Some(rate) => format!("{} {operations} per second are sustained with {objective} on {subject}", short(rate)),
         None => format!("No tested rate of {operations} had {objective} on {subject}"),
     };
+
     let broken = sweep
         .broken_per_s
         .map(|rate| format!("At {} per second, a limit was exceeded or the rate was not reached.", short(rate)));
     let loads = counted(sweep.points.len(), "load", "loads");
     let connections = counted(parameters.connections, "connection", "connections");
     let summary = format!("Found with {loads} over {connections}, on {}.", parameters.tree_in_words());
-    let warnings = [
-        (
-            sweep.environment.machine.build_profile == "debug",
-            "This was a debug build. Its results are meaningless: use cargo build --release.",
-        ),
-        (sweep.interrupted, "The run was interrupted before the search finished."),
-    ];
-    let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned());
-    let not_valid = sweep.why_not_valid().map(|why| format!("these results are not valid: {why}"));
-    let warnings = not_valid.iter().chain(&sweep.warnings).map(|text| sentence(text)).chain(warnings);
-    // The search repeats a rate if it is close to the limit. All its loads together are one point.
-    let point = |loads: &[Point]| {
-        let middle = |pick: fn(&Point) -> Option<f64>| {
-            let all: Vec<f64> = loads.iter().filter_map(pick).collect();
-            (!all.is_empty()).then(|| median(all))
-        };
-        Some(rates::Point {
-            load: format!("{}/s", short(loads[0].asked_per_s)),
-            ops_per_s: middle(|it| Some(it.ops_per_s))?,
-            p50_us: middle(|it| it.latency_us.p50)?,
-            p99_us: middle(|it| it.latency_us.p99),
-        })
-    };
+
     let mut loads = sweep.points.clone();
     loads.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
-    let points = loads.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).filter_map(point);
-    let curves = vec![(subject, true, points.collect())];
+    let points = loads.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).filter_map(median_point);
+    let curves = vec![rates::Curve { name: subject, is_main: true, points: points.collect() }];
     let servers = sweep.limiting_step().and_then(|step| {
         members::section(format!("Servers at {} per second", short(step.asked_per_s)), &step.by_server, false)
     });
@@ -64,13 +43,44 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
         environment::findings(&sweep.environment.machine),
         Some(environment::section(&sweep.environment.machine, load::servers(&sweep.servers, &sweep.environment), json)),
     ];
+
     Page {
         origin: environment::origin("load", &sweep.environment.machine),
         verdict,
         lead: Lead::default(),
         summary: broken.into_iter().chain([summary]).collect(),
-        warnings: warnings.collect(),
+        warnings: warnings(sweep),
         sections: sections.into_iter().flatten().collect(),
         command: sweep.command.clone(),
     }
+}
+
+fn warnings(sweep: &SweepReport) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(why) = sweep.why_not_valid() {
+        warnings.push(sentence(&format!("these results are not valid: {why}")));
+    }
+    warnings.extend(sweep.warnings.iter().map(|warning| sentence(warning)));
+
+    if sweep.environment.machine.build_profile == "debug" {
+        warnings.push("This was a debug build. Its results are meaningless: use cargo build --release.".to_owned());
+    }
+    if sweep.interrupted {
+        warnings.push("The run was interrupted before the search finished.".to_owned());
+    }
+    warnings
+}
+
+/// The search repeats a rate if it is close to the limit. All its loads together are one point.
+fn median_point(loads: &[Point]) -> Option<rates::Point> {
+    let median_of = |metric: fn(&Point) -> Option<f64>| {
+        let values: Vec<f64> = loads.iter().filter_map(metric).collect();
+        (!values.is_empty()).then(|| median(values))
+    };
+    Some(rates::Point {
+        load: format!("{}/s", short(loads[0].asked_per_s)),
+        ops_per_s: median_of(|load| Some(load.ops_per_s))?,
+        p50_us: median_of(|load| load.latency_us.p50)?,
+        p99_us: median_of(|load| load.latency_us.p99),
+    })
 }

@@ -92,9 +92,10 @@ impl HeatMap {
     /// The heat map as HTML: the higher the value, the stronger the colour.
     pub(crate) fn draw(&self) -> Markup {
         let values: Vec<f64> =
-            self.rows.iter().flat_map(|(_, cells)| cells.iter().flatten().map(|it| it.value)).collect();
+            self.rows.iter().flat_map(|(_, cells)| cells.iter().flatten().map(|cell| cell.value)).collect();
         let low = values.iter().copied().fold(f64::INFINITY, f64::min);
         let scale = Axis::exactly(low, values.into_iter().fold(low * 2.0, f64::max), true);
+
         let cell = |cell: &Option<Cell>| match cell {
             Some(Cell { value, text, is_best }) => {
                 let heat = format!("--heat:{:.0}%", scale.at(*value) * 100.0);
@@ -104,7 +105,11 @@ impl HeatMap {
         };
         let content = html! {
             thead { tr { th scope="col" { (self.corner) } @for name in &self.columns { th scope="col" { (name) } } } }
-            tbody { @for (name, cells) in &self.rows { tr { th scope="row" { (name) } @for it in cells { (cell(it)) } } } }
+            tbody {
+                @for (name, cells) in &self.rows {
+                    tr { th scope="row" { (name) } @for entry in cells { (cell(entry)) } }
+                }
+            }
         };
         html! { div.heat { (scrolling(&self.caption, &content)) } }
     }

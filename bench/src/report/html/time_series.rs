@@ -19,8 +19,12 @@ const INTERVALS: usize = 180;
 /// From this length on, the axis has minutes, in seconds.
 const LONG: f64 = 600.0;
 
-/// A figure of an interval, if it has it.
+/// A metric of an interval, if it has it.
 type Pick = fn(&IntervalSample) -> Option<f64>;
+
+/// The latencies in the chart. Each name is also a CSS class.
+const LATENCIES: [(&str, Pick); 3] =
+    [("max", |sample| sample.max_us), ("p99", |sample| sample.p99_us), ("p50", |sample| sample.p50_us)];
 
 /// Sums up neighbours until at most [`INTERVALS`] are left. The median stands for the medians, and the highest value
 /// for the percentiles above.
@@ -28,15 +32,19 @@ fn summed_up(intervals: &[IntervalSample]) -> Vec<IntervalSample> {
     let size = intervals.len().div_ceil(INTERVALS).max(1);
     let sum_up = |part: &[IntervalSample]| {
         let highest = |pick: Pick| part.iter().filter_map(pick).reduce(f64::max);
-        let medians: Vec<f64> = part.iter().filter_map(|it| it.p50_us).collect();
+        let medians: Vec<f64> = part.iter().filter_map(|sample| sample.p50_us).collect();
         IntervalSample {
             at_s: part[0].at_s,
-            ops_per_s: part.iter().map(|it| it.ops_per_s).sum::<Option<f64>>().map(|sum| sum / part.len() as f64),
+            ops_per_s: part
+                .iter()
+                .map(|sample| sample.ops_per_s)
+                .sum::<Option<f64>>()
+                .map(|sum| sum / part.len() as f64),
             mean_us: None,
             p50_us: (!medians.is_empty()).then(|| median(medians)),
-            p99_us: highest(|it| it.p99_us),
-            max_us: highest(|it| it.max_us),
-            errors: part.iter().map(|it| it.errors).sum(),
+            p99_us: highest(|sample| sample.p99_us),
+            max_us: highest(|sample| sample.max_us),
+            errors: part.iter().map(|sample| sample.errors).sum(),
         }
     };
     intervals.chunks(size).map(sum_up).collect()
@@ -45,84 +53,120 @@ fn summed_up(intervals: &[IntervalSample]) -> Vec<IntervalSample> {
 /// The section of a run with at least two intervals. `about` is what happened, in sentences.
 pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample], events: &[Event]) -> Option<Section> {
     let measured: Vec<IntervalSample> =
-        intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some()).cloned().collect();
+        intervals.iter().filter(|sample| sample.at_s >= 0.0 && sample.ops_per_s.is_some()).cloned().collect();
     let intervals = summed_up(&measured);
-    let (first, last) = (intervals.first()?, intervals.last().filter(|_| intervals.len() > 1)?);
+    let [first, .., last] = &intervals[..] else { return None };
+
     let unit_s = if last.at_s >= LONG { 60.0 } else { 1.0 };
     let moment: fn(f64) -> String =
         if last.at_s >= LONG { |at| format!("{} min", short(at)) } else { |at| format!("{} s", short(at)) };
     let x = Axis::exactly(first.at_s / unit_s, last.at_s / unit_s, false);
     let ticks = x.ticks(6);
-    let latencies: [(&str, &'static str, Pick); 3] =
-        [("max", "max", |it| it.max_us), ("p99", "p99", |it| it.p99_us), ("p50", "p50", |it| it.p50_us)];
-    // The lines have a gap where nothing was answered.
-    let parts: Vec<&[IntervalSample]> =
-        intervals.split(|it| it.max_us.is_none()).filter(|part| !part.is_empty()).collect();
-    // A line must not hide that some intervals had too few requests for its percentile.
-    let lines = latencies.into_iter().filter_map(|(name, css_class, pick)| {
-        let points = |part: &&[IntervalSample]| {
-            part.iter().map(|it| Some((it.at_s / unit_s, pick(it)?))).collect::<Option<Vec<_>>>()
-        };
-        let points = parts.iter().map(points).collect::<Option<Vec<_>>>()?;
-        let last = points.len().saturating_sub(1);
-        let line = move |(nth, points)| Line { name: if nth == last { name } else { "" }, css_class, points };
-        Some(points.into_iter().enumerate().map(line))
-    });
-    let lines: Vec<Line<'_>> = lines.flatten().collect();
+
+    let lines = latency_lines(&intervals, unit_s);
     let y = Axis::log(lines.iter().flat_map(|line| &line.points).map(|(_, us)| *us));
-    let text = |it: &IntervalSample| {
-        let us = latencies.iter().rev().filter_map(|(name, _, pick)| Some(format!("{name} {}", time(pick(it)?))));
-        let at = it.at_s / unit_s;
+    let text = |sample: &IntervalSample| {
+        let us = LATENCIES.iter().rev().filter_map(|(name, pick)| Some(format!("{name} {}", time(pick(sample)?))));
+        let at = sample.at_s / unit_s;
         (at, format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")))
     };
     let latency = Chart {
         title: "Latency over time".into(),
         description: "p50, p99 and the maximum latency of each interval".into(),
-        x: (x, &ticks, moment),
-        y: (y, time),
+        x,
+        x_ticks: &ticks,
+        x_unit: moment,
+        y,
+        y_unit: time,
         lines,
         bound: None,
-        events: events.iter().filter(|it| it.at_s >= 0.0).map(|it| (it.at_s / unit_s, it.what.clone())).collect(),
+        events: events
+            .iter()
+            .filter(|event| event.at_s >= 0.0)
+            .map(|event| (event.at_s / unit_s, event.what.clone()))
+            .collect(),
         values: intervals.iter().map(text).collect(),
     };
-    let rates: Vec<(f64, f64)> = intervals.iter().filter_map(|it| Some((it.at_s / unit_s, it.ops_per_s?))).collect();
+
+    let rates: Vec<(f64, f64)> =
+        intervals.iter().filter_map(|sample| Some((sample.at_s / unit_s, sample.ops_per_s?))).collect();
     let rate = Chart {
         title: "Requests per second over time".into(),
         description: "Successful replies in each interval".into(),
-        x: (x, &ticks, moment),
-        y: (Axis::linear(rates.iter().map(|it| it.1)), per_second),
+        x,
+        x_ticks: &ticks,
+        x_unit: moment,
+        y: Axis::linear(rates.iter().map(|(_, rate)| *rate)),
+        y_unit: per_second,
         values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),
         lines: vec![Line { name: "", css_class: "own", points: rates }],
         bound: None,
         events: vec![],
     };
-    let row = |(nth, it): (usize, &IntervalSample)| {
-        let next = intervals.get(nth + 1).map_or(f64::INFINITY, |next| next.at_s);
-        let events = events.iter().filter(|event| it.at_s < event.at_s && event.at_s <= next);
-        let name = |event: &Event| match event.server.as_str() {
-            "" => event.what.clone(),
-            server => format!("{} ({server})", event.what),
-        };
-        let events: Vec<String> = events.map(name).collect();
-        let events = if events.is_empty() { NONE.to_owned() } else { events.join(", ") };
-        let latencies = [it.p50_us, it.p99_us, it.max_us].map(|us| number(us, 1));
-        let cells =
-            [vec![short(it.at_s), number(it.ops_per_s, 0)], latencies.into(), vec![it.errors.to_string(), events]];
-        (false, cells.concat())
-    };
+
     Some(Section {
         heading: heading.to_owned(),
         about: html! { (about) },
         chart: html! {
-            div.panels.single { @for (name, chart) in [("Latency", latency), ("Requests per second", rate)] { div.panel { h3 { (name) } (chart.draw()) } } }
+            div.panels.single {
+                div.panel { h3 { "Latency" } (latency.draw()) }
+                div.panel { h3 { "Requests per second" } (rate.draw()) }
+            }
         },
-        numbers: Some(Table {
-            caption: "Intervals of the run".into(),
-            head: ["at s", "per second", "p50 µs", "p99 µs", "max µs", "errors", "events"].map(str::to_owned).to_vec(),
-            rows: intervals.iter().enumerate().map(row).collect(),
-        }),
+        numbers: Some(table(&intervals, events)),
         is_open: false,
     })
+}
+
+/// The lines of [`LATENCIES`], on a time axis whose unit is `unit_s` seconds.
+fn latency_lines(intervals: &[IntervalSample], unit_s: f64) -> Vec<Line<'static>> {
+    // The lines have a gap where nothing was answered.
+    let parts: Vec<_> = intervals.split(|sample| sample.max_us.is_none()).filter(|part| !part.is_empty()).collect();
+
+    let mut lines = Vec::new();
+    for (name, pick) in LATENCIES {
+        // A line must not hide that some intervals had too few requests for its percentile.
+        if parts.iter().copied().flatten().any(|sample| pick(sample).is_none()) {
+            continue;
+        }
+
+        for (nth, part) in parts.iter().enumerate() {
+            let points = part.iter().filter_map(|sample| Some((sample.at_s / unit_s, pick(sample)?))).collect();
+            let is_last = nth + 1 == parts.len();
+            lines.push(Line { name: if is_last { name } else { "" }, css_class: name, points });
+        }
+    }
+    lines
+}
+
+fn table(intervals: &[IntervalSample], events: &[Event]) -> Table {
+    let describe = |event: &Event| match event.server.as_str() {
+        "" => event.what.clone(),
+        server => format!("{} ({server})", event.what),
+    };
+
+    let mut rows = Vec::new();
+    for (nth, sample) in intervals.iter().enumerate() {
+        let end_s = intervals.get(nth + 1).map_or(f64::INFINITY, |next| next.at_s);
+        let events = events.iter().filter(|event| sample.at_s < event.at_s && event.at_s <= end_s);
+        let events: Vec<String> = events.map(describe).collect();
+        let cells = vec![
+            short(sample.at_s),
+            number(sample.ops_per_s, 0),
+            number(sample.p50_us, 1),
+            number(sample.p99_us, 1),
+            number(sample.max_us, 1),
+            sample.errors.to_string(),
+            if events.is_empty() { NONE.to_owned() } else { events.join(", ") },
+        ];
+        rows.push((false, cells));
+    }
+
+    Table {
+        caption: "Intervals of the run".into(),
+        head: ["at s", "per second", "p50 µs", "p99 µs", "max µs", "errors", "events"].map(str::to_owned).to_vec(),
+        rows,
+    }
 }
 
 #[cfg(test)]

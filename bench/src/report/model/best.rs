@@ -10,7 +10,11 @@ use corral_measure::load::workload::layout::Layout;
 const ROW_BYTES: usize = 100;
 
 /// A percentile in µs, and the interval in which it lies in 95 % of all runs.
-pub(crate) type Percentile = (Option<f64>, Option<(f64, f64)>);
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Percentile {
+    pub us: Option<f64>,
+    pub interval: Option<(f64, f64)>,
+}
 
 /// The recommended Corral server with one write at a time. Without such a load, that of the first one. A table with noise comes last.
 #[derive(Clone, Debug)]
@@ -41,15 +45,20 @@ impl Best<'_> {
     /// The end of a sentence that begins with the name of the file: why the report has no winner.
     pub(crate) fn of<'a>(model: &DisksModel<'a>) -> Result<Best<'a>, String> {
         let disks = model.report;
-        disks.why_no_advice.as_ref().map_or(Ok(()), |why| Err(format!("has no verdict, because {why}")))?;
+        if let Some(why) = &disks.why_no_advice {
+            return Err(format!("has no verdict, because {why}"));
+        }
+
         let is_fit = |row: &&Row| disks.cells[row.cell].is_corral && disks.cells[row.cell].why_not_durable.is_none();
         let mut tables: Vec<&Table> = disks.tables.iter().collect();
         tables.sort_by_key(|table| (table.closed() != Some((1, 1)), table.is_noisy()));
-        let best = tables.into_iter().find_map(|table| {
-            let winner = table.row(table.winner.and(model.subject)?.1.cell);
+        let best = tables.into_iter().filter(|table| table.winner.is_some()).find_map(|table| {
+            let (_, subject) = model.subject?;
+            let winner = table.row(subject.cell);
             Some((table, winner.into_iter().chain(&table.rows).find(is_fit)?))
         });
         let (table, Row { cell, figures, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
+
         let cell = &disks.cells[*cell];
         let dir_report =
             cell.log_dirs.first().and_then(|dir| disks.dir_reports.iter().find(|dir_report| dir_report.dir == *dir));
@@ -64,9 +73,9 @@ impl Best<'_> {
             mode: cell.picked.as_ref().unwrap_or(&cell.mode),
             load: table.load.clone(),
             unlike_others: unlike_others(disks, table),
-            p50: (Some(figures.p50_us), figures.p50_interval_us),
-            p99: (figures.p99_us, figures.p99_interval_us),
-            p99_9: (figures.p99_9_us, figures.p99_9_interval_us),
+            p50: Percentile { us: Some(figures.p50_us), interval: figures.p50_interval_us },
+            p99: Percentile { us: figures.p99_us, interval: figures.p99_interval_us },
+            p99_9: Percentile { us: figures.p99_9_us, interval: figures.p99_9_interval_us },
             floor_us: dir_report.and_then(|dir_report| dir_report.floor.as_ref()).map(|floor| floor.p50_us),
             version: &disks.environment.client_version,
         })

@@ -41,25 +41,36 @@ impl Conclusion {
             (None, None) if report.has_figures() => only("No durable configuration was measured"),
             (None, None) => only("Nothing was measured"),
         };
-        if subject.is_none() && report.has_figures() && report.hosts.is_empty() {
-            conclusion
-                .details
-                .extend(recommendation::devices(report).map(|names| format!("The run measured {names}.")));
+
+        let details = &mut conclusion.details;
+        if subject.is_none() {
+            if report.has_figures()
+                && report.hosts.is_empty()
+                && let Some(names) = recommendation::devices(report)
+            {
+                details.push(format!("The run measured {names}."));
+            }
+            if let Some(table) = report.deciding_tables().first()
+                && let Some(winner) = table.winner
+                && report.eligible(table).len() > 1
+            {
+                details.push(format!("Of the others, {} ranks first.", writer.name(winner)));
+            }
         }
 
-        let best = report
-            .deciding_tables()
-            .first()
-            .and_then(|table| table.winner.filter(|_| subject.is_none() && report.eligible(table).len() > 1));
-        conclusion.details.extend(best.map(|cell| format!("Of the others, {} ranks first.", writer.name(cell))));
         // Throttling or a crash would look like a change of the disk.
-        let series = report.time_series.iter().filter(|_| report.tables.iter().all(|table| table.limit.is_none()));
-        let series = series.filter(|it| report.failures.iter().all(|failure| failure.cell != it.cell));
-        conclusion.details.extend(series.map(|it| format!("{} at {}: {}.", writer.name(it.cell), it.load, it.summary)));
-        let hosts: Vec<String> = report.hosts.iter().map(|host| host.name.clone()).collect();
-        conclusion
-            .details
-            .extend((!hosts.is_empty()).then(|| format!("The servers ran as an ensemble on {}.", listed(&hosts))));
+        let is_limited = report.tables.iter().any(|table| table.limit.is_some());
+        for series in &report.time_series {
+            let has_failed = report.failures.iter().any(|failure| failure.cell == series.cell);
+            if !is_limited && !has_failed {
+                details.push(format!("{} at {}: {}.", writer.name(series.cell), series.load, series.summary));
+            }
+        }
+
+        if !report.hosts.is_empty() {
+            let hosts: Vec<String> = report.hosts.iter().map(|host| host.name.clone()).collect();
+            details.push(format!("The servers ran as an ensemble on {}.", listed(&hosts)));
+        }
         conclusion
     }
 }
@@ -69,51 +80,93 @@ struct Writer<'a> {
     time: fn(f64) -> String,
 }
 
+/// How far the snapshots are from the log: on another device, or at least in another directory.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+struct Separation {
+    other_device: bool,
+    other_dir: bool,
+}
+
+/// Two rows with the same log, whose snapshots are nearer to it and farther from it.
+struct SnapshotPair<'a> {
+    table: &'a Table,
+    shared: &'a Row,
+    separate: &'a Row,
+    /// True if `separate` is the recommended cell, and beats `shared`.
+    helps: bool,
+}
+
 impl Writer<'_> {
     fn conclusion(&self, main: &Table, row: &Row) -> Conclusion {
-        let (cells, rival) = (&self.report.cells, self.rival(main, row));
-        let is_one_disk = main.rows.iter().all(|other| cells[other.cell].shares_dirs(&cells[row.cell]));
+        let rival = self.rival(main, row);
         let recommendation = recommendation::sentence(self.report);
-        let mut sentences = match rival {
-            Some(rival) if !cells[rival.cell].shares_dirs(&cells[row.cell]) => vec![self.versus(main, row, rival)],
-            _ => {
-                let subject = match recommendation::devices(self.report) {
-                    _ if !is_one_disk => self.name(row.cell),
-                    Some(hosts) if !self.report.hosts.is_empty() => format!("This disk on {hosts}"),
-                    Some(devices) if recommendation.is_none() => format!("This disk ({devices})"),
-                    _ => "This disk".to_owned(),
-                };
-                [format!("{subject} {}", self.commits(main, row))]
-                    .into_iter()
-                    .chain(rival.map(|rival| self.settings(main, row, rival)))
-                    .collect()
+
+        let mut sentences = Vec::from_iter(self.snapshots(row.cell));
+        sentences.extend(self.main_load(main, row, rival, recommendation.is_some()));
+        let others = self.report.deciding_tables().into_iter().filter(|table| !std::ptr::eq(*table, main));
+        sentences.extend(others.filter_map(|table| self.other_load(table, row.cell)).take(OTHER_LOADS));
+
+        let (headline, mut details) = match self.against_zookeeper() {
+            Some((mut headline, details)) => {
+                if recommendation.is_none()
+                    && let Some(devices) = recommendation::devices(self.report)
+                {
+                    headline += &format!(", on {devices}");
+                }
+                if rival.is_none() {
+                    sentences.clear();
+                }
+                (headline, details)
             }
+            None => (sentences.remove(0), Vec::new()),
         };
+
+        details.extend(sentences.into_iter().map(|sentence| sentence + "."));
+        details.extend(self.steady_advice(main, row));
+        Conclusion { recommendation, headline, caveats: self.caveats(main, row), details }
+    }
+
+    /// How `row` does under the main load, in one or two sentences.
+    fn main_load(&self, main: &Table, row: &Row, rival: Option<&Row>, has_recommendation: bool) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if let Some(rival) = rival
+            && !self.shares_dirs(rival, row)
+        {
+            sentences.push(self.versus(main, row, rival));
+        } else {
+            let is_one_disk = main.rows.iter().all(|other| self.shares_dirs(other, row));
+            let subject = match recommendation::devices(self.report) {
+                _ if !is_one_disk => self.name(row.cell),
+                Some(hosts) if !self.report.hosts.is_empty() => format!("This disk on {hosts}"),
+                Some(devices) if !has_recommendation => format!("This disk ({devices})"),
+                _ => "This disk".to_owned(),
+            };
+            sentences.push(format!("{subject} {}", self.commits(main, row)));
+            if let Some(rival) = rival {
+                sentences.push(self.settings(main, row, rival));
+            }
+        }
+
         if main.title() != "1x1" {
             sentences[0] = format!("At {}, {}", main.title(), sentences[0].replacen("This disk", "this disk", 1));
         }
-        sentences.splice(0..0, self.snapshots(row.cell));
-        let others = self.report.deciding_tables().into_iter().filter(|table| !std::ptr::eq(*table, main));
-        sentences.extend(others.filter_map(|table| self.other_load(table, row.cell)).take(OTHER_LOADS));
-        let mut against_zookeeper = self.against_zookeeper();
-        if recommendation.is_none()
-            && let Some((headline, _)) = &mut against_zookeeper
-            && let Some(devices) = recommendation::devices(self.report)
-        {
-            *headline += &format!(", on {devices}");
+        sentences
+    }
+
+    /// What a run without `--steady` may have missed on the disk of `row`.
+    fn steady_advice(&self, main: &Table, row: &Row) -> Option<String> {
+        if !self.report.time_series.is_empty() {
+            return None;
         }
-        if against_zookeeper.is_some() && rival.is_none() {
-            sentences.clear();
-        }
-        let (headline, mut details) = against_zookeeper.unwrap_or_else(|| (sentences.remove(0), Vec::new()));
-        details.extend(sentences.into_iter().map(|sentence| sentence + "."));
-        let on_disk = main.rows.iter().filter(|other| cells[other.cell].shares_dirs(&cells[row.cell]));
-        let seconds =
-            on_disk.map(|row| row.figures.seconds).sum::<Option<f64>>().filter(|_| self.report.time_series.is_empty());
-        details.extend(seconds.map(|seconds| {
-            format!("Stalls and throttling that do not occur within {} s of load need --steady.", short(seconds.ceil()))
-        }));
-        Conclusion { recommendation, headline, caveats: self.caveats(main, row), details }
+
+        let on_disk = main.rows.iter().filter(|other| self.shares_dirs(other, row));
+        let seconds = on_disk.map(|row| row.figures.seconds).sum::<Option<f64>>()?;
+        let seconds = short(seconds.ceil());
+        Some(format!("Stalls and throttling that do not occur within {seconds} s of load need --steady."))
+    }
+
+    fn shares_dirs(&self, row: &Row, other: &Row) -> bool {
+        self.report.cells[row.cell].shares_dirs(&self.report.cells[other.cell])
     }
 
     /// The alternative that a reader would ask about: the fastest cell on another disk, else the default, else the fastest other cell.
@@ -121,21 +174,28 @@ impl Writer<'_> {
         let cells = &self.report.cells;
         let others = table.durable(cells).filter(|other| other.cell != row.cell && cells[other.cell].is_corral);
         others.min_by_key(|other| {
-            cells[other.cell].shares_dirs(&cells[row.cell]).then_some(!cells[other.cell].is_default)
+            let is_same_disk = self.shares_dirs(other, row);
+            (is_same_disk, is_same_disk && !cells[other.cell].is_default)
         })
     }
 
     /// How `row` compares with `other`.
     fn versus(&self, table: &Table, row: &Row, other: &Row) -> String {
-        let (rule, name, theirs) = (self.report.rule(table), self.name(row.cell), self.name(other.cell));
+        let rule = self.report.rule(table);
+        let name = self.name(row.cell);
+        let theirs = self.name(other.cell);
         let commits = format!("{name} {}", self.commits(table, row));
         if let Some(why) = &self.report.cells[other.cell].why_excluded {
             return format!("{commits}, and {theirs} is ruled out: {why}");
         }
         let Some(ratio) = rule.ratio(other, row) else { return commits };
-        let (metric, own_value, their_value) = (speed_metric(table), self.value(table, row), self.value(table, other));
+
+        let metric = speed_metric(table);
+        let own_value = self.value(table, row);
+        let their_value = self.value(table, other);
         let decides = |gap: &Gap| gap.evidence > Evidence::Weak && gap.criterion >= rule.criterion;
         let is_faster = loses_on_speed(ratio);
+
         match rule.gap(other, row).filter(decides) {
             Some(gap) if ratio.ratio < MATERIAL && !is_faster => format!(
                 "{name} is {} steadier than {theirs}: its {} is {} against {}, {} its {metric} is {own_value} against {their_value}",
@@ -174,10 +234,15 @@ impl Writer<'_> {
 
     /// How the recommended `cell` does under another load.
     fn other_load(&self, table: &Table, cell: usize) -> Option<String> {
-        let (row, title) = (table.row(cell).filter(|_| table.limit.is_none())?, table.title());
+        let row = table.row(cell)?;
+        if table.limit.is_some() {
+            return None;
+        }
+
+        let title = table.title();
         let best = self.report.rule(table).best(self.report.eligible(table));
         Some(match (&best[..], self.rival(table, row)) {
-            ([first, ..], _) if best.iter().all(|it| it.cell != cell) => {
+            ([first, ..], _) if best.iter().all(|other| other.cell != cell) => {
                 format!("At {title}, {}", self.versus(table, first, row))
             }
             ([_], Some(rival)) if self.report.cells[rival.cell].why_excluded.is_none() => {
@@ -189,37 +254,11 @@ impl Writer<'_> {
 
     /// Whether snapshots need a disk of their own, if the run has measured the log of `cell` with and without one.
     fn snapshots(&self, cell: usize) -> Option<String> {
-        let cells = &self.report.cells;
-        let disks =
-            |dir| self.report.dir_reports.iter().find(|it| it.dir == dir).map(|it| it.disk_names()).unwrap_or_default();
-        // How far the snapshots are from the log: on another device, or at least in another directory.
-        let distance = |cell: usize| {
-            let (log, data) = (
-                cells[cell].log_dirs.first().unwrap_or(&cells[cell].data_dir).as_path(),
-                cells[cell].data_dir.as_path(),
-            );
-            let is_separate = disks(log) != disks(data) && disks(log).is_disjoint(&disks(data));
-            (is_separate, log != data)
-        };
         let tables =
             self.report.tables.iter().filter(|table| table.noise == Noise::Snapshots.name() && table.limit.is_none());
-        let pairs = tables.filter_map(|table| {
-            let is_twin = |row: &&Row| {
-                (&cells[row.cell].log_dirs, &cells[row.cell].mode) == (&cells[cell].log_dirs, &cells[cell].mode)
-            };
-            let other = self
-                .report
-                .eligible(table)
-                .into_iter()
-                .filter(is_twin)
-                .filter(|row| distance(row.cell) != distance(cell))
-                .min_by_key(|row| distance(row.cell).0 == distance(cell).0)?;
-            let is_shared = distance(cell) < distance(other.cell);
-            let (shared, separate) = if is_shared { (table.row(cell)?, other) } else { (other, table.row(cell)?) };
-            let helps = self.report.rule(table).best(vec![shared, separate]).iter().all(|row| row.cell != shared.cell);
-            Some((helps && !is_shared, table, shared, separate))
-        });
-        let (helps, table, shared, separate) = pairs.min_by_key(|(helps, ..)| !helps)?;
+        let pairs = tables.filter_map(|table| self.snapshot_pair(table, cell));
+        let SnapshotPair { table, shared, separate, helps } = pairs.min_by_key(|pair| !pair.helps)?;
+
         Some(format!(
             "{}: during snapshots, the server {} if they are beside the log, and {} if they are in {}",
             if helps {
@@ -229,13 +268,47 @@ impl Writer<'_> {
             },
             self.commits(table, shared),
             self.commits(table, separate),
-            cells[separate.cell].data_dir.display()
+            self.report.cells[separate.cell].data_dir.display()
         ))
     }
 
-    fn caveats(&self, main: &Table, row: &Row) -> Vec<String> {
-        let (report, name) = (self.report, self.name(row.cell));
-        let reservation = |reservation| match reservation {
+    /// Pairs `cell` with a row that has the same log, and its snapshots elsewhere.
+    fn snapshot_pair<'t>(&'t self, table: &'t Table, cell: usize) -> Option<SnapshotPair<'t>> {
+        let cells = &self.report.cells;
+        let separation = self.separation(cell);
+        let is_twin = |row: &&Row| {
+            cells[row.cell].log_dirs == cells[cell].log_dirs
+                && cells[row.cell].mode == cells[cell].mode
+                && self.separation(row.cell) != separation
+        };
+        let twins = self.report.eligible(table).into_iter().filter(is_twin);
+        let other = twins.min_by_key(|row| self.separation(row.cell).other_device == separation.other_device)?;
+
+        let own = table.row(cell)?;
+        if separation < self.separation(other.cell) {
+            return Some(SnapshotPair { table, shared: own, separate: other, helps: false });
+        }
+
+        let helps = self.report.rule(table).best(vec![other, own]).iter().all(|row| row.cell != other.cell);
+        Some(SnapshotPair { table, shared: other, separate: own, helps })
+    }
+
+    fn separation(&self, cell: usize) -> Separation {
+        let cell = &self.report.cells[cell];
+        let data = cell.data_dir.as_path();
+        let log = cell.log_dirs.first().unwrap_or(&cell.data_dir).as_path();
+
+        let disks = |dir| {
+            let dir_report = self.report.dir_reports.iter().find(|report| report.dir == dir);
+            dir_report.map(|report| report.disk_names()).unwrap_or_default()
+        };
+        let other_device = disks(log) != disks(data) && disks(log).is_disjoint(&disks(data));
+        Separation { other_device, other_dir: log != data }
+    }
+
+    /// A sentence about what speaks against the cell with this `name`.
+    fn reservation(&self, name: &str, reservation: Reservation<'_>) -> String {
+        match reservation {
             Reservation::Stalls(table, other, gap) => {
                 let caveat = if gap.evidence == Evidence::Weak {
                     " in a few rounds, which more --rounds would confirm or refute"
@@ -275,21 +348,32 @@ impl Writer<'_> {
                 format!("A measurement of {name} failed and was repeated; find the cause before you rely on it.")
             }
             Reservation::SlowMember(why) => format!("Even with this choice, {why}."),
-        };
-        let mut caveats: Vec<String> = report.reservations(row.cell).into_iter().map(reservation).collect();
+        }
+    }
+
+    fn caveats(&self, main: &Table, row: &Row) -> Vec<String> {
+        let report = self.report;
+        let name = self.name(row.cell);
+        let reservations = report.reservations(row.cell).into_iter();
+        let mut caveats: Vec<String> = reservations.map(|reservation| self.reservation(&name, reservation)).collect();
+
         let unfinished: Vec<String> =
             report.unfinished(main, Some(row.cell)).map(|(cell, _)| self.name(cell)).collect();
-        let names =
-            if unfinished.len() > 2 { format!("{} configurations", unfinished.len()) } else { listed(&unfinished) };
-        caveats.extend(
-            (!unfinished.is_empty()).then(|| format!("{names} could not be measured completely, and may be better.")),
-        );
-        caveats.extend(report.tables.iter().filter_map(|table| {
-            Some(format!("There is no verdict at {}, because {}.", table.title(), table.limit.as_ref()?))
-        }));
-        caveats.extend(
-            report.has_too_few_rounds().then(|| "There are too few rounds to test for significance.".to_owned()),
-        );
+        if !unfinished.is_empty() {
+            let names =
+                if unfinished.len() > 2 { format!("{} configurations", unfinished.len()) } else { listed(&unfinished) };
+            caveats.push(format!("{names} could not be measured completely, and may be better."));
+        }
+
+        for table in &report.tables {
+            if let Some(limit) = &table.limit {
+                caveats.push(format!("There is no verdict at {}, because {limit}.", table.title()));
+            }
+        }
+        if report.has_too_few_rounds() {
+            caveats.push("There are too few rounds to test for significance.".to_owned());
+        }
+
         if caveats.is_empty() && main.winner == Some(row.cell) {
             caveats.extend(self.worse_tail(main, row));
         }
@@ -298,10 +382,17 @@ impl Writer<'_> {
 
     /// What a cell achieves, as a predicate.
     fn commits(&self, table: &Table, row: &Row) -> String {
-        let (it, time) = (&row.figures, self.time);
-        let corrected = it.corrected_p99_us.filter(|us| *us >= it.p99_us.unwrap_or(it.p50_us) * 2.0);
-        let tails = [("p99", it.p99_us), ("corrected p99", corrected)].into_iter();
-        let tails: Vec<String> = tails.filter_map(|(name, us)| Some(format!("{name} {}", time(us?)))).collect();
+        let metrics = &row.figures;
+        let mut tails = Vec::new();
+        if let Some(us) = metrics.p99_us {
+            tails.push(format!("p99 {}", (self.time)(us)));
+        }
+        if let Some(us) = metrics.corrected_p99_us
+            && us >= metrics.p99_us.unwrap_or(metrics.p50_us) * 2.0
+        {
+            tails.push(format!("corrected p99 {}", (self.time)(us)));
+        }
+
         let tails = if tails.is_empty() { String::new() } else { format!(" ({})", tails.join(", ")) };
         format!(
             "commits {}{}{tails}",
@@ -324,30 +415,30 @@ impl Writer<'_> {
             })
             .collect();
         let (main, _) = ratios.first()?;
-        let clause = |(nth, (table, ratio)): (usize, &(&Table, Ratio))| {
+
+        let mut clauses = Vec::new();
+        for (nth, (table, ratio)) in ratios.iter().enumerate() {
             let than = if nth == 0 { format!(" as {}", self.name(zookeeper)) } else { String::new() };
             let is_chance = ratio.interval.is_some_and(|(low, high)| low <= 1.0 && 1.0 <= high);
             let caveat = if is_chance { " (not significant)" } else { "" };
-            format!("{} times as fast{than} at {}{caveat}", factor(ratio.ratio), table.title())
-        };
-        let clauses: Vec<String> = ratios.iter().enumerate().map(clause).collect();
+            clauses.push(format!("{} times as fast{than} at {}{caveat}", factor(ratio.ratio), table.title()));
+        }
+        let headline = format!("{} is {}", self.name(corral), listed(&clauses));
+
         let interval = |(table, ratio): &(&Table, Ratio)| {
             let metric = speed_metric(table);
             ratio.interval.map(|(low, high)| format!("{} to {} ({metric})", factor(low), factor(high)))
         };
-        let confidence = ratios.iter().map(interval).collect::<Option<Vec<String>>>().map(|all| {
-            format!(
-                "The 95 % confidence {} {}.",
-                if all.len() == 1 { "interval is" } else { "intervals are" },
-                listed(&all)
-            )
-        });
-        let (ours, theirs) = (self.commits(main, main.row(corral)?), self.value(main, main.row(zookeeper)?));
-        let absolute = format!("At {}, Corral {ours}, against ZooKeeper's {theirs}.", main.title());
-        Some((
-            format!("{} is {}", self.name(corral), listed(&clauses)),
-            confidence.into_iter().chain([absolute]).collect(),
-        ))
+        let mut details = Vec::new();
+        if let Some(intervals) = ratios.iter().map(interval).collect::<Option<Vec<String>>>() {
+            let phrase = if intervals.len() == 1 { "interval is" } else { "intervals are" };
+            details.push(format!("The 95 % confidence {phrase} {}.", listed(&intervals)));
+        }
+
+        let ours = self.commits(main, main.row(corral)?);
+        let theirs = self.value(main, main.row(zookeeper)?);
+        details.push(format!("At {}, Corral {ours}, against ZooKeeper's {theirs}.", main.title()));
+        Some((headline, details))
     }
 
     fn worse_tail(&self, table: &Table, winner: &Row) -> Option<String> {
@@ -364,9 +455,10 @@ impl Writer<'_> {
     }
 
     fn value(&self, table: &Table, row: &Row) -> String {
-        match table.compares_throughput() {
-            true => format!("{} writes/s", short(row.figures.ops_per_s)),
-            false => (self.time)(row.figures.p50_us),
+        if table.compares_throughput() {
+            format!("{} writes/s", short(row.figures.ops_per_s))
+        } else {
+            (self.time)(row.figures.p50_us)
         }
     }
 

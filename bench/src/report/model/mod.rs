@@ -12,7 +12,7 @@ pub(crate) mod tests;
 pub(crate) use conclusion::Conclusion;
 
 use crate::commands::disks::plan::once;
-use crate::commands::disks::{Advice, DirReport, DisksReport, Row, Table};
+use crate::commands::disks::{Advice, DisksReport, Row, Table};
 use corral_measure::load::stalls::ENOUGH;
 use corral_measure::numbers::{counted, listed, short};
 use std::collections::BTreeMap;
@@ -38,18 +38,15 @@ pub(crate) struct DisksModel<'a> {
 impl DisksModel<'_> {
     /// `time` formats a latency in µs.
     pub(crate) fn new(report: &DisksReport, time: fn(f64) -> String) -> DisksModel<'_> {
-        let advised = report.advice.as_ref().map(|advice| advice.cell);
-        let mut tables = report.deciding_tables().into_iter().filter(|_| report.why_no_advice.is_none());
-        let subject = tables.find_map(|table| Some((table, table.row(advised.or(table.winner)?)?)));
+        let subject = subject(report);
         DisksModel {
             report,
             subject,
             conclusion: Conclusion::of(report, subject, time),
-            zoo_cfg: report
-                .advice
-                .as_ref()
-                .zip(subject)
-                .map_or(Vec::new(), |(advice, (table, _))| zoo_cfg(report, advice, table)),
+            zoo_cfg: match (&report.advice, subject) {
+                (Some(advice), Some((table, _))) => zoo_cfg(report, advice, table),
+                _ => Vec::new(),
+            },
             remarks: subject.map_or(Vec::new(), |(table, row)| remarks(report, table, row, time)),
             failures: failures(report),
             risks: risks(report),
@@ -58,10 +55,25 @@ impl DisksModel<'_> {
     }
 }
 
+fn subject(report: &DisksReport) -> Option<(&Table, &Row)> {
+    if report.why_no_advice.is_some() {
+        return None;
+    }
+
+    let advised = report.advice.as_ref().map(|advice| advice.cell);
+    report.deciding_tables().into_iter().find_map(|table| {
+        let cell = advised.or(table.winner)?;
+        Some((table, table.row(cell)?))
+    })
+}
+
 fn risks(report: &DisksReport) -> Vec<String> {
-    let volatile =
-        |it: &DirReport| Some(format!("nothing in {} is durable: {}", it.dir.display(), it.why_volatile.as_ref()?));
-    let mut risks: Vec<String> = report.dir_reports.iter().filter_map(volatile).collect();
+    let mut risks = Vec::new();
+    for dir_report in &report.dir_reports {
+        if let Some(why) = &dir_report.why_volatile {
+            risks.push(format!("nothing in {} is durable: {why}", dir_report.dir.display()));
+        }
+    }
     risks.extend(report.environment.data_risks());
 
     // Hosts that are set up alike get one line.
@@ -86,15 +98,20 @@ fn risks(report: &DisksReport) -> Vec<String> {
 
 fn zoo_cfg(report: &DisksReport, advice: &Advice, main: &Table) -> Vec<String> {
     let cell = &report.cells[advice.cell];
-    let is_default = advice.zoo_cfg.is_empty() || report.sufficient_default(advice.cell).is_some();
-    let what = if advice.zoo_cfg.is_empty() { "nothing" } else { "no I/O mode" };
-    let comments = [
-        advice.either().map(|either| format!("either {either}")),
-        is_default.then(|| format!("{what} to set: {} is the default", cell.picked.as_ref().unwrap_or(&cell.mode))),
-        (!advice.is_best_everywhere)
-            .then(|| format!("the best at {}; other loads have a different winner", main.title())),
-    ];
-    advice.zoo_cfg.iter().cloned().chain(comments.into_iter().flatten().map(|text| format!("# {text}"))).collect()
+    let mut lines = advice.zoo_cfg.clone();
+    if let Some(either) = advice.either() {
+        lines.push(format!("# either {either}"));
+    }
+
+    if advice.zoo_cfg.is_empty() || report.sufficient_default(advice.cell).is_some() {
+        let what = if advice.zoo_cfg.is_empty() { "nothing" } else { "no I/O mode" };
+        lines.push(format!("# {what} to set: {} is the default", cell.picked.as_ref().unwrap_or(&cell.mode)));
+    }
+
+    if !advice.is_best_everywhere {
+        lines.push(format!("# the best at {}; other loads have a different winner", main.title()));
+    }
+    lines
 }
 
 fn failures(report: &DisksReport) -> Vec<String> {
@@ -108,29 +125,61 @@ fn failures(report: &DisksReport) -> Vec<String> {
 }
 
 fn remarks(report: &DisksReport, table: &Table, row: &Row, time: fn(f64) -> String) -> Vec<(&'static str, String)> {
-    let list = |items: Vec<String>| Some(listed(&items)).filter(|text| !text.is_empty());
-    let steadiest = table.best_tail.and_then(|cell| Some((cell, table.row(cell)?.figures.corrected_p99_us?)));
-    let steadiest =
-        steadiest.map(|(cell, us)| format!("{} has the lowest corrected p99, {}.", report.full_name(cell), time(us)));
-    let as_steady = Some(table.tail_as_good.len()).filter(|count| *count > 0 && steadiest.is_some());
-    let as_steady =
-        as_steady.map(|count| format!("It is not clearly better than {}.", counted(count, "other", "others")));
-    let origins = list(row.figures.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect());
-    let origins = origins.map(|origins| format!("The longest stalls of each round, by origin: {origins}."));
-    let few = row.figures.p99_stalls.filter(|stalls| *stalls < ENOUGH).map(|stalls| {
+    let topics = [
+        ("Best tail", tail_remarks(report, table, time)),
+        ("Stalls", stall_remarks(row)),
+        ("Floor", floor_remarks(report, row, time)),
+    ];
+    topics
+        .into_iter()
+        .filter(|(_, sentences)| !sentences.is_empty())
+        .map(|(topic, sentences)| (topic, sentences.join(" ")))
+        .collect()
+}
+
+fn tail_remarks(report: &DisksReport, table: &Table, time: fn(f64) -> String) -> Vec<String> {
+    let Some(cell) = table.best_tail else { return Vec::new() };
+    let Some(us) = table.row(cell).and_then(|row| row.figures.corrected_p99_us) else { return Vec::new() };
+
+    let mut sentences = vec![format!("{} has the lowest corrected p99, {}.", report.full_name(cell), time(us))];
+    if !table.tail_as_good.is_empty() {
+        let others = counted(table.tail_as_good.len(), "other", "others");
+        sentences.push(format!("It is not clearly better than {others}."));
+    }
+    sentences
+}
+
+fn stall_remarks(row: &Row) -> Vec<String> {
+    let mut sentences = Vec::new();
+    let origins: Vec<_> =
+        row.figures.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect();
+    if !origins.is_empty() {
+        sentences.push(format!("The longest stalls of each round, by origin: {}.", listed(&origins)));
+    }
+
+    if let Some(stalls) = row.figures.p99_stalls
+        && stalls < ENOUGH
+    {
         let stalls = counted(stalls as usize, "separate stall", "separate stalls");
-        format!("The p99 is based on only {stalls}, so it may differ in the next run.")
-    });
-    let floors = list(report.floors.iter().map(|it| format!("{} in {}", time(it.p50_us), it.dir.display())).collect());
-    let floors = floors.map(|floors| format!("Without a server, the median durable append takes {floors}."));
-    let bound = row.to_floor.map(|ratio| match ratio {
-        ..0.95 => {
+        sentences.push(format!("The p99 is based on only {stalls}, so it may differ in the next run."));
+    }
+    sentences
+}
+
+fn floor_remarks(report: &DisksReport, row: &Row, time: fn(f64) -> String) -> Vec<String> {
+    let mut sentences = Vec::new();
+    let floors: Vec<_> =
+        report.floors.iter().map(|floor| format!("{} in {}", time(floor.p50_us), floor.dir.display())).collect();
+    if !floors.is_empty() {
+        sentences.push(format!("Without a server, the median durable append takes {}.", listed(&floors)));
+    }
+
+    if let Some(ratio) = row.to_floor {
+        sentences.push(if ratio < 0.95 {
             "A write took less than the floor plus a TCP echo, so other programs must have disturbed those.".to_owned()
-        }
-        _ => format!("A write takes {} times its lower bound, the floor plus a TCP echo.", short(ratio)),
-    });
-    let topics = [("Best tail", [steadiest, as_steady]), ("Stalls", [origins, few]), ("Floor", [floors, bound])];
-    let joined =
-        topics.map(|(topic, sentences)| (topic, sentences.into_iter().flatten().collect::<Vec<_>>().join(" ")));
-    joined.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+        } else {
+            format!("A write takes {} times its lower bound, the floor plus a TCP echo.", short(ratio))
+        });
+    }
+    sentences
 }

@@ -37,7 +37,7 @@ fn directory_lines(zoo_cfg: &[String]) -> Vec<&String> {
 
 /// All devices of the run, such as `/dev/sda1 and /dev/sdb1`, or the hosts of its ensemble. `None` if unknown.
 pub(super) fn devices(report: &DisksReport) -> Option<String> {
-    let names = once(report.dir_reports.iter().filter_map(|it| device(report, &it.dir)));
+    let names = once(report.dir_reports.iter().filter_map(|dir_report| device(report, &dir_report.dir)));
     (!names.is_empty()).then(|| listed(&names))
 }
 
@@ -54,6 +54,6 @@ fn device(report: &DisksReport, dir: &Path) -> Option<String> {
         return Some(listed(&hosts));
     }
 
-    let dir_report = report.dir_reports.iter().find(|it| it.dir == dir)?;
+    let dir_report = report.dir_reports.iter().find(|dir_report| dir_report.dir == dir)?;
     Some(dir_report.file_system.as_ref()?.device.clone())
 }

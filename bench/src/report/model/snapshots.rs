@@ -10,16 +10,16 @@ pub(crate) fn coverage(report: &DisksReport, table: &Table) -> Vec<String> {
         return Vec::new();
     }
 
-    let sentence = |(subject, is_zookeeper): (&str, bool)| {
+    let sentence = |subject: &str, is_zookeeper: bool| {
         let rows =
             table.rows.iter().filter(|row| report.cells[row.cell].zookeeper_settings().is_some() == is_zookeeper);
         let activities = rows.filter_map(|row| row.figures.snapshots);
-        let percent = range(activities.clone().map(|it| f64::from(it.coverage_percent())))?;
-        let megabytes = range(activities.filter_map(|it| Some(it.bytes? as f64 / 1e6)));
+        let percent = range(activities.clone().map(|activity| f64::from(activity.coverage_percent())))?;
+        let megabytes = range(activities.filter_map(|activity| Some(activity.bytes? as f64 / 1e6)));
         let written = megabytes.map(|megabytes| format!(" and wrote {megabytes} MB per configuration"));
         Some(format!("{subject} covered {percent} % of the time{}.", written.unwrap_or_default()))
     };
-    [("Snapshots", false), ("ZooKeeper's snapshots", true)].into_iter().filter_map(sentence).collect()
+    sentence("Snapshots", false).into_iter().chain(sentence("ZooKeeper's snapshots", true)).collect()
 }
 
 fn range(values: impl Iterator<Item = f64> + Clone) -> Option<String> {

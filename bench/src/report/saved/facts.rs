@@ -18,11 +18,15 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
         add(&mut facts, "", &json[part]);
     }
     add_dirs(&mut facts, "", json);
+
     for host in json["hosts"].as_array().into_iter().flatten() {
         let prefix = format!("{}:", host["name"].as_str().unwrap_or_default());
-        PARTS_OF_HOST.iter().for_each(|part| add(&mut facts, &format!("{prefix} {part}"), &host["environment"][part]));
+        for part in PARTS_OF_HOST {
+            add(&mut facts, &format!("{prefix} {part}"), &host["environment"][part]);
+        }
         add_dirs(&mut facts, &prefix, host);
     }
+
     for (nth, server) in (1..).zip(json["servers"].as_array().into_iter().flatten()) {
         for part in ["environment", "settings"] {
             add(&mut facts, &format!("server {nth}:"), &server[part]);
@@ -44,24 +48,34 @@ fn add_dirs(facts: &mut Vec<(String, String)>, prefix: &str, json: &Value) {
 }
 
 fn add(facts: &mut Vec<(String, String)>, name: &str, value: &Value) {
-    let below = |key: &str| match PARTS.contains(&key) {
-        true => name.to_owned(),
-        false => format!("{name} {}", key.replace('_', " ")).trim().to_owned(),
+    let below = |key: &str| {
+        if PARTS.contains(&key) {
+            return name.to_owned();
+        }
+        format!("{name} {}", key.replace('_', " ")).trim().to_owned()
     };
+
     match value {
         Value::Null => {}
+        Value::Array(items) if items.is_empty() => {}
         // They have sentences. Their names are enough to see a difference.
         Value::Array(findings) if name == "findings" => {
             let ids = findings.iter().filter_map(|finding| finding["id"].as_str());
-            facts.extend((!findings.is_empty()).then(|| (name.to_owned(), ids.collect::<Vec<_>>().join(", "))));
+            facts.push((name.to_owned(), ids.collect::<Vec<_>>().join(", ")));
         }
-        Value::Object(fields) => fields.iter().for_each(|(key, value)| add(facts, &below(key), value)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                add(facts, &below(key), value);
+            }
+        }
         Value::Array(items) if items.iter().any(|item| item.is_object() || item.is_array()) => {
-            items.iter().enumerate().for_each(|(nth, item)| add(facts, &below(&(nth + 1).to_string()), item));
+            for (nth, item) in items.iter().enumerate() {
+                add(facts, &below(&(nth + 1).to_string()), item);
+            }
         }
         Value::Array(items) => {
             let items: Vec<String> = items.iter().map(plain).collect();
-            facts.extend((!items.is_empty()).then(|| (name.to_owned(), items.join(", "))));
+            facts.push((name.to_owned(), items.join(", ")));
         }
         _ => facts.push((name.to_owned(), plain(value))),
     }

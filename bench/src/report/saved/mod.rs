@@ -79,21 +79,8 @@ impl Saved {
                 kind => format!("is a report of \"{kind}\"; expected one of \"disks\", \"load\" or \"sweep\""),
             });
         }
-        match json.get("schema").map(Value::as_u64) {
-            Some(Some(1..=SCHEMA)) => {}
-            None => return Err("is from an older corral-bench and has no schema version: repeat the run".into()),
-            Some(None | Some(0)) => {
-                let version = &json["schema"];
-                return Err(format!(
-                    "has schema version {version}, which is not a positive integer: use the original file"
-                ));
-            }
-            Some(Some(version)) => {
-                return Err(format!(
-                    "has schema version {version}; this corral-bench reads up to {SCHEMA}: use a newer one"
-                ));
-            }
-        }
+        check_schema(&json)?;
+
         let figures = match kind {
             "disks" => {
                 let disks: disks::DisksReport = typed(&json)?;
@@ -104,6 +91,23 @@ impl Saved {
             _ => Figures::Sweep(Box::new(typed(&json)?)),
         };
         Ok(Saved { json, figures })
+    }
+}
+
+/// Fails unless this version can read the report's schema.
+fn check_schema(json: &Value) -> Result<(), String> {
+    let Some(version) = json.get("schema") else {
+        return Err("is from an older corral-bench and has no schema version: repeat the run".into());
+    };
+
+    match version.as_u64() {
+        Some(1..=SCHEMA) => Ok(()),
+        None | Some(0) => {
+            Err(format!("has schema version {version}, which is not a positive integer: use the original file"))
+        }
+        Some(version) => {
+            Err(format!("has schema version {version}; this corral-bench reads up to {SCHEMA}: use a newer one"))
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::report::model::{DisksModel, snapshots};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::stalls::ENOUGH;
 use corral_measure::numbers::{cell, counted, grouped};
-use std::fmt::{Arguments, Write};
+use std::fmt::{Display, Write};
 
 pub(super) const CORRECTED: &str = "p99 with stalls counted by their duration";
 /// Mark behind a percentile that rests on few stalls.
@@ -30,42 +30,47 @@ impl DisksModel<'_> {
         }
         self.put_slowest_writes(&mut out);
         out += &crate::commands::disks::analysis::hosts::text(&self.report.hosts, |cell| self.report.name(cell));
-        self.put_end(&mut out);
+
+        out.push('\n');
+        self.put_legend(&mut out);
+        self.put_winners(&mut out);
+        self.put_remarks(&mut out);
+        for (nth, text) in self.zoo_cfg.iter().enumerate() {
+            put_line(&mut out, if nth == 0 { "zoo.cfg" } else { "" }, text);
+        }
         out
     }
 
     fn put_head(&self, out: &mut String) {
-        let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
-        let (m, p) = (&self.report.environment, &self.report.parameters);
-        let (cells, writes, rounds, seconds, seed) =
-            (self.report.cells.len(), p.writes_in_words(), p.rounds, p.duration_s, p.seed);
-        let extent = match self.report.time_series.is_empty() {
-            true => format!(
-                "{} in {}, each load {}",
-                counted(cells, "cell", "cells"),
-                counted(rounds, "round", "rounds"),
-                p.duration_in_words()
-            ),
-            false => format!("{} with each cell", format_run_duration(seconds)),
+        let parameters = &self.report.parameters;
+        let extent = if self.report.time_series.is_empty() {
+            let cells = counted(self.report.cells.len(), "cell", "cells");
+            let rounds = counted(parameters.rounds, "round", "rounds");
+            format!("{cells} in {rounds}, each load {}", parameters.duration_in_words())
+        } else {
+            format!("{} with each cell", format_run_duration(parameters.duration_s))
         };
-        line("disks", format_args!("{writes}; {extent}; seed {seed}"));
-        line(
-            if self.report.hosts.is_empty() { "machine" } else { "generator" },
-            format_args!(
-                "Linux {}, {} x {}, load average {}; corral {} ({})",
-                m.kernel, m.cores, m.cpu_model, self.report.load_average, m.client_version, m.build_profile
-            ),
-        );
+        put_line(out, "disks", format!("{}; {extent}; seed {}", parameters.writes_in_words(), parameters.seed));
+
+        let machine = &self.report.environment;
+        let label = if self.report.hosts.is_empty() { "machine" } else { "generator" };
+        let system = format!("Linux {}, {} x {}", machine.kernel, machine.cores, machine.cpu_model);
+        let build = format!("corral {} ({})", machine.client_version, machine.build_profile);
+        put_line(out, label, format!("{system}, load average {}; {build}", self.report.load_average));
+
         for (at, dir_report) in self.report.dir_reports.iter().enumerate() {
             let name =
                 if self.report.dir_reports.len() > 1 { format!("dir {}", letter(at)) } else { "directory".to_owned() };
-            line(&name, format_args!("{}", dir_report.line()));
+            put_line(out, &name, dir_report.line());
         }
+
         let modes = self.report.cells.iter().flat_map(|cell| [Some(&cell.mode), cell.picked.as_ref()]).flatten();
-        modes::explained(modes.map(String::as_str)).iter().for_each(|words| line("modes", format_args!("{words}")));
-        self.report.corral_modes().iter().for_each(|words| line("modes", format_args!("{words}")));
+        for explanation in modes::explained(modes.map(String::as_str)).into_iter().chain(self.report.corral_modes()) {
+            put_line(out, "modes", explanation);
+        }
+
         for warning in self.risks.iter().chain(&self.warnings) {
-            line("WARNING", format_args!("{warning}"));
+            put_line(out, "WARNING", warning);
         }
     }
 
@@ -87,22 +92,16 @@ impl DisksModel<'_> {
                     "vs best (95% CI)",
                 ],
             );
+
             for row @ Row { figures, .. } in &table.rows {
-                let (rate, cpu) = (grouped(figures.ops_per_s, 0), cell(figures.cpu_us_per_op, 2));
                 let cells = latencies(figures).into_iter().chain([
-                    rate,
-                    cpu,
+                    grouped(figures.ops_per_s, 0),
+                    cell(figures.cpu_us_per_op, 2),
                     cell(row.to_floor, 2),
                     table.versus_best(row, '-').unwrap_or_default(),
                 ]);
-                text.row(
-                    &format!(
-                        "{} {}",
-                        table.standing(row.cell, &self.report.cells).legend().0,
-                        self.report.name(row.cell)
-                    ),
-                    cells,
-                );
+                let (mark, _) = table.standing(row.cell, &self.report.cells).legend();
+                text.row(&format!("{mark} {}", self.report.name(row.cell)), cells);
             }
         }
         text
@@ -118,13 +117,16 @@ impl DisksModel<'_> {
                 &format!("tail latency, {}", table.title()),
                 ["p99 us (95% CI)", "stalls", "p99.9 us (95% CI)", "stalls"],
             );
+
             for row in &table.rows {
-                let it = &row.figures;
-                let [p99_stalls, p99_9_stalls] =
-                    [it.p99_stalls, it.p99_9_stalls].map(|count| cell(count.map(|count| count as f64), 0));
-                let (p99, p99_9) =
-                    (with_interval(it.p99_us, it.p99_interval_us), with_interval(it.p99_9_us, it.p99_9_interval_us));
-                text.row(&format!("  {}", self.report.name(row.cell)), [p99, p99_stalls, p99_9, p99_9_stalls]);
+                let metrics = &row.figures;
+                let cells = [
+                    with_interval(metrics.p99_us, metrics.p99_interval_us),
+                    cell(metrics.p99_stalls.map(|count| count as f64), 0),
+                    with_interval(metrics.p99_9_us, metrics.p99_9_interval_us),
+                    cell(metrics.p99_9_stalls.map(|count| count as f64), 0),
+                ];
+                text.row(&format!("  {}", self.report.name(row.cell)), cells);
             }
         }
         text
@@ -132,33 +134,40 @@ impl DisksModel<'_> {
 
     /// The slowest writes of the winner of the first table.
     fn put_slowest_writes(&self, out: &mut String) {
-        let winner = self.report.tables.first().and_then(|table| Some((table, table.winner?)));
-        let Some((table, winner)) = winner else { return };
+        let Some(table) = self.report.tables.first() else { return };
+        let Some(winner) = table.winner else { return };
         if let Some(row) = table.row(winner).filter(|row| !row.figures.slowest_writes.is_empty()) {
             let writes = slow_writes::table(&row.figures.slowest_writes);
             write!(out, "\n{}: {}\n{writes}", table.title(), self.report.name(winner)).expect("a string grows");
         }
     }
 
-    fn put_end(&self, out: &mut String) {
-        out.push('\n');
-        let mut line = |name: &str, text: Arguments<'_>| writeln!(out, "{name:<10} {text}").expect("a string grows");
-        self.failures.iter().for_each(|text| line("failed", format_args!("{text}")));
+    /// Explains the cells that are missing from the tables, and the marks in them.
+    fn put_legend(&self, out: &mut String) {
+        for failure in &self.failures {
+            put_line(out, "failed", failure);
+        }
+
         let standings = self
             .report
             .tables
             .iter()
             .flat_map(|table| table.rows.iter().map(|row| table.standing(row.cell, &self.report.cells)));
         for (mark, meaning) in once(standings.map(Standing::legend)).into_iter().filter(|(mark, _)| *mark != ' ') {
-            line(&mark.to_string(), format_args!("{meaning}"));
+            put_line(out, &mark.to_string(), meaning);
         }
-        line("corr p99", format_args!("{CORRECTED}"));
+
+        put_line(out, "corr p99", CORRECTED);
         if self.report.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.missed_rollover()) {
-            line("rollover", format_args!("{NO_ROLLOVER}"));
+            put_line(out, "rollover", NO_ROLLOVER);
         }
+    }
+
+    fn put_winners(&self, out: &mut String) {
         for TimeSeries { cell, load, summary, .. } in &self.report.time_series {
-            line("over time", format_args!("{load}, {}: {summary}", self.report.name(*cell)));
+            put_line(out, "over time", format!("{load}, {}: {summary}", self.report.name(*cell)));
         }
+
         let is_alone = |table: &Table| table.rows.len() == 1 && !self.report.time_series.is_empty();
         for table in self.report.tables.iter().filter(|table| !is_alone(table)) {
             let Some(Row { cell: winner, figures, .. }) = table.winner.and_then(|cell| table.row(cell)) else {
@@ -168,46 +177,52 @@ impl DisksModel<'_> {
                 format!("{} writes/s", grouped(figures.ops_per_s, 0))
             } else {
                 let part = |us: Option<f64>, who| us.map_or(String::new(), |us| format!(", {who} {us:.1} us"));
-                let (log, device) = (part(figures.log_p50_us, "log"), part(figures.device_p50_us, "device"));
+                let log = part(figures.log_p50_us, "log");
+                let device = part(figures.device_p50_us, "device");
                 format!("{:.1} us{log}{device}", figures.p50_us)
             };
             let label = if table.is_contested(&self.report.cells) { "winner (*)" } else { "result" };
-            line(label, format_args!("{}: {} ({what})", table.title(), self.report.name(*winner)));
+            put_line(out, label, format!("{}: {} ({what})", table.title(), self.report.name(*winner)));
         }
+    }
+
+    fn put_remarks(&self, out: &mut String) {
         for table in &self.report.tables {
             for sentence in snapshots::coverage(self.report, table) {
-                line("snapshots", format_args!("{}: {sentence}", table.title()));
+                put_line(out, "snapshots", format!("{}: {sentence}", table.title()));
             }
         }
         for (topic, text) in &self.remarks {
-            line(&topic.to_lowercase(), format_args!("{text}"));
-        }
-        if self.report.tables.iter().any(has_surprise) {
-            line(
-                "vs best",
-                format_args!(
-                    "ratio to the best cell within the same rounds, which cancels drift; the CI is \
-                     family-wise (95 % for all cells together)"
-                ),
-            );
-        }
-        if let Some(option) = self.report.longer_run().filter(|_| self.report.time_series.is_empty()) {
-            let mut figures = self.report.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
-            let is_marked = |it: &Figures| [it.p99_stalls, it.p99_9_stalls].map(reliability_mark).contains(&DOUBTFUL);
-            let (mark, what) = match figures.any(is_marked) {
-                true => (DOUBTFUL, "based on only a few separate stalls, so the next run may differ"),
-                false => ("no p99", "too few samples in the tail"),
-            };
-            line(mark, format_args!("{what}; {option} or more gives a reliable estimate"));
-        }
-        if let Some(text) = self.report.new_servers() {
-            line("writes/s", format_args!("{text}"));
+            put_line(out, &topic.to_lowercase(), text);
         }
 
-        for (nth, text) in self.zoo_cfg.iter().enumerate() {
-            line(if nth == 0 { "zoo.cfg" } else { "" }, format_args!("{text}"));
+        if self.report.tables.iter().any(has_surprise) {
+            let text = "ratio to the best cell within the same rounds, which cancels drift; the CI is \
+                        family-wise (95 % for all cells together)";
+            put_line(out, "vs best", text);
+        }
+
+        if self.report.time_series.is_empty()
+            && let Some(option) = self.report.longer_run()
+        {
+            let rows = self.report.tables.iter().flat_map(|table| &table.rows);
+            let mut stalls = rows.flat_map(|row| [row.figures.p99_stalls, row.figures.p99_9_stalls]);
+            let (mark, what) = if stalls.any(|count| reliability_mark(count) == DOUBTFUL) {
+                (DOUBTFUL, "based on only a few separate stalls, so the next run may differ")
+            } else {
+                ("no p99", "too few samples in the tail")
+            };
+            put_line(out, mark, format!("{what}; {option} or more gives a reliable estimate"));
+        }
+
+        if let Some(text) = self.report.new_servers() {
+            put_line(out, "writes/s", text);
         }
     }
+}
+
+fn put_line(out: &mut String, label: &str, text: impl Display) {
+    writeln!(out, "{label:<10} {text}").expect("a string grows");
 }
 
 /// The head of a table: its title, and the kind of loop that its figures come from.
@@ -236,17 +251,13 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
 }
 
 /// The p50, p99, corrected p99, p99.9 and maximum of a row.
-pub(super) fn latencies(it: &Figures) -> [String; 5] {
-    let (p99, p99_9) = (
-        cell(it.p99_us, 0) + reliability_mark(it.p99_stalls),
-        cell(it.p99_9_us, 0) + reliability_mark(it.p99_9_stalls),
-    );
+pub(super) fn latencies(metrics: &Figures) -> [String; 5] {
     [
-        grouped(it.p50_us, usize::from(it.p50_us < 1_000.0)),
-        p99,
-        cell(it.corrected_p99_us, 0),
-        p99_9,
-        grouped(it.max_us, 0),
+        grouped(metrics.p50_us, usize::from(metrics.p50_us < 1_000.0)),
+        cell(metrics.p99_us, 0) + reliability_mark(metrics.p99_stalls),
+        cell(metrics.corrected_p99_us, 0),
+        cell(metrics.p99_9_us, 0) + reliability_mark(metrics.p99_9_stalls),
+        grouped(metrics.max_us, 0),
     ]
 }
 

@@ -14,9 +14,11 @@ use summary::{LABEL, LINES_MAX};
 pub(crate) fn render(report: &DisksReport, verbose: bool, page: Option<&Path>) -> String {
     let model = DisksModel::new(report, time);
     let page = page.map(|page| format!("{:LABEL$}{}", "page", printable(&page.to_string_lossy())));
-    let lines = match verbose {
-        true => [model.conclusion_lines(), vec![String::new(), model.text().trim_end().to_owned()]].concat(),
-        false => model.summary(LINES_MAX - usize::from(page.is_some())),
+
+    let lines = if verbose {
+        [model.conclusion_lines(), vec![String::new(), model.text().trim_end().to_owned()]].concat()
+    } else {
+        model.summary(LINES_MAX - usize::from(page.is_some()))
     };
     lines.into_iter().chain(page).map(|line| line + "\n").collect()
 }

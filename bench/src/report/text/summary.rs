@@ -8,12 +8,11 @@
 use super::full::{CORRECTED, DOUBTFUL, head, latencies};
 use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::plan::once;
-use crate::commands::disks::{Row, Table};
+use crate::commands::disks::{DirReport, Row, Table};
 use crate::report::model::Conclusion;
 use crate::report::model::{DisksModel, snapshots};
 use corral_measure::numbers::{counted, grouped};
 use corral_table::{elided, printable};
-use std::path::PathBuf;
 
 pub(super) const LINES_MAX: usize = 30;
 const WIDTH: usize = 100;
@@ -47,7 +46,9 @@ impl DisksModel<'_> {
         let all_tables = (ROWS_MIN..=longest).rev().map(|rows| (tables.len(), rows));
         let sizes = all_tables.chain((1..tables.len().min(LINES_MAX)).rev().map(|count| (count, ROWS_MIN)));
         let mut candidates = sizes.map(|(count, rows)| self.table_lines(&tables, count, rows));
-        [top, candidates.find(|lines| lines.len() <= available).unwrap_or_default(), warnings].concat()
+        let tables = candidates.find(|lines| lines.len() <= available).unwrap_or_default();
+
+        [top, tables, warnings].concat()
     }
 
     pub(super) fn conclusion_lines(&self) -> Vec<String> {
@@ -66,11 +67,14 @@ impl DisksModel<'_> {
         if tables.is_empty() {
             return Vec::new();
         }
+
         let shown: Vec<(&Table, Vec<&Row>)> =
-            tables[..count].iter().map(|it| (*it, self.main_rows(it, rows_max))).collect();
-        let (names, rows) = (self.report.names(), || shown.iter().flat_map(|(_, rows)| rows));
+            tables[..count].iter().map(|table| (*table, self.main_rows(table, rows_max))).collect();
+        let names = self.report.names();
+        let rows = || shown.iter().flat_map(|(_, rows)| rows);
         let has_letters = rows().any(|row| names.plain(row.cell).chars().count() > NAME_MAX)
             && rows().any(|row| names.plain(row.cell) != names.lettered(row.cell));
+
         let mut text = corral_table::Table::new();
         for (table, rows) in &shown {
             let has_ratios = table.winner.is_some() && table.rows.len() > 1;
@@ -84,17 +88,21 @@ impl DisksModel<'_> {
             }
         }
         text.fit(WIDTH);
-        let is_used = |dir: &PathBuf| {
-            rows().map(|row| &self.report.cells[row.cell]).any(|it| it.log_dirs.contains(dir) || it.data_dir == *dir)
-        };
-        let dirs = self.report.dir_reports.iter().enumerate().filter(|(_, it)| has_letters && is_used(&it.dir));
-        let dirs = dirs.map(|(at, it)| format!("{}: {}", letter(at), it.dir.display()));
+
+        let mut legend = self.legend(&shown);
         let omitted = tables.iter().map(|table| table.rows.len()).sum::<usize>() - rows().count();
-        let more = match omitted {
+        legend.push(match omitted {
             0 => "--verbose prints the details".to_owned(),
             _ => format!("--verbose prints {} and the details", counted(omitted, "more row", "more rows")),
-        };
-        let legend: Vec<String> = self.legend(&shown).into_iter().chain([more]).chain(dirs).collect();
+        });
+        if has_letters {
+            for (at, DirReport { dir, .. }) in self.report.dir_reports.iter().enumerate() {
+                let mut cells = rows().map(|row| &self.report.cells[row.cell]);
+                if cells.any(|cell| cell.log_dirs.contains(dir) || cell.data_dir == *dir) {
+                    legend.push(format!("{}: {}", letter(at), dir.display()));
+                }
+            }
+        }
         let legend = limited(packed(&legend), LEGEND_MAX);
 
         // All tables were laid out as one, so that their columns align.
@@ -129,19 +137,25 @@ impl DisksModel<'_> {
     fn legend(&self, shown: &[(&Table, Vec<&Row>)]) -> Vec<String> {
         let rows = || shown.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (*table, *row)));
         let marks = once(rows().map(|(table, row)| table.standing(row.cell, &self.report.cells).legend()));
-        let marks =
-            marks.into_iter().filter(|(mark, _)| *mark != ' ').map(|(mark, meaning)| format!("{mark} {meaning}"));
-        let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.figures)).collect();
-        let doubtful =
-            cells.iter().any(|cell| cell.ends_with(DOUBTFUL)).then(|| format!("{DOUBTFUL} based on few stalls"));
-        let missing = cells.iter().any(|cell| cell == "-").then(|| match self.report.options_for_p99_9() {
-            Some(options) => format!("- too few samples (try {options})"),
-            None => "- too few samples".to_owned(),
-        });
-        let load = shown.iter().any(|(table, _)| table.closed().is_some());
-        let load = load.then(|| "NxM: N connections with M writes in flight on each".to_owned());
+        let marks = marks.into_iter().filter(|(mark, _)| *mark != ' ');
+        let mut legend: Vec<String> = marks.map(|(mark, meaning)| format!("{mark} {meaning}")).collect();
 
-        marks.chain(doubtful).chain(missing).chain([format!("corr p99: {CORRECTED}")]).chain(load).collect()
+        let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.figures)).collect();
+        if cells.iter().any(|cell| cell.ends_with(DOUBTFUL)) {
+            legend.push(format!("{DOUBTFUL} based on few stalls"));
+        }
+        if cells.iter().any(|cell| cell == "-") {
+            legend.push(match self.report.options_for_p99_9() {
+                Some(options) => format!("- too few samples (try {options})"),
+                None => "- too few samples".to_owned(),
+            });
+        }
+
+        legend.push(format!("corr p99: {CORRECTED}"));
+        if shown.iter().any(|(table, _)| table.closed().is_some()) {
+            legend.push("NxM: N connections with M writes in flight on each".to_owned());
+        }
+        legend
     }
 
     fn warning_lines(&self) -> Vec<String> {
@@ -149,13 +163,17 @@ impl DisksModel<'_> {
         let all = failures.chain(self.warnings.iter().map(|text| ("WARNING", text)));
         let mut all: Vec<Vec<String>> =
             all.map(|(label, text)| limited(wrapped(label, text), WARNINGS_MAX / 2)).collect();
+
         let count = all.len();
         while all.iter().map(Vec::len).sum::<usize>() + usize::from(all.len() < count) > WARNINGS_MAX {
             all.pop();
         }
-        let more =
-            (all.len() < count).then(|| format!("{:LABEL$}and {} more; see --verbose", "WARNING", count - all.len()));
-        all.into_iter().flatten().chain(more).collect()
+
+        let mut lines = all.concat();
+        if all.len() < count {
+            lines.push(format!("{:LABEL$}and {} more; see --verbose", "WARNING", count - all.len()));
+        }
+        lines
     }
 }
 
