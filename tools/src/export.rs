@@ -16,7 +16,7 @@ use corral_server::conversion::new_dir::NewDir;
 use corral_server::conversion::summary;
 use std::fs;
 use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// What to export, and where to.
 #[derive(Debug, clap::Args)]
@@ -36,39 +36,45 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`Failure`]. Nothing new is left then.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir: logs } = options;
-    [from].into_iter().chain(logs).try_for_each(|old| refuse_inside(to, old))?;
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+    let Options { from, to, log_dir } = options;
+    refuse_inside(to, from)?;
+    if let Some(log_dir) = log_dir {
+        refuse_inside(to, log_dir)?;
+    }
     if Base::list(from).is_ok_and(|bases| !bases.is_empty()) {
         let from = from.display();
         let why = format!("{from}: this is a backup; run `corral-tool restore {from} COPY` first, and export the copy");
         return Err(Failure::Usage(why));
     }
 
-    let server = Server::locate(from, logs.as_deref())?;
+    let server = Server::locate(from, log_dir.as_deref())?;
     let Some(_hold) = server.files.hold()? else {
-        let (from, to) = (from.display(), to.display());
+        let from = from.display();
+        let to = to.display();
         return Err(Failure::Failed(format!(
             "{from}: a server is running here; stop it, or export a copy: `corral-tool backup {from} BACKUP`, `corral-tool \
              restore BACKUP COPY`, `corral-tool export COPY {to}`"
         )));
     };
-    let export = read(&server, notes)?;
+    let export = read(&server, warn)?;
 
     let target = NewDir::create(to)?;
     let unfinished = to.join("version-2.new");
-    let (exported, is_member) = (summary(&export.tree), export.is_member());
-    if is_member { export.write_with_log(&unfinished, &unfinished) } else { export.write(&unfinished) }?;
-    let id = from.join("myid");
-    match fs::read(&id) {
-        Ok(id) => replace_file(&RealFiles, to, "myid", &id)?,
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(StorageError::io("read", &id)(error).into()),
+    let exported = summary(&export.tree);
+    let is_member = export.is_member();
+    if is_member {
+        export.write_with_log(&unfinished, &unfinished)?;
+    } else {
+        export.write(&unfinished)?;
     }
+    copy_myid(from, to)?;
+
     let final_path = to.join(LEVEL);
     RealFiles.rename(&unfinished, &final_path).map_err(StorageError::io("rename the data to", &final_path))?;
     sync_dir(&RealFiles, to)?;
     target.keep();
+
     writeln!(out, "{}: {exported}", to.display())?;
     if is_member {
         writeln!(
@@ -82,11 +88,21 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
     Ok(())
 }
 
+/// Copies `myid` between two data directories, if the server has one.
+fn copy_myid(from: &Path, to: &Path) -> Result<(), StorageError> {
+    let path = from.join("myid");
+    match fs::read(&path) {
+        Ok(id) => replace_file(&RealFiles, to, "myid", &id),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(StorageError::io("read", &path)(error)),
+    }
+}
+
 /// Recovers the server's state. A failure says what the server itself would do.
-fn read(server: &Server, notes: &mut dyn FnMut(&str)) -> Result<Export, Failure> {
+fn read(server: &Server, warn: &mut dyn FnMut(&str)) -> Result<Export, Failure> {
     server.predict(Depth::Metadata)?.check()?;
 
-    let error = match Export::read(&server.files, server.member, None, |_| (), notes) {
+    let error = match Export::read(&server.files, server.member, None, |_| (), warn) {
         Ok(export) => return Ok(export),
         Err(error) => error,
     };

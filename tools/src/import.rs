@@ -33,13 +33,17 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`Failure`]. Nothing new is left then.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir, corral_log_dir, without_log } = options;
     for new in [to].into_iter().chain(corral_log_dir) {
-        [from].into_iter().chain(log_dir).try_for_each(|old| refuse_inside(new, old))?;
+        refuse_inside(new, from)?;
+        if let Some(log_dir) = log_dir {
+            refuse_inside(new, log_dir)?;
+        }
     }
+
     let source = Source { path: from, log: log_dir.as_deref(), without_log: *without_log };
     let target = Target { data: to, log: corral_log_dir.as_deref(), segment_bytes: SEGMENT_BYTES };
-    let report = import::run(source, target, notes)?;
+    let report = import::run(source, target, warn)?;
     Ok(writeln!(out, "{}: {report}", to.display())?)
 }

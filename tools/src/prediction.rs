@@ -301,7 +301,7 @@ impl Outcome {
 
         match &plan.inventory().epochs {
             Err(corruption) => start.warnings.push(corruption.to_string()),
-            Ok(epochs) if epochs.promised().is_some_and(|it| it.is_incomplete) => {
+            Ok(epochs) if epochs.promised().is_some_and(|promised| promised.is_incomplete) => {
                 start.warnings.push("this member has not finished synchronizing with a leader".to_owned());
             }
             Ok(_) => {}

@@ -38,8 +38,12 @@ impl Base {
         for entry in fs::read_dir(backup).map_err(StorageError::io("list", backup))? {
             let dir = entry.map_err(StorageError::io("list", backup))?.path();
             let name = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            found.extend(name.strip_prefix(PREFIX).map(|rest| ((number(rest), rest.to_owned()), Base { dir })));
+            if let Some(suffix) = name.strip_prefix(PREFIX) {
+                let sort_key = (sequence_number(suffix), suffix.to_owned());
+                found.push((sort_key, Base { dir }));
+            }
         }
+
         found.sort_by(|(a, _), (b, _)| b.cmp(a));
         Ok(found.into_iter().map(|(_, base)| base).collect())
     }
@@ -51,7 +55,7 @@ impl Base {
     pub fn next_dir(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
         let newest = Base::list(backup)?.first().map_or(0, |base| {
             let name = base.dir.file_name().unwrap_or_default().to_string_lossy();
-            number(&name[PREFIX.len()..])
+            sequence_number(&name[PREFIX.len()..])
         });
         Ok(backup.join(format!("{PREFIX}{:06}-{:016x}", newest + 1, start.0)))
     }
@@ -91,7 +95,7 @@ impl Base {
         parse_position(&fs::read_to_string(self.dir.join(POSITION_FILE)).ok()?)
     }
 
-    /// Notes where the last copied batch is in the server's log. The note is a help: if it is lost or wrong, more is read.
+    /// Records where the last copied batch is in the server's log. This is only a hint: if it is lost or wrong, more is read.
     pub fn save_log_position(&self, position: Position) {
         if self.log_position() != Some(position) {
             let _ = fs::write(self.dir.join(POSITION_FILE), format!("{} {}\n", position.segment, position.offset));
@@ -109,8 +113,11 @@ impl Base {
 
 /// The number in the name of a base, after the prefix. Zero if it is from an earlier version: then the transaction comes
 /// first, in 16 digits.
-fn number(name: &str) -> u64 {
-    name.split_once('-').filter(|(first, _)| first.len() < 16).and_then(|(first, _)| first.parse().ok()).unwrap_or(0)
+fn sequence_number(name: &str) -> u64 {
+    match name.split_once('-') {
+        Some((first, _)) if first.len() < 16 => first.parse().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 /// Parses the place of a batch: the number of its segment, and its offset there.

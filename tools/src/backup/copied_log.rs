@@ -31,7 +31,7 @@ use std::time::Duration;
 /// Size in bytes up to which a segment is appended to.
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// Transactions are gathered up to this size, in bytes, and then written. The last one may go beyond it.
-const GATHER_BYTES: usize = 1 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
 /// The time for group commit, which has nothing to wait for here.
 const NOW: Duration = Duration::ZERO;
 
@@ -43,22 +43,22 @@ pub struct CopiedLog {
     end: Position,
     end_crc: u32,
     group: GroupCommit,
-    gathered: usize,
+    buffered: usize,
     last: Zxid,
     /// The last transaction, encoded.
     last_bytes: Option<Vec<u8>>,
     added: u64,
 }
 
-/// A segment that has room.
+/// A segment that has free space.
 struct Tail {
     path: PathBuf,
     header: SegmentHeader,
     /// Its new part, which does not belong to the log yet.
-    fresh: Option<Fresh>,
+    uncommitted: Option<Uncommitted>,
 }
 
-struct Fresh {
+struct Uncommitted {
     file: File,
     begin: u32,
     /// Checksum of what was written from `begin` on.
@@ -77,6 +77,7 @@ impl CopiedLog {
             close(dir, start)?;
             segments = segment::list(dir)?;
         }
+
         let group = GroupCommit::new(start, BlockSize::MAX, NOW);
         let mut log = CopiedLog {
             dir: dir.to_owned(),
@@ -84,7 +85,7 @@ impl CopiedLog {
             end: Position::START,
             end_crc: 0,
             group,
-            gathered: 0,
+            buffered: 0,
             last: start,
             last_bytes: None,
             added: 0,
@@ -105,15 +106,18 @@ impl CopiedLog {
                 offset: unreadable.offset,
                 why: unreadable.why.to_owned(),
             })?;
+
             if let Some((_, bytes)) = batch.batch().entries().last() {
                 self.last_bytes = Some(bytes.to_vec());
             }
-            (self.last, self.end_crc) = (batch.header.last, batch.crc());
+            self.last = batch.header.last;
+            self.end_crc = batch.crc();
             self.end = segment.end_of(at, batch.header.len);
             at = self.end.offset;
         }
+
         self.group = GroupCommit::new(self.last, BlockSize::MAX, NOW);
-        self.tail = Some(Tail { path: segment.path().to_owned(), header: *segment.header(), fresh: None });
+        self.tail = Some(Tail { path: segment.path().to_owned(), header: *segment.header(), uncommitted: None });
         Ok(())
     }
 
@@ -139,9 +143,14 @@ impl CopiedLog {
     pub fn append(&mut self, record: &LogRecord<'_>) -> Result<(), Failure> {
         let zxid = record.entry.header.zxid;
         self.group.append_encoded(zxid, record.bytes, NOW);
-        (self.last, self.added) = (zxid, self.added + 1);
-        self.gathered += record.bytes.len();
-        if self.gathered >= GATHER_BYTES { self.write_out() } else { Ok(()) }
+        self.last = zxid;
+        self.added += 1;
+
+        self.buffered += record.bytes.len();
+        if self.buffered >= BUFFER_BYTES {
+            self.write_out()?;
+        }
+        Ok(())
     }
 
     /// Writes the rest and makes it a durable part of the log.
@@ -150,15 +159,15 @@ impl CopiedLog {
     /// As [`CopiedLog::append`].
     pub fn finish(&mut self) -> Result<(), Failure> {
         self.write_out()?;
-        self.name_end()
+        self.commit_tail()
     }
 
     fn write_out(&mut self) -> Result<(), Failure> {
-        self.gathered = 0;
+        self.buffered = 0;
         while let Some(batch) = self.group.take(NOW) {
             let has_capacity = |tail: &Tail| u64::from(self.end.offset) + batch.padded_len() as u64 <= tail.header.size;
             if !self.tail.as_ref().is_some_and(has_capacity) {
-                self.name_end()?;
+                self.commit_tail()?;
                 self.begin_segment(batch.padded_len())?;
             }
             self.write(batch)?;
@@ -166,16 +175,18 @@ impl CopiedLog {
         Ok(())
     }
 
-    fn begin_segment(&mut self, room: usize) -> Result<(), Failure> {
+    fn begin_segment(&mut self, batch_len: usize) -> Result<(), Failure> {
         let number = self.tail.as_ref().map_or(1, |tail| tail.header.number + 1);
-        let size = SEGMENT_BYTES.max(u64::from(FIRST_BATCH) + room as u64);
+        let size = SEGMENT_BYTES.max(u64::from(FIRST_BATCH) + batch_len as u64);
         let header = SegmentHeader { number, salt: SmallRng::from_os_rng().random(), size, block: BlockSize::MAX };
+
         let path = self.dir.join(segment::file_name(number)).with_extension("new");
-        let (file, bytes) =
-            (RealFiles.create(&path, false).map_err(StorageError::io("create", &path))?, header.encode());
+        let file = RealFiles.create(&path, false).map_err(StorageError::io("create", &path))?;
+        let bytes = header.encode();
         RealFiles.write(&file, &bytes, 0).map_err(StorageError::io("write", &path))?;
-        let fresh = Fresh { file, begin: 0, crc: crc32c::crc32c(&bytes) };
-        self.tail = Some(Tail { path, header, fresh: Some(fresh) });
+
+        let uncommitted = Uncommitted { file, begin: 0, crc: crc32c::crc32c(&bytes) };
+        self.tail = Some(Tail { path, header, uncommitted: Some(uncommitted) });
         Ok(())
     }
 
@@ -184,32 +195,38 @@ impl CopiedLog {
         let tail = self.tail.as_mut().expect("a segment with room");
         let number = tail.header.number;
         let offset = if self.end.segment == number { self.end.offset } else { FIRST_BATCH };
-        let fresh = match &mut tail.fresh {
-            Some(fresh) => fresh,
+        let uncommitted = match &mut tail.uncommitted {
+            Some(uncommitted) => uncommitted,
             none => {
                 let file = RealFiles.open(&tail.path, None).map_err(StorageError::io("open", &tail.path))?;
-                none.insert(Fresh { file, begin: offset, crc: 0 })
+                none.insert(Uncommitted { file, begin: offset, crc: 0 })
             }
         };
+
         let len = batch.padded_len() as u32;
         let at = Position { segment: number, offset };
         let placed = batch.place(tail.header.salt, at, self.end, self.end_crc, self.end);
-        RealFiles.write(&fresh.file, &placed.bytes, offset.into()).map_err(StorageError::io("write", &tail.path))?;
-        fresh.crc = crc32c::crc32c_append(fresh.crc, &placed.bytes);
+        RealFiles
+            .write(&uncommitted.file, &placed.bytes, offset.into())
+            .map_err(StorageError::io("write", &tail.path))?;
+
+        uncommitted.crc = crc32c::crc32c_append(uncommitted.crc, &placed.bytes);
         self.end_crc = corral_engine::txnlog::format::batch_crc(&placed.bytes);
         self.end = Position { offset: offset + len, ..at };
         Ok(())
     }
 
     /// Makes the new part of the last segment durable, reads it back, and names the segment after its new end.
-    fn name_end(&mut self) -> Result<(), Failure> {
+    fn commit_tail(&mut self) -> Result<(), Failure> {
         let Some(tail) = &mut self.tail else { return Ok(()) };
-        let Some(fresh) = tail.fresh.take() else { return Ok(()) };
-        RealFiles.sync(&fresh.file).map_err(StorageError::io("sync", &tail.path))?;
-        if read_back(&tail.path, fresh.begin, self.end.offset)? != fresh.crc {
+        let Some(uncommitted) = tail.uncommitted.take() else { return Ok(()) };
+
+        RealFiles.sync(&uncommitted.file).map_err(StorageError::io("sync", &tail.path))?;
+        if read_back(&tail.path, uncommitted.begin, self.end.offset)? != uncommitted.crc {
             let why = "the copy differs from the original when read back; check the disk";
             return Err(Failure::Failed(format!("{}: {why}", tail.path.display())));
         }
+
         let named = self.dir.join(segment::closed_name(tail.header.number, self.end.offset));
         RealFiles.rename(&tail.path, &named).map_err(StorageError::io("rename", &tail.path))?;
         tail.path = named;
@@ -221,7 +238,10 @@ impl CopiedLog {
 fn read_back(path: &Path, begin: u32, end: u32) -> Result<u32, StorageError> {
     let file = File::open(path).map_err(StorageError::io("open", path))?;
     let _ = fadvise(&file, 0, None, Advice::DontNeed);
-    let (mut chunk, mut crc, mut at) = (vec![0; GATHER_BYTES], 0, u64::from(begin));
+
+    let mut chunk = vec![0; BUFFER_BYTES];
+    let mut crc = 0;
+    let mut at = u64::from(begin);
     while at < u64::from(end) {
         let len = chunk.len().min((u64::from(end) - at) as usize);
         file.read_exact_at(&mut chunk[..len], at).map_err(StorageError::io("read back", path))?;
@@ -242,6 +262,7 @@ fn close(dir: &Path, start: Zxid) -> Result<(), StorageError> {
         pipeline_depth: 1,
         group_commit_delay: NOW,
     };
+
     let mut recovered = recover_after(dir, start, |_| ())?;
     SegmentFactory::new(&options, SmallRng::from_os_rng()).finish(&mut recovered)
 }

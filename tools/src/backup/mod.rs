@@ -8,7 +8,7 @@
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
 //! - [`copied_log`] is the log of a base.
-//! - [`restore`] restores a backup to the point in time that `moment` finds.
+//! - [`restore`] restores a backup to the point in time that `restore_point` finds.
 //!
 //! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any corruption.
 //! A copied snapshot is verified completely, and copied transactions are read back.
@@ -57,20 +57,26 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`Failure`]. Earlier backups stay as they are. If the server's history can be read only in part, that part is copied.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir: logs } = options;
-    [from].into_iter().chain(logs).try_for_each(|old| refuse_inside(to, old))?;
-    let server = Server::locate(from, logs.as_deref())?;
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+    let Options { from, to, log_dir } = options;
+    refuse_inside(to, from)?;
+    if let Some(log_dir) = log_dir {
+        refuse_inside(to, log_dir)?;
+    }
+    let server = Server::locate(from, log_dir.as_deref())?;
     refuse_inside(to, &server.files.log)?;
 
     // Such data gets a new identity at its next start, so no later backup could continue this one.
-    let identity = server.files.identity.unwrap_or_else(|| {
-        notes(&format!("{}: this data has no identity, so the next backup needs a new directory", from.display()));
-        Identity(SmallRng::from_os_rng().random())
-    });
+    let identity = match server.files.identity {
+        Some(identity) => identity,
+        None => {
+            warn(&format!("{}: this data has no identity, so the next backup needs a new directory", from.display()));
+            Identity(SmallRng::from_os_rng().random())
+        }
+    };
     let _lock = claim(to, identity)?;
 
-    let copied = copy(&Source { files: &server.files }, to, notes);
+    let copied = copy(&Source { files: &server.files }, to, warn);
 
     // A running server has its data in memory, and its frequent incremental backups must read only the new log.
     if server.files.hold()?.is_none() {
@@ -90,55 +96,72 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
 }
 
 /// Extends the newest base, or starts a new one. Returns a line that says where the copy ends.
-fn copy(source: &Source<'_>, to: &Path, notes: &mut dyn FnMut(&str)) -> Result<String, Failure> {
-    // The cluster id is only a safeguard, so a corrupt file must not prevent the backup.
+fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<String, Failure> {
+    copy_cluster_id(source, to, warn)?;
+
+    // A killed run may have renamed its base backup without syncing the directory.
+    sync_dir(&RealFiles, to)?;
+
+    if let Some(newest) = Base::list(to)?.first()
+        && let Some(summary) = extend_base(source, newest, warn)?
+    {
+        return Ok(summary);
+    }
+
+    let copied = source.copy(to, warn)?;
+    match copied.incomplete_reason {
+        Some(why) => Err(incomplete(&copied.dir, copied.last, &why)),
+        None => Ok(format!("{}: a complete copy, up to transaction {}", copied.dir.display(), copied.last)),
+    }
+}
+
+/// The cluster id is only a safeguard, so a corrupt file must not prevent the backup.
+fn copy_cluster_id(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match source.files.origin() {
         Ok(origin) if Origin::read(to).is_ok_and(|copied| copied == origin) => {}
         Ok(origin) => origin.write(&RealFiles, to)?,
         Err(StorageError::Corrupt { file, offset, why }) => {
-            notes(&format!("{}; the cluster id is not copied", Corruption { file, offset, why }));
+            warn(&format!("{}; the cluster id is not copied", Corruption { file, offset, why }));
         }
-        Err(error) => notes(&format!("{error}; the cluster id is not copied")),
+        Err(error) => warn(&format!("{error}; the cluster id is not copied")),
+    }
+    Ok(())
+}
+
+/// Appends the new transactions to `base`. Returns a line that says where the copy ends, or `None` if a new base backup
+/// is needed.
+fn extend_base(source: &Source<'_>, base: &Base, warn: &mut dyn FnMut(&str)) -> Result<Option<String>, Failure> {
+    if let Some(why) = base.missing_snapshot()? {
+        warn(&format!("{why}; starting a new base backup"));
+        return Ok(None);
     }
 
-    // A killed run may have renamed its base backup without syncing the directory.
-    sync_dir(&RealFiles, to)?;
-    let newest = Base::list(to)?.into_iter().next();
-    if let Some(why) = newest.as_ref().map(Base::missing_snapshot).transpose()?.flatten() {
-        notes(&format!("{why}; starting a new base backup"));
-    } else if let Some(base) = &newest {
-        let start = base.start()?;
-        match CopiedLog::open(&base.log(), start) {
-            Ok(mut log) => {
-                let Extended { added, end } = source.extend(base, &mut log)?;
-                let last = log.last();
-                match end {
-                    End::Complete => {
-                        let added = counted(added, "transaction");
-                        return Ok(format!("{}: {added} added, up to {last}", base.dir.display()));
-                    }
-                    End::Gone => {
-                        notes(
-                            "the server no longer has the transactions after the last backup; starting a new base \
-                             backup",
-                        );
-                    }
-                    End::Lacks(why) if source.has_snapshot_after(last)? => {
-                        notes(&format!("{why}. The server has a later snapshot; starting a new base backup"));
-                    }
-                    End::Lacks(why) => return Err(incomplete(&base.dir, last, &why)),
-                }
-            }
-            Err(StorageError::Corrupt { file, offset, why }) => {
-                notes(&format!("{}; starting a new base backup", Corruption { file, offset, why }));
-            }
-            Err(error) => return Err(error.into()),
+    let start = base.start()?;
+    let mut log = match CopiedLog::open(&base.log(), start) {
+        Ok(log) => log,
+        Err(StorageError::Corrupt { file, offset, why }) => {
+            warn(&format!("{}; starting a new base backup", Corruption { file, offset, why }));
+            return Ok(None);
         }
-    }
-    let copied = source.copy(to, notes)?;
-    match copied.lacks {
-        Some(why) => Err(incomplete(&copied.dir, copied.last, &why)),
-        None => Ok(format!("{}: a complete copy, up to transaction {}", copied.dir.display(), copied.last)),
+        Err(error) => return Err(error.into()),
+    };
+
+    let Extended { added, end } = source.extend(base, &mut log)?;
+    let last = log.last();
+    match end {
+        End::Complete => {
+            let added = counted(added, "transaction");
+            Ok(Some(format!("{}: {added} added, up to {last}", base.dir.display())))
+        }
+        End::Gone => {
+            warn("the server no longer has the transactions after the last backup; starting a new base backup");
+            Ok(None)
+        }
+        End::Incomplete(why) if source.has_snapshot_after(last)? => {
+            warn(&format!("{why}. The server has a later snapshot; starting a new base backup"));
+            Ok(None)
+        }
+        End::Incomplete(why) => Err(incomplete(&base.dir, last, &why)),
     }
 }
 
@@ -148,10 +171,14 @@ fn incomplete(base: &Path, last: Zxid, why: &str) -> Failure {
 
 /// Creates the backup's directory, or checks that it belongs to the server. Returns a lock on it.
 fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
-    if !to.exists() {
-        // Another first backup may begin at the same moment.
-        writer::prepare(to).or_else(|failure| if to.is_dir() { Ok(()) } else { Err(failure) })?;
+    // Another first backup may begin at the same moment.
+    if !to.exists()
+        && let Err(failure) = writer::prepare(to)
+        && !to.is_dir()
+    {
+        return Err(failure.into());
     }
+
     // Only one of them may write the file that is locked below. A medium that cannot lock a directory does without this.
     let dir = File::open(to).map_err(StorageError::io("open", to))?;
     let _ = dir.lock();
@@ -166,6 +193,7 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
         }
         Some(_) => {}
     }
+
     let path = to.join(identity::FILE);
     // NFS locks a file for one process only if that may write to it.
     let file = File::options().read(true).write(true).open(&path).map_err(StorageError::io("open", &path))?;

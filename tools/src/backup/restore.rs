@@ -2,9 +2,9 @@
 //!
 //! **Invariants**: the backup is only read. The new server has exactly the transactions up to the chosen one.
 //!
-//! **Not here**: which transaction that is (`moment`).
+//! **Not here**: which transaction that is (`restore_point`).
 
-use super::restore_point::{Found, Wanted, find};
+use super::restore_point::{RestorePoint, Target, find};
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
 use crate::log::writer::SEGMENT_BYTES;
@@ -51,46 +51,51 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`Failure`]. Nothing new is left then.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir, zxid, time, new_cluster_id } = options;
-    [to].into_iter().chain(log_dir).try_for_each(|new| refuse_inside(new, from))?;
-    let _lock = share(from, notes)?;
-    let wanted = time.map(Wanted::At).or(zxid.map(Wanted::Upto)).unwrap_or(Wanted::Newest);
-    let Found { base, tree, upto, others } = find(from, wanted, notes)?;
+    refuse_inside(to, from)?;
+    if let Some(log_dir) = log_dir {
+        refuse_inside(log_dir, from)?;
+    }
+    let _lock = lock_shared(from, warn)?;
+
+    let target = match (*time, *zxid) {
+        (Some(time_ms), _) => Target::At(time_ms),
+        (None, Some(zxid)) => Target::Upto(zxid),
+        (None, None) => Target::Newest,
+    };
+    let RestorePoint { base, tree, upto, others } = find(from, target, warn)?;
     if !others.is_empty() {
-        let others = others.iter().map(|(zxid, time_ms)| format!("{zxid} ({})", format_ms(*time_ms)));
-        notes(&format!(
+        let others = others.iter().map(|other| format!("{} ({})", other.zxid, format_ms(other.time_ms)));
+        warn(&format!(
             "the servers' clocks went backwards, so this time occurs more than once in the log. The last occurrence \
              is used. The earlier ones end with {}; use --zxid to restore one of them",
             others.collect::<Vec<_>>().join(", ")
         ));
     }
+
     let origin = if *new_cluster_id { Origin::default() } else { read_origin(from)? };
     let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
-    let (mut done, mut time_ms) = (Ok(()), None);
-    recover_after(&base.log(), server.tree.last_applied(), |record| {
-        if done.is_ok() && record.entry.header.zxid <= upto {
-            done = server.apply(&record.entry).map(drop);
-            time_ms = Some(record.entry.header.time_ms);
-        }
-    })?;
-    done?;
+    let time_ms = replay(&mut server, &base.log(), upto)?;
     server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = server.tree.difference() {
-        notes(&format!("{difference}: some data was corrupted before or after it was copied"));
+        warn(&format!("{difference}: some data was corrupted before or after it was copied"));
     }
+
     // A standalone server would keep showing the old members, and clients that follow that node would move to them.
     if !server.tree.config().0.is_empty() {
         server.tree.set_config_at("", Zxid::ZERO);
     }
-    // Without the note, a server could take a reconfiguration in this history for a pending one of its own ensemble.
+
+    // Without the marker, a server could take a reconfiguration in this history for a pending one of its own ensemble.
     from_backup::write(&RealFiles, to, server.tree.last_applied(), &origin)?;
     let tree = server.finish(None, None)?;
+
     let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
     writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
     if last.epoch() > 0 {
-        notes(&format!(
+        warn(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
              `corral-tool restore {} NEW_DIR --zxid {last}{}`",
@@ -99,6 +104,21 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
         ));
     }
     Ok(())
+}
+
+/// Applies the transactions in `log` up to `upto`. Returns the timestamp of the last one, if there is any.
+fn replay(server: &mut NewServer, log: &Path, upto: Zxid) -> Result<Option<i64>, Failure> {
+    let mut applied = Ok(());
+    let mut time_ms = None;
+    recover_after(log, server.tree.last_applied(), |record| {
+        if applied.is_ok() && record.entry.header.zxid <= upto {
+            applied = server.apply(&record.entry).map(drop);
+            time_ms = Some(record.entry.header.time_ms);
+        }
+    })?;
+
+    applied?;
+    Ok(time_ms)
 }
 
 fn read_origin(backup: &Path) -> Result<Origin, Failure> {
@@ -111,12 +131,12 @@ fn read_origin(backup: &Path) -> Result<Origin, Failure> {
 }
 
 /// Waits until no backup is running, and keeps others from beginning: they rename files.
-fn share(backup: &Path, notes: &mut dyn FnMut(&str)) -> Result<Option<File>, Failure> {
+fn lock_shared(backup: &Path, warn: &mut dyn FnMut(&str)) -> Result<Option<File>, Failure> {
     let path = backup.join(identity::FILE);
     let Ok(file) = File::open(&path) else { return Ok(None) };
     match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => {
-            notes(&format!("{}: a backup is running; waiting for it to finish", backup.display()));
+            warn(&format!("{}: a backup is running; waiting for it to finish", backup.display()));
             file.lock_shared().map_err(StorageError::io("lock", &path))?;
         }
         // A medium that cannot be locked is not written to either.

@@ -26,11 +26,15 @@ use std::path::Path;
 const OTHERS_MAX: usize = 4;
 
 /// A transaction and its time, in ms since 1970.
-pub(super) type Timed = (Zxid, i64);
+#[derive(Clone, Copy)]
+pub(super) struct Timed {
+    pub(super) zxid: Zxid,
+    pub(super) time_ms: i64,
+}
 
 /// What to restore.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Wanted {
+pub(super) enum Target {
     /// Everything.
     Newest,
     /// Everything up to this transaction.
@@ -40,7 +44,7 @@ pub(super) enum Wanted {
 }
 
 /// Where it is.
-pub(super) struct Found {
+pub(super) struct RestorePoint {
     pub(super) base: Base,
     /// The tree of the base's snapshot.
     pub(super) tree: Tree,
@@ -54,74 +58,92 @@ pub(super) struct Found {
 ///
 /// # Errors
 /// The backup does not have it, or cannot be read.
-pub(super) fn find(backup: &Path, wanted: Wanted, notes: &mut dyn FnMut(&str)) -> Result<Found, Failure> {
+pub(super) fn find(backup: &Path, target: Target, warn: &mut dyn FnMut(&str)) -> Result<RestorePoint, Failure> {
     let bases = Base::list(backup)?;
     if bases.is_empty() {
         return Err(Failure::Usage(format!("{}: there is no backup here", backup.display())));
     }
-    let found = match wanted {
-        Wanted::Newest => find_zxid(bases, None),
-        Wanted::Upto(zxid) => find_zxid(bases, Some(zxid)),
-        Wanted::At(time_ms) => find_time(bases, time_ms, notes),
+
+    let found = match target {
+        Target::Newest => find_zxid(bases, None),
+        Target::Upto(zxid) => find_zxid(bases, Some(zxid)),
+        Target::At(time_ms) => find_time(bases, time_ms, warn),
     }?;
     found.map_err(|why| Failure::Failed(format!("{}: {why}", backup.display())))
 }
 
 /// Looks for a transaction, by default the last one. Returns a message if there is none.
-fn find_zxid(bases: Vec<Base>, zxid: Option<Zxid>) -> Result<Result<Found, String>, Failure> {
+fn find_zxid(bases: Vec<Base>, zxid: Option<Zxid>) -> Result<Result<RestorePoint, String>, Failure> {
     // The first state that the base after this one has.
     let mut next: Option<Zxid> = None;
     for base in bases {
         let Scan { tree, first, last, .. } = Scan::of(&base, i64::MAX)?;
         let upto = zxid.unwrap_or(last);
-        if upto < first.0 {
-            next = Some(first.0);
+        if upto < first.zxid {
+            next = Some(first.zxid);
             continue;
         }
-        return Ok(match next {
-            _ if upto <= last => Ok(Found { base, tree, upto, others: Vec::new() }),
-            None => Err(format!("the backup ends with transaction {last}")),
-            Some(next) => {
-                Err(format!("the backup has a gap between transactions {last} and {next}; choose one of these"))
-            }
-        });
+        if upto <= last {
+            return Ok(Ok(RestorePoint { base, tree, upto, others: Vec::new() }));
+        }
+
+        let why = match next {
+            None => format!("the backup ends with transaction {last}"),
+            Some(next) => format!("the backup has a gap between transactions {last} and {next}; choose one of these"),
+        };
+        return Ok(Err(why));
     }
+
     Ok(Err(format!("the backup begins with transaction {}", next.unwrap_or_default())))
 }
 
 /// Looks for a moment. Returns a message if the backup does not have it.
-fn find_time(bases: Vec<Base>, time_ms: i64, notes: &mut dyn FnMut(&str)) -> Result<Result<Found, String>, Failure> {
-    // The first state of the last base that was looked at, and the time of the transaction that was found.
-    let (mut next, mut found): (Option<Timed>, Option<(Found, i64)>) = (None, None);
+fn find_time(
+    bases: Vec<Base>,
+    time_ms: i64,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Result<RestorePoint, String>, Failure> {
+    // The first state of the last base that was scanned.
+    let mut next: Option<Timed> = None;
+    // The best restore point so far, and the time of its last transaction.
+    let mut found: Option<(RestorePoint, i64)> = None;
+
     for base in bases {
         let mut is_other_history = false;
-        if let (Some(next), Some(_)) = (next, &found) {
-            is_other_history = match last(&base) {
-                Ok(last) => last > next.0,
+        if found.is_some()
+            && let Some(next) = next
+        {
+            is_other_history = match last_zxid(&base) {
+                Ok(last) => last > next.zxid,
                 Err(error) => {
-                    notes(&format!("{error}; skipping this part of the backup"));
+                    warn(&format!("{error}; skipping this part of the backup"));
                     continue;
                 }
             };
             // The moment had passed before that base began, so this one may have it, too.
-            if !is_other_history && next.1 <= time_ms {
+            if !is_other_history && next.time_ms <= time_ms {
                 continue;
             }
         }
+
         let scan = match Scan::of(&base, time_ms) {
             Err(error) if found.is_some() => {
-                notes(&format!("{error}; skipping this part of the backup"));
+                warn(&format!("{error}; skipping this part of the backup"));
                 continue;
             }
             scan => scan?,
         };
-        let begins = next.replace(scan.first);
-        let Some(((upto, passed_ms), others)) = scan.passes.end() else { continue };
+        let newer_base_start = next.replace(scan.first);
+        let Some((candidate, others)) = scan.passes.end() else { continue };
+        let Timed { zxid: upto, time_ms: passed_ms } = candidate;
+
         // The history that was given up counts as long as it went on.
         let is_better = |best_ms: i64| is_other_history && upto < scan.last && passed_ms > best_ms;
         match &mut found {
             None => {
-                if let Some((next, next_ms)) = begins.filter(|_| upto == scan.last) {
+                if upto == scan.last
+                    && let Some(Timed { zxid: next, time_ms: next_ms }) = newer_base_start
+                {
                     return Ok(Err(format!(
                         "the backup has a gap between transactions {upto} ({}) and {next} ({}); choose one of these \
                          with --zxid",
@@ -129,22 +151,28 @@ fn find_time(bases: Vec<Base>, time_ms: i64, notes: &mut dyn FnMut(&str)) -> Res
                         format_ms(next_ms)
                     )));
                 }
-                found = Some((Found { base, tree: scan.tree, upto, others }, passed_ms));
+                found = Some((RestorePoint { base, tree: scan.tree, upto, others }, passed_ms));
             }
             Some((_, best_ms)) if is_better(*best_ms) => {
-                found = Some((Found { base, tree: scan.tree, upto, others }, passed_ms));
+                found = Some((RestorePoint { base, tree: scan.tree, upto, others }, passed_ms));
             }
-            Some((found, _)) if !is_other_history => found.others.push((upto, passed_ms)),
+            Some((found, _)) if !is_other_history => found.others.push(candidate),
             Some(_) => {}
         }
     }
-    let begin =
-        |(zxid, time_ms): Timed| format!("the backup begins at {}, with transaction {zxid}", format_ms(time_ms));
-    Ok(found.map(|(found, _)| found).ok_or_else(|| next.map_or_else(String::new, begin)))
+
+    if let Some((found, _)) = found {
+        return Ok(Ok(found));
+    }
+    let why = match next {
+        Some(first) => format!("the backup begins at {}, with transaction {}", format_ms(first.time_ms), first.zxid),
+        None => String::new(),
+    };
+    Ok(Err(why))
 }
 
 /// The last transaction of a base, from the end of its log.
-fn last(base: &Base) -> Result<Zxid, Failure> {
+fn last_zxid(base: &Base) -> Result<Zxid, Failure> {
     let mut log = LiveLogReader::open(&base.log(), Zxid(i64::MAX))?;
     while log.next_batch(|_| ())?.is_continue() {}
     Ok(log.last().max(base.start()?))
@@ -166,6 +194,7 @@ impl Scan {
         if let Some(why) = base.missing_snapshot()? {
             return Err(Failure::Failed(format!("{why}; move the base away to restore an earlier one")));
         }
+
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
                 let Footer { start, end, .. } = base::check(&path)?;
@@ -176,20 +205,26 @@ impl Scan {
             }
             None => (Tree::new(0), Zxid::ZERO, None),
         };
+
         let start = tree.last_applied();
-        let (mut passes, mut first_ms) = (Passes::new(time_ms), None);
+        let mut passes = Passes::new(time_ms);
+        let mut first_ms = None;
         // A snapshot that was taken while clients wrote is complete only with a part of the log.
-        if let Some(taken_ms) = taken_ms.filter(|_| first == start) {
+        if first == start
+            && let Some(taken_ms) = taken_ms
+        {
             first_ms = Some(taken_ms);
-            passes.add((start, taken_ms));
+            passes.add(Timed { zxid: start, time_ms: taken_ms });
         }
+
         let recovered = recover_after(&base.log(), start, |record| {
             let header = &record.entry.header;
             if header.zxid >= first {
                 first_ms.get_or_insert(header.time_ms);
-                passes.add((header.zxid, header.time_ms));
+                passes.add(Timed { zxid: header.zxid, time_ms: header.time_ms });
             }
         })?;
+
         // A finished copy is closed and has no torn end.
         if let Some((file, offset)) = recovered.torn
             && segment::parse_name(&file).is_some_and(|(_, end)| end.is_some())
@@ -197,7 +232,8 @@ impl Scan {
             let why = "the transactions that were copied cannot be read".to_owned();
             return Err(StorageError::Corrupt { file, offset, why }.into());
         }
-        let first = (first, first_ms.or(taken_ms).unwrap_or_default());
+
+        let first = Timed { zxid: first, time_ms: first_ms.or(taken_ms).unwrap_or_default() };
         Ok(Scan { tree, first, last: recovered.last, passes })
     }
 }
@@ -218,7 +254,7 @@ impl Passes {
 
     /// Adds the next transaction.
     fn add(&mut self, next: Timed) {
-        if next.1 <= self.time_ms {
+        if next.time_ms <= self.time_ms {
             self.before = Some(next);
         } else {
             self.pass();
@@ -249,9 +285,11 @@ mod tests {
     /// The numbers of the transactions with these times that are the last ones before time 10.
     fn passes(times: &[i64]) -> Vec<i64> {
         let mut passes = Passes::new(10);
-        (1..).zip(times).for_each(|(zxid, time_ms)| passes.add((Zxid(zxid), *time_ms)));
+        for (zxid, &time_ms) in (1..).zip(times) {
+            passes.add(Timed { zxid: Zxid(zxid), time_ms });
+        }
         let (newest, others) = passes.end().unzip();
-        newest.into_iter().chain(others.unwrap_or_default()).map(|(zxid, _)| zxid.0).collect()
+        newest.into_iter().chain(others.unwrap_or_default()).map(|timed| timed.zxid.0).collect()
     }
 
     #[test]

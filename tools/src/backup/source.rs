@@ -32,9 +32,9 @@ const ATTEMPTS_MAX: usize = 5;
 /// The directory of a new base until it is complete.
 const UNFINISHED: &str = "unfinished";
 /// The longest pause before the last look at a write in flight. The pauses before it are half as long, and so on.
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// Bytes at the end of a snapshot that are compared. They have the footer, whose checksum covers the whole file.
-const FOOTER: u64 = 4096;
+const FOOTER_BYTES: u64 = 4096;
 
 /// The history of a server.
 pub(super) struct Source<'a> {
@@ -48,7 +48,7 @@ pub(super) enum End {
     /// The server has deleted what comes next, or has another history.
     Gone,
     /// The log should go on, but does not. The text says where and why, and what to do.
-    Lacks(String),
+    Incomplete(String),
 }
 
 /// What a run has added to a base.
@@ -63,7 +63,16 @@ pub(super) struct Copied {
     /// Its last transaction.
     pub(super) last: Zxid,
     /// What it lacks of the server's history.
-    pub(super) lacks: Option<String>,
+    pub(super) incomplete_reason: Option<String>,
+}
+
+/// What was copied into a base that does not have its final name yet.
+struct CopiedRange {
+    /// The transaction at which the snapshot begins.
+    start: Zxid,
+    last: Zxid,
+    /// What is missing after `last`.
+    incomplete_reason: Option<String>,
 }
 
 /// True if the server deleted a file before it was read.
@@ -84,38 +93,37 @@ impl Source<'_> {
         // The server may have dropped a write that it had not acknowledged, or may be an older copy of itself, and have used
         // the zxid again. So the last transaction must be the same on both sides.
         let copied = log.last_bytes().map(<[u8]>::to_vec);
-        let mut continues = copied.is_none() && self.has(base.snapshot()?.as_deref())?;
+        let mut continues = copied.is_none() && self.has_snapshot(base.snapshot()?.as_deref())?;
         if copied.is_none() && !continues {
             return Ok(Extended { added: 0, end: End::Gone });
         }
-        let end = self.read(base, Zxid(last.0 - i64::from(copied.is_some())), |record| {
-            match &copied {
-                Some(bytes) if record.entry.header.zxid == last => continues = bytes == record.bytes,
-                _ if continues => log.append(record)?,
-                _ => {}
+
+        let after = if copied.is_some() { Zxid(last.0 - 1) } else { last };
+        let end = self.read(base, after, |record| {
+            if let Some(bytes) = &copied
+                && record.entry.header.zxid == last
+            {
+                continues = bytes == record.bytes;
+            } else if continues {
+                log.append(record)?;
             }
             Ok(())
         })?;
         log.finish()?;
-        let end = if continues || matches!(end, End::Lacks(_)) { end } else { End::Gone };
+
+        let end = if continues || matches!(end, End::Incomplete(_)) { end } else { End::Gone };
         Ok(Extended { added: log.added(), end })
     }
 
     /// Returns true if the server still has this snapshot of a base.
-    fn has(&self, snapshot: Option<&Path>) -> Result<bool, StorageError> {
+    fn has_snapshot(&self, snapshot: Option<&Path>) -> Result<bool, StorageError> {
         let Some(copy) = snapshot else { return Ok(true) };
-        let end = |path: &Path| -> Result<(u64, Vec<u8>), StorageError> {
-            let io = StorageError::io("read", path);
-            let mut file = File::open(path).map_err(io)?;
-            let size = file.metadata().map_err(io)?.len();
-            file.seek(SeekFrom::Start(size.saturating_sub(FOOTER))).map_err(io)?;
-            let mut bytes = Vec::new();
-            file.take(FOOTER).read_to_end(&mut bytes).map_err(io)?;
-            Ok((size, bytes))
-        };
-        match end(&self.files.snapshots.join(copy.file_name().unwrap_or_default())) {
+
+        let original = self.files.snapshots.join(copy.file_name().unwrap_or_default());
+        match size_and_footer(&original) {
+            Ok(expected) => Ok(size_and_footer(copy)? == expected),
             Err(error) if is_gone(&error) => Ok(false),
-            theirs => Ok(theirs? == end(copy)?),
+            Err(error) => Err(error),
         }
     }
 
@@ -133,23 +141,24 @@ impl Source<'_> {
     }
 
     /// Copies the newest whole snapshot and the log after it into a new base.
-    pub(super) fn copy(&self, to: &Path, notes: &mut dyn FnMut(&str)) -> Result<Copied, Failure> {
+    pub(super) fn copy(&self, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<Copied, Failure> {
         let unfinished = to.join(UNFINISHED);
         for _ in 0..ATTEMPTS_MAX {
             if unfinished.exists() {
                 fs::remove_dir_all(&unfinished).map_err(StorageError::io("delete", &unfinished))?;
             }
+
             let dir = NewDir::create(&unfinished)?;
-            if let Some((start, last, lacks)) = self.copy_into(&Base { dir: unfinished.clone() }, notes)? {
-                let base_dir = Base::next_dir(to, start)?;
-                RealFiles
-                    .rename(&unfinished, &base_dir)
-                    .map_err(StorageError::io("rename the backup to", &base_dir))?;
-                sync_dir(&RealFiles, to)?;
-                dir.keep();
-                return Ok(Copied { dir: base_dir, last, lacks });
-            }
+            let base = Base { dir: unfinished.clone() };
+            let Some(CopiedRange { start, last, incomplete_reason }) = self.copy_into(&base, warn)? else { continue };
+
+            let base_dir = Base::next_dir(to, start)?;
+            RealFiles.rename(&unfinished, &base_dir).map_err(StorageError::io("rename the backup to", &base_dir))?;
+            sync_dir(&RealFiles, to)?;
+            dir.keep();
+            return Ok(Copied { dir: base_dir, last, incomplete_reason });
         }
+
         let log = self.files.log.display();
         Err(Failure::Failed(format!(
             "{log}: the log does not continue from any intact snapshot, or the server purges it faster than it can \
@@ -157,17 +166,16 @@ impl Source<'_> {
         )))
     }
 
-    /// Returns the transaction of the snapshot, the last one, and what is missing after it. `None` if the server deleted
-    /// something that is needed.
-    fn copy_into(
-        &self,
-        base: &Base,
-        notes: &mut dyn FnMut(&str),
-    ) -> Result<Option<(Zxid, Zxid, Option<String>)>, Failure> {
-        [base.snapshots(), base.log()].iter().try_for_each(|dir| make_dir(&RealFiles, dir))?;
-        match copy_file(&self.files.snapshots.join(fuzzy_range::FILE), &base.snapshots().join(fuzzy_range::FILE)) {
-            Err(error) if !is_gone(&error) => return Err(error.into()),
-            _ => {}
+    /// Copies a snapshot and the log after it. Returns `None` if the server deleted something that is needed.
+    fn copy_into(&self, base: &Base, warn: &mut dyn FnMut(&str)) -> Result<Option<CopiedRange>, Failure> {
+        make_dir(&RealFiles, &base.snapshots())?;
+        make_dir(&RealFiles, &base.log())?;
+
+        let range_file = self.files.snapshots.join(fuzzy_range::FILE);
+        if let Err(error) = copy_file(&range_file, &base.snapshots().join(fuzzy_range::FILE))
+            && !is_gone(&error)
+        {
+            return Err(error.into());
         }
 
         let selected = self.snapshots()?.select(|zxid, path| {
@@ -176,7 +184,7 @@ impl Source<'_> {
 
             let footer = base::check(&copy);
             if let Err(StorageError::Corrupt { offset, why, .. }) = &footer {
-                notes(&format!("{} is corrupt at offset {offset}: {why}; skipping it", path.display()));
+                warn(&format!("{} is corrupt at offset {offset}: {why}; skipping it", path.display()));
                 fs::remove_file(&copy).map_err(StorageError::io("delete", &copy))?;
             }
             footer.map(Some)
@@ -189,19 +197,20 @@ impl Source<'_> {
         let end = selection.base.map_or(Zxid::ZERO, |(_, footer)| footer.end);
 
         let mut log = CopiedLog::open(&base.log(), start)?;
-        let lacks = match self.read(base, start, |record| log.append(record))? {
+        let incomplete_reason = match self.read(base, start, |record| log.append(record))? {
             End::Complete => None,
             End::Gone => return Ok(None),
-            End::Lacks(why) => Some(why),
+            End::Incomplete(why) => Some(why),
         };
         log.finish()?;
-        match lacks {
+
+        match incomplete_reason {
             // The snapshot holds parts of later transactions, or the base is empty and would hide the earlier ones.
             Some(why) if log.last() < end || log.last() == Zxid::ZERO => {
                 Err(Failure::Failed(format!("nothing was copied: {why}")))
             }
             None if log.last() < end => Ok(None),
-            lacks => Ok(Some((start, log.last(), lacks))),
+            incomplete_reason => Ok(Some(CopiedRange { start, last: log.last(), incomplete_reason })),
         }
     }
 
@@ -219,15 +228,18 @@ impl Source<'_> {
         if let Some(position) = base.log_position() {
             reader.skip_to(position, from)?;
         }
-        let (mut done, mut pause) = (Ok(()), Duration::from_millis(1));
+
+        let mut backoff = Duration::from_millis(1);
         let mut is_awaited = false;
         loop {
+            let mut copied = Ok(());
             let next = reader.next_batch(|record| {
-                if done.is_ok() && record.entry.header.zxid > from {
-                    done = each(&record);
+                if copied.is_ok() && record.entry.header.zxid > from {
+                    copied = each(&record);
                 }
             });
-            std::mem::replace(&mut done, Ok(()))?;
+            copied?;
+
             match next {
                 // This write was in flight, and so were all after it.
                 Ok(Continue(())) if is_awaited => break,
@@ -235,9 +247,10 @@ impl Source<'_> {
                 Ok(Break(Stop::End(..))) => break,
                 // Nobody was answered for a write that its server did not finish.
                 Ok(Break(Stop::Unfinished(_))) if self.files.hold()?.is_some() => break,
-                Ok(Break(Stop::Unfinished(_))) if pause <= PAUSE_MAX => {
-                    std::thread::sleep(pause);
-                    (pause, is_awaited) = (pause * 2, true);
+                Ok(Break(Stop::Unfinished(_))) if backoff <= BACKOFF_MAX => {
+                    std::thread::sleep(backoff);
+                    backoff *= 2;
+                    is_awaited = true;
                 }
                 Ok(Break(stop @ (Stop::Unfinished(_) | Stop::Damaged(_)))) => return Ok(unreadable(&stop)),
                 Err(StorageError::Corrupt { file, offset, why }) => {
@@ -247,6 +260,7 @@ impl Source<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         // A member says so before it gives anything up.
         if self.files.is_given_up() {
             return Err(Failure::Failed(format!(
@@ -255,44 +269,59 @@ impl Source<'_> {
                 self.files.log.display()
             )));
         }
-        reader.batch_position().into_iter().for_each(|position| base.save_log_position(position));
+
+        if let Some(position) = reader.batch_position() {
+            base.save_log_position(position);
+        }
 
         // The log is empty because a leader's snapshot has replaced the history that the base continues.
         if reader.last() == Zxid::ZERO && from > base.start()? && self.has_snapshot_after(from)? {
             return Ok(End::Gone);
         }
 
-        let missing = self.files.missing(from, reader.last())?;
-        Ok(missing.map_or(End::Complete, |why| {
-            End::Lacks(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir"))
-        }))
+        let Some(why) = self.files.missing(from, reader.last())? else { return Ok(End::Complete) };
+        Ok(End::Incomplete(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir")))
     }
 
     /// Opens the log. The server may delete a segment between two looks at the directory.
     fn open(&self, from: Zxid) -> Result<LiveLogReader, StorageError> {
-        let mut attempts = 1..ATTEMPTS_MAX;
-        loop {
+        for _ in 1..ATTEMPTS_MAX {
             match LiveLogReader::open(&self.files.log, from) {
-                Err(StorageError::Io { source, .. })
-                    if source.kind() == ErrorKind::NotFound && attempts.next().is_some() => {}
+                Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {}
                 opened => return opened,
             }
         }
+        LiveLogReader::open(&self.files.log, from)
     }
 }
 
 fn unreadable(stop: &Stop) -> End {
-    End::Lacks(format!(
+    End::Incomplete(format!(
         "{stop}; if the server is running, it still has the rest in memory: make it take a snapshot \
          (/commands/snapshot?streaming=false on its admin port), and run this again"
     ))
 }
 
+/// The size of a snapshot and its last bytes, which together identify it.
+fn size_and_footer(path: &Path) -> Result<(u64, Vec<u8>), StorageError> {
+    let io = StorageError::io("read", path);
+    let mut file = File::open(path).map_err(io)?;
+    let size = file.metadata().map_err(io)?.len();
+
+    file.seek(SeekFrom::Start(size.saturating_sub(FOOTER_BYTES))).map_err(io)?;
+    let mut bytes = Vec::new();
+    file.take(FOOTER_BYTES).read_to_end(&mut bytes).map_err(io)?;
+    Ok((size, bytes))
+}
+
 /// Copies a file and makes the copy durable.
 fn copy_file(from: &Path, to: &Path) -> Result<(), StorageError> {
     let io = StorageError::io("copy", from);
-    let (mut source, copy) = (File::open(from).map_err(io)?, RealFiles.create(to, false).map_err(io)?);
-    let (mut chunk, mut at) = (vec![0; 1 << 20], 0);
+    let mut source = File::open(from).map_err(io)?;
+    let copy = RealFiles.create(to, false).map_err(io)?;
+
+    let mut chunk = vec![0; 1 << 20];
+    let mut at = 0;
     loop {
         let len = source.read(&mut chunk).map_err(io)?;
         if len == 0 {
@@ -301,6 +330,7 @@ fn copy_file(from: &Path, to: &Path) -> Result<(), StorageError> {
         RealFiles.write(&copy, &chunk[..len], at).map_err(StorageError::io("write", to))?;
         at += len as u64;
     }
+
     RealFiles.sync(&copy).map_err(StorageError::io("sync", to))?;
     sync_dir(&RealFiles, to.parent().unwrap_or(to))
 }

@@ -61,7 +61,7 @@ pub struct Analysis {
     /// Where the log begins.
     pub begin: LogStart,
     /// One entry for each segment, in the order of the log.
-    pub tallies: Vec<SegmentStats>,
+    pub segment_stats: Vec<SegmentStats>,
     /// The extents of the history, in order.
     pub history: Vec<Extent>,
     /// The extents that a crash left over and that were never acknowledged.
@@ -87,19 +87,29 @@ impl Analysis {
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
     pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Analysis), Failure> {
-        let (mut before, mut passes, mut deleted) = (None, 1, BTreeSet::new());
+        let mut previous_faults = None;
+        let mut passes = 1;
+        let mut deleted = BTreeSet::new();
+
         while passes < PASSES_MAX {
             match Analysis::once(dir, after) {
-                Ok((_, analysis)) if !analysis.faults.is_empty() && before.as_ref() != Some(&analysis.faults) => {
-                    before = Some(analysis.faults);
+                Ok((segments, analysis)) => {
+                    if analysis.faults.is_empty() || previous_faults.as_ref() == Some(&analysis.faults) {
+                        return Ok((segments, analysis));
+                    }
+                    previous_faults = Some(analysis.faults);
                 }
-                // One purge deletes many segments in a row, each of which can be the one that an attempt reads first.
-                Err(Failure::Missing(why)) if deleted.len() < DELETIONS_MAX && deleted.insert(why.clone()) => continue,
-                Err(Failure::Missing(_)) => {}
-                result => return result,
+                Err(Failure::Missing(why)) => {
+                    // One purge deletes many segments in a row, each of which can be the one that an attempt reads first.
+                    if deleted.len() < DELETIONS_MAX && deleted.insert(why) {
+                        continue;
+                    }
+                }
+                Err(failure) => return Err(failure),
             }
             passes += 1;
         }
+
         Analysis::once(dir, after)
     }
 
@@ -108,6 +118,7 @@ impl Analysis {
         if let Some(after) = after {
             segments.drain(..source::needed_after(&segments, after)?);
         }
+
         let mut analysis = Analysis::take(&segments, after.unwrap_or(Zxid::ZERO))?;
         analysis.faults.extend(headers(&segments)?);
         analysis.faults.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
@@ -119,27 +130,33 @@ impl Analysis {
         let mut analysis = Analysis { begin: LogStart::of(segments)?, ..Analysis::default() };
         let mut extents = Vec::new();
         let mut claims: BTreeMap<u32, Position> = BTreeMap::new();
-        let (links, mut last) = (links(segments)?, Zxid::ZERO);
+        let links = links(segments)?;
+        let mut last = Zxid::ZERO;
+
         for (index, segment) in segments.iter().enumerate() {
-            let mut tally = SegmentStats { used: FIRST_BATCH.into(), ..SegmentStats::default() };
+            let mut stats = SegmentStats { used: FIRST_BATCH.into(), ..SegmentStats::default() };
             let mut scan = Scan::new(segment);
             while let Some(found) = scan.next_batch()? {
                 let contents = found.contents();
                 last = found.header.last.max(last);
-                tally.add(&found, &contents);
+                stats.add(&found, &contents);
                 let late = links.later(BatchRef::before(&found.header), index).is_some();
-                add(&mut extents, &found, &contents, late);
+                add_batch(&mut extents, &found, &contents, late);
             }
-            let end = tally.used.try_into().unwrap_or(u32::MAX);
-            tally.trailing = segment.open.trace(end, last)? == TailKind::Something;
+
+            let end = stats.used.try_into().unwrap_or(u32::MAX);
+            stats.trailing = segment.open.trace(end, last)? == TailKind::Something;
+
             let closed = segment.open.closed_at().map(|end| segment.open.position(end));
             let claim = claims.entry(segment.number()).or_default();
-            *claim = tally.claim.max(closed.unwrap_or_default()).max(*claim);
-            analysis.tallies.push(tally);
+            *claim = stats.claim.max(closed.unwrap_or_default()).max(*claim);
+
+            analysis.segment_stats.push(stats);
             segment.open.close_file();
         }
-        analysis.judge(segments, group(extents), &claims, snapshot)?;
-        analysis.judge_end(segments)?;
+
+        analysis.classify(segments, group(extents), &claims, snapshot)?;
+        analysis.check_end(segments)?;
         Ok(analysis)
     }
 
@@ -153,73 +170,86 @@ impl Analysis {
         self.history.iter().map(|extent| extent.records).sum()
     }
 
-    fn judge(
+    fn classify(
         &mut self,
         segments: &[Segment],
         groups: Vec<Vec<Extent>>,
         claims: &BTreeMap<u32, Position>,
         snapshot: Zxid,
     ) -> Result<(), Failure> {
-        let mut lost_end = None;
+        let mut pending_hole = None;
         for group in groups {
-            let claimed_durable = |extent: &Extent| {
-                let of = |position: Position| claims.get(&position.segment).copied().unwrap_or_default();
-                extent.max_durable.max(of(extent.at)).max(of(extent.end.at))
-            };
-            let durable = group.iter().map(claimed_durable).max().unwrap_or_default();
-            let ((end, after), first) = (self.end(), &group[0]);
+            let durable = group.iter().map(|extent| claimed_durable(extent, claims)).max().unwrap_or_default();
+            let (end, after) = self.end();
+            let first = &group[0];
+
             if first.late {
                 self.leftovers.extend(group);
                 continue;
             }
+
             if first.prev != end {
                 let all = durable >= first.prev.at;
                 if durable > end.at {
                     let (file, offset, why) = locate_gap(segments, end.at, first)?;
                     let lost = Lost::Between { after, upto: first.prev_last, all };
                     // Do not report the hole yet: a later group may show that it is larger.
-                    lost_end = Some(Fault { file, offset, why, lost });
+                    pending_hole = Some(Fault { file, offset, why, lost });
                 }
+
                 // A group that names a different batch at exactly this position belongs to another log.
                 if durable <= end.at || !all || first.prev.at == end.at {
                     self.leftovers.extend(group);
                     continue;
                 }
-                self.faults.extend(lost_end.take());
+                self.faults.extend(pending_hole.take());
             }
-            let mut extents = group.into_iter();
-            for extent in extents.by_ref() {
-                if let Some(broken) = &extent.broken {
-                    // If older segments were deleted, recovery needs the first batch of the log. A broken
-                    // first batch is then damage, even if it is only torn.
-                    let begins = self.history.is_empty() && !self.begin.is_start();
-                    if extent.at >= durable && !broken.as_written && !begins {
-                        self.leftovers.push(extent);
-                        break;
-                    }
-                    let file = path_of(segments, extent.at.segment).unwrap_or_default();
-                    let (after, readable) = (self.end().1, extent.records);
-                    let (first, last, count) = (extent.first, extent.last, broken.count);
-                    let lost = Lost::Within { first, last, count, readable, after };
-                    self.faults.push(Fault { file, offset: broken.offset, why: broken.why.clone(), lost });
-                } else if extent.prev_last <= snapshot {
-                    // A server can go on here.
-                    self.covered.append(&mut self.faults);
-                }
-                self.history.push(extent);
-            }
-            self.leftovers.extend(extents);
+
+            self.extend_history(segments, group, durable, snapshot);
         }
-        self.faults.extend(lost_end);
+
+        self.faults.extend(pending_hole);
         Ok(())
     }
-}
 
-impl Analysis {
+    /// Appends `group` to the history, up to a torn tail. The log is known to be durable up to `durable`.
+    fn extend_history(&mut self, segments: &[Segment], group: Vec<Extent>, durable: Position, snapshot: Zxid) {
+        let mut extents = group.into_iter();
+        for extent in extents.by_ref() {
+            if let Some(broken) = &extent.broken {
+                // If older segments were deleted, recovery needs the first batch of the log. A broken
+                // first batch is then damage, even if it is only torn.
+                let begins_purged_log = self.history.is_empty() && !self.begin.is_start();
+                if extent.at >= durable && !broken.as_written && !begins_purged_log {
+                    self.leftovers.push(extent);
+                    break;
+                }
+
+                let file = path_of(segments, extent.at.segment).unwrap_or_default();
+                let (_, after) = self.end();
+                let lost = Lost::Within {
+                    first: extent.first,
+                    last: extent.last,
+                    count: broken.count,
+                    readable: extent.records,
+                    after,
+                };
+                self.faults.push(Fault { file, offset: broken.offset, why: broken.why.clone(), lost });
+            } else if extent.prev_last <= snapshot {
+                // A server can go on here.
+                self.covered.append(&mut self.faults);
+            }
+            self.history.push(extent);
+        }
+
+        self.leftovers.extend(extents);
+    }
+
     /// Finds damage behind the history, in a segment whose name says that the log was longer.
-    fn judge_end(&mut self, segments: &[Segment]) -> Result<(), Failure> {
+    fn check_end(&mut self, segments: &[Segment]) -> Result<(), Failure> {
         let (BatchRef { at: end, .. }, after) = self.end();
         let first = segments.iter().position(|segment| segment.number() == end.segment).unwrap_or(0);
+
         for Segment { open, .. } in &segments[first..] {
             let at = if open.header().number == end.segment { end.offset } else { FIRST_BATCH };
             if open.closed_at().is_some_and(|closed| closed > at) {
@@ -227,8 +257,8 @@ impl Analysis {
                     Err(unreadable) => (unreadable.offset, unreadable.why),
                     Ok(_) => (u64::from(at), "the batch here does not follow the one before it"),
                 };
-                let (file, why) = (open.path().to_owned(), why.to_owned());
-                self.faults.push(Fault { file, offset, why, lost: Lost::End { after } });
+                let file = open.path().to_owned();
+                self.faults.push(Fault { file, offset, why: why.to_owned(), lost: Lost::End { after } });
                 break;
             }
         }
@@ -242,6 +272,7 @@ impl SegmentStats {
         self.records += contents.records.len() as u64;
         self.used = self.used.max(u64::from(found.end.offset));
         self.claim = self.claim.max(found.header.durable);
+
         for record in &contents.records {
             self.widen_zxids(record.zxid(), record.zxid());
             self.widen_times(record.entry.header.time_ms, record.entry.header.time_ms);
@@ -259,14 +290,23 @@ impl SegmentStats {
     }
 }
 
-fn add(extents: &mut Vec<Extent>, found: &FoundBatch, contents: &Contents<'_>, late: bool) {
-    let (header, prev) = (&found.header, BatchRef::before(&found.header));
+/// The highest position that `extent`, or its first or last segment, proves to be durable.
+fn claimed_durable(extent: &Extent, claims: &BTreeMap<u32, Position>) -> Position {
+    let segment_claim = |position: Position| claims.get(&position.segment).copied().unwrap_or_default();
+    extent.max_durable.max(segment_claim(extent.at)).max(segment_claim(extent.end.at))
+}
+
+/// Appends a batch to the extent that it continues, or begins a new extent with it.
+fn add_batch(extents: &mut Vec<Extent>, found: &FoundBatch, contents: &Contents<'_>, late: bool) {
+    let header = &found.header;
+    let prev = BatchRef::before(header);
     let mut flaw = contents.flaw.clone();
     let (first, last) = match (&contents.records[..], &flaw) {
         ([first, .., last], None) => (first.zxid(), last.zxid()),
         ([only], None) => (only.zxid(), only.zxid()),
         _ => (header.first, header.last),
     };
+
     if flaw.is_none() && !late {
         let before = extents.iter_mut().rev().find(|extent| extent.broken.is_none() && extent.end == prev);
         match before {
@@ -292,6 +332,7 @@ fn add(extents: &mut Vec<Extent>, found: &FoundBatch, contents: &Contents<'_>, l
             None => {}
         }
     }
+
     extents.push(Extent {
         at: found.at,
         prev,

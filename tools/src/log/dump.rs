@@ -8,7 +8,7 @@
 
 use super::source::{self, Segment, file_name};
 use super::transaction::{Op, View};
-use super::walk::{FoundBatch, LogStart, Record, Scan, Walk};
+use super::walk::{Flaw, FoundBatch, LogStart, Record, Scan, Walk};
 use super::{counted, session, zxid};
 use crate::failure::Failure;
 use crate::time;
@@ -57,57 +57,74 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`Failure`]. Damage in a log directory is an error.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.paths[..] {
-        [dir] if dir.is_dir() => chain(&source::open_all(&source::log_dir(dir)?)?, options, out, notes),
+        [dir] if dir.is_dir() => {
+            let segments = source::open_all(&source::log_dir(dir)?)?;
+            dump_chain(&segments, options, out, warn)
+        }
         paths if paths.len() > 1 && paths.iter().any(|path| path.is_dir()) => {
             Err(Failure::Usage("specify one directory or several segment files, not both".to_owned()))
         }
         paths => {
             let segments = paths.iter().map(|path| source::open_file(path)).collect::<Result<Vec<_>, _>>()?;
-            segments.iter().try_for_each(|segment| scan(segment, options, out, notes))
+            for segment in &segments {
+                dump_segment(segment, options, out, warn)?;
+            }
+            Ok(())
         }
     }
 }
 
-fn chain(
+fn dump_chain(
     segments: &[Segment],
     options: &Options,
     out: &mut dyn Write,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
-    let wrong = segments.iter().filter_map(|segment| Some((segment, segment.wrong.as_ref()?)));
-    let mut damage = wrong.map(|(segment, why)| format!("{} offset 0: {why}", segment.open.path().display())).next();
+    let mut corruption = segments.iter().find_map(|segment| {
+        let why = segment.header_error.as_ref()?;
+        Some(format!("{} offset 0: {why}", segment.open.path().display()))
+    });
+
     let beginning = LogStart::of(segments)?;
     let mut walk = Walk::new(segments, &beginning)?;
     let mut last = beginning.after;
     loop {
         while let Some(found) = walk.next_batch()? {
-            if follow(&found, &mut last, options, out)?.is_break() {
+            if dump_chain_batch(&found, &mut last, options, out)?.is_break() {
                 return Ok(());
             }
         }
-        let (claim, trailing) = beyond(&walk, last)?;
+        let tail = inspect_tail(&walk, last)?;
+
         // A running server may have written more since. If the chain goes on now, there was no damage.
         walk.refresh()?;
         if let Some(found) = walk.next_batch()? {
-            if follow(&found, &mut last, options, out)?.is_break() {
+            if dump_chain_batch(&found, &mut last, options, out)?.is_break() {
                 return Ok(());
             }
             continue;
         }
+
         // A recycled segment can look like corruption, like a torn tail, and like the end of the log.
         let stop = walk.stop().map_or(0, |(segment, _)| segment.number());
-        recycled(segments.iter().filter(|segment| segment.number() >= stop).take(2))?;
-        if let Some(why) = claim {
-            damage.get_or_insert(format!("{why}; the last transaction before it is {last}"));
-        } else if let Some(location) = trailing {
-            notes(&format!("torn tail: {location}: skipping an incomplete write that was never acknowledged"));
+        check_not_recycled(segments.iter().filter(|segment| segment.number() >= stop).take(2))?;
+
+        match tail {
+            Tail::Clean => {}
+            Tail::Torn { location } => {
+                warn(&format!("torn tail: {location}: skipping an incomplete write that was never acknowledged"));
+            }
+            Tail::Corrupt { why } => {
+                corruption.get_or_insert(format!("{why}; the last transaction before it is {last}"));
+            }
         }
         break;
     }
+
     out.flush()?;
-    match damage {
+    match corruption {
         None => Ok(()),
         Some(why) => Err(Failure::Failed(format!("the log is corrupt: {why}; `corral-tool log verify` shows details"))),
     }
@@ -115,11 +132,12 @@ fn chain(
 
 /// Fails if a server deleted or recycled a segment during the dump, as it does after a snapshot. Then the log
 /// is not damaged, but the dump is incomplete.
-fn recycled<'a>(segments: impl Iterator<Item = &'a Segment>) -> Result<(), Failure> {
+fn check_not_recycled<'a>(segments: impl Iterator<Item = &'a Segment>) -> Result<(), Failure> {
     for segment in segments {
         let path = segment.open.path();
-        let same = |(now, _): (OpenSegment, _)| now.header() == segment.open.header();
-        if !OpenSegment::open_unchecked(segment.number(), path.to_owned()).is_ok_and(same) {
+        let is_unchanged = OpenSegment::open_unchecked(segment.number(), path.to_owned())
+            .is_ok_and(|(reopened, _)| reopened.header() == segment.open.header());
+        if !is_unchanged {
             return Err(Failure::Failed(format!(
                 "a server deleted or recycled {} during the dump; try again",
                 path.display()
@@ -130,7 +148,7 @@ fn recycled<'a>(segments: impl Iterator<Item = &'a Segment>) -> Result<(), Failu
 }
 
 /// Prints a batch of the chain. Breaks after the last transaction that the options select.
-fn follow(
+fn dump_chain_batch(
     found: &FoundBatch,
     last: &mut Zxid,
     options: &Options,
@@ -140,6 +158,7 @@ fn follow(
         *last = found.header.last;
         return Ok(ControlFlow::Continue(()));
     }
+
     let contents = found.contents();
     for record in &contents.records[..contents.before_flaw()] {
         if options.to.is_some_and(|to| record.zxid() > to) {
@@ -148,6 +167,7 @@ fn follow(
         *last = record.zxid();
         print(record, options, out)?;
     }
+
     match contents.flaw {
         None => Ok(ControlFlow::Continue(())),
         Some(flaw) => {
@@ -160,68 +180,93 @@ fn follow(
     }
 }
 
-/// Looks at the segments after the end of the chain. Returns damage, if a batch there says that the log was
-/// durable beyond that end, and the first place with a torn write.
-fn beyond(walk: &Walk<'_>, last: Zxid) -> Result<(Option<String>, Option<String>), Failure> {
-    let mut trailing = None;
+/// What follows the end of the chain.
+enum Tail {
+    Clean,
+    /// An incomplete write, the first of which is at `location`.
+    Torn {
+        location: String,
+    },
+    /// A batch or a file name shows that the log was durable beyond the end of the chain.
+    Corrupt {
+        why: String,
+    },
+}
+
+/// Inspects the segments after the end of the chain.
+fn inspect_tail(walk: &Walk<'_>, last: Zxid) -> Result<Tail, Failure> {
+    let mut tail = Tail::Clean;
     for (segment, from) in walk.beyond() {
         if let Some(claim) = segment.open.find_durable_beyond(from, walk.end().at)? {
             let (file, at) = walk.stop().map_or_else(Default::default, |(segment, at)| (segment.name(), at));
             let why = format!(
                 "nothing can be read at {file} offset {at}, but the batch at {claim} shows that data there was durable"
             );
-            return Ok((Some(why), None));
+            return Ok(Tail::Corrupt { why });
         }
+
         if segment.open.closed_at().is_some_and(|end| end > from) {
             let why = format!(
                 "nothing can be read at {} offset {from}, but the file name shows that data there was durable",
                 segment.name()
             );
-            return Ok((Some(why), None));
+            return Ok(Tail::Corrupt { why });
         }
-        if trailing.is_none() && segment.open.trace(from, last)? == TailKind::Something {
-            trailing = Some(format!("{} offset {from}", segment.name()));
+
+        if matches!(tail, Tail::Clean) && segment.open.trace(from, last)? == TailKind::Something {
+            tail = Tail::Torn { location: format!("{} offset {from}", segment.name()) };
         }
     }
-    Ok((None, trailing))
+    Ok(tail)
 }
 
-fn scan(segment: &Segment, options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+fn dump_segment(
+    segment: &Segment,
+    options: &Options,
+    out: &mut dyn Write,
+    warn: &mut dyn FnMut(&str),
+) -> Result<(), Failure> {
     let name = file_name(segment.open.path());
-    if let Some(why) = &segment.wrong {
-        notes(&format!("{name}: {why}; dumping the readable part"));
+    if let Some(why) = &segment.header_error {
+        warn(&format!("{name}: {why}; dumping the readable part"));
     }
+
     let mut scan = Scan::new(segment);
     let mut last = Zxid::ZERO;
     while let Some(found) = scan.next_batch()? {
         if let Some((at, why)) = scan.skipped {
-            notes(&format!("{name} offset {at}: {why}; the dump continues at offset {}", found.at.offset));
+            warn(&format!("{name} offset {at}: {why}; the dump continues at offset {}", found.at.offset));
         }
-        batch(&name, &found, options, out, notes)?;
+        dump_batch(&name, &found, options, out, warn)?;
         last = found.header.last.max(last);
     }
+
     if let Some((at, why)) = scan.skipped
         && segment.open.trace(at, last)? == TailKind::Something
     {
-        notes(&format!("{name} offset {at}: {why}; no batch follows"));
+        warn(&format!("{name} offset {at}: {why}; no batch follows"));
     }
     Ok(())
 }
 
-fn batch(
+fn dump_batch(
     name: &str,
     found: &FoundBatch,
     options: &Options,
     out: &mut dyn Write,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
     let contents = found.contents();
-    if let Some(flaw) = &contents.flaw {
-        let (count, readable) = (counted(found.header.count.into(), "transaction"), contents.records.len());
-        let (offset, why) = (flaw.offset, &flaw.why);
-        notes(&format!("{name} offset {offset}: {why}; the batch has {count}, of which {readable} can be read"));
+    if let Some(Flaw { offset, why, .. }) = &contents.flaw {
+        let count = counted(found.header.count.into(), "transaction");
+        let readable = contents.records.len();
+        warn(&format!("{name} offset {offset}: {why}; the batch has {count}, of which {readable} can be read"));
     }
-    contents.records.iter().try_for_each(|record| print(record, options, out))
+
+    for record in &contents.records {
+        print(record, options, out)?;
+    }
+    Ok(())
 }
 
 fn print(record: &Record<'_>, options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
@@ -234,12 +279,14 @@ fn print(record: &Record<'_>, options: &Options, out: &mut dyn Write) -> Result<
     if !wanted {
         return Ok(());
     }
+
     let view = View::new(record, options.data);
     if (!options.op.is_empty() && !view.is_one_of(&options.op))
         || (!options.path.is_empty() && !options.path.iter().any(|prefix| view.names(prefix)))
     {
         return Ok(());
     }
+
     if options.json {
         serde_json::to_writer(&mut *out, &view).map_err(std::io::Error::from)?;
         writeln!(out)?;

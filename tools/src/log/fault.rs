@@ -72,12 +72,14 @@ pub enum Lost {
 pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
     let mut faults = Vec::new();
     for segment in segments {
-        let Some(why) = &segment.wrong else { continue };
+        let Some(why) = &segment.header_error else { continue };
+
         let mut readable = 0;
         let mut scan = Scan::new(segment);
         while let Some(found) = scan.next_batch()? {
             readable += found.contents().records.len() as u64;
         }
+
         let lost = Lost::Header { readable };
         faults.push(Fault { file: segment.open.path().to_owned(), offset: 0, why: why.clone(), lost });
     }
@@ -101,6 +103,7 @@ pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<
             return Ok((dir.join(file_name(next.prev.at.segment)), 0, why));
         }
     };
+
     let (offset, why) = match segment.open.batch(at)? {
         Err(unreadable) => (unreadable.offset, unreadable.why),
         Ok(_) => (u64::from(at), "the batch here does not follow the one before it"),
@@ -143,7 +146,10 @@ impl fmt::Display for Lost {
                 } else {
                     write!(f, "all transactions from there up to {upto} lost")?;
                 }
-                f.write_str(if all { "" } else { "; the last of them may never have been acknowledged" })
+                if !all {
+                    f.write_str("; the last of them may never have been acknowledged")?;
+                }
+                Ok(())
             }
             Lost::End { .. } => f.write_str("all transactions from there on lost"),
             Lost::Within { first, last, count, readable, .. } => {

@@ -18,12 +18,12 @@ use corral_table::Table;
 use std::io::Write;
 use std::path::Path;
 
-const HEADS: [&str; 12] =
+const HEADERS: [&str; 12] =
     ["SEGMENT", "FILE", "SIZE", "SALT", "BATCHES", "RECORDS", "FIRST", "LAST", "FROM", "TO", "USED", "STATE"];
 /// The columns that are not numbers.
 const LEFT: [usize; 7] = [1, 3, 6, 7, 8, 9, 11];
 
-type Row = [String; HEADS.len()];
+type Row = [String; HEADERS.len()];
 
 /// Prints the table for the log at `path`.
 ///
@@ -32,67 +32,92 @@ type Row = [String; HEADS.len()];
 pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(path)?;
     let (segments, analysis) = Analysis::of(&dir, None)?;
-    let mut rows = vec![HEADS.map(str::to_owned)];
-    for (segment, tally) in segments.iter().zip(&analysis.tallies) {
-        rows.push(row(segment, tally, state(segment, tally, &analysis)));
+
+    let mut rows = vec![HEADERS.map(str::to_owned)];
+    for (segment, stats) in segments.iter().zip(&analysis.segment_stats) {
+        rows.push(row(segment, stats, state(segment, stats, &analysis)));
     }
-    rows.push(total(&segments, &analysis.tallies));
+    rows.push(total(&segments, &analysis.segment_stats));
+
     Ok(write!(out, "{}", Table::of_text(&rows).align_left(&LEFT))?)
 }
 
-fn row(segment: &Segment, tally: &SegmentStats, state: &str) -> Row {
-    let [first, last] = zxids(tally);
-    let [from, to] = times(tally);
+fn row(segment: &Segment, stats: &SegmentStats, state: &str) -> Row {
+    let [first, last] = zxids(stats);
+    let [from, to] = times(stats);
     [
         segment.number().to_string(),
         segment.name(),
         segment.open.file_len().to_string(),
         format!("{:016x}", segment.open.header().salt),
-        tally.batches.to_string(),
-        tally.records.to_string(),
+        stats.batches.to_string(),
+        stats.records.to_string(),
         first,
         last,
         from,
         to,
-        tally.used.to_string(),
+        stats.used.to_string(),
         state.to_owned(),
     ]
 }
 
-fn total(segments: &[Segment], tallies: &[SegmentStats]) -> Row {
+fn total(segments: &[Segment], segment_stats: &[SegmentStats]) -> Row {
     let mut sum = SegmentStats::default();
-    for tally in tallies {
-        sum.batches += tally.batches;
-        sum.records += tally.records;
-        sum.used += tally.used;
-        tally.zxids.into_iter().for_each(|(low, high)| sum.widen_zxids(low, high));
-        tally.times_ms.into_iter().for_each(|(low, high)| sum.widen_times(low, high));
+    for stats in segment_stats {
+        sum.batches += stats.batches;
+        sum.records += stats.records;
+        sum.used += stats.used;
+        if let Some((low, high)) = stats.zxids {
+            sum.widen_zxids(low, high);
+        }
+        if let Some((low, high)) = stats.times_ms {
+            sum.widen_times(low, high);
+        }
     }
-    let ([first, last], [from, to]) = (zxids(&sum), times(&sum));
+
+    let [first, last] = zxids(&sum);
+    let [from, to] = times(&sum);
     let size: u64 = segments.iter().map(|segment| segment.open.file_len()).sum();
-    let count = counted(segments.len() as u64, "segment");
-    let (batches, records, used) = (sum.batches.to_string(), sum.records.to_string(), sum.used.to_string());
-    let total = "total".to_owned();
-    [total, count, size.to_string(), String::new(), batches, records, first, last, from, to, used, String::new()]
+    [
+        "total".to_owned(),
+        counted(segments.len() as u64, "segment"),
+        size.to_string(),
+        String::new(),
+        sum.batches.to_string(),
+        sum.records.to_string(),
+        first,
+        last,
+        from,
+        to,
+        sum.used.to_string(),
+        String::new(),
+    ]
 }
 
-fn zxids(tally: &SegmentStats) -> [String; 2] {
-    tally.zxids.map_or(["-".to_owned(), "-".to_owned()], |(low, high)| [low.to_string(), high.to_string()])
+fn zxids(stats: &SegmentStats) -> [String; 2] {
+    match stats.zxids {
+        Some((low, high)) => [low.to_string(), high.to_string()],
+        None => ["-".to_owned(), "-".to_owned()],
+    }
 }
 
-fn times(tally: &SegmentStats) -> [String; 2] {
-    tally.times_ms.map_or(["-".to_owned(), "-".to_owned()], |(low, high)| [time::format_ms(low), time::format_ms(high)])
+fn times(stats: &SegmentStats) -> [String; 2] {
+    match stats.times_ms {
+        Some((low, high)) => [time::format_ms(low), time::format_ms(high)],
+        None => ["-".to_owned(), "-".to_owned()],
+    }
 }
 
-fn state(segment: &Segment, tally: &SegmentStats, analysis: &Analysis) -> &'static str {
+fn state(segment: &Segment, stats: &SegmentStats, analysis: &Analysis) -> &'static str {
     let here = |extent: &Extent| extent.segments.contains(&segment.number());
-    let left_over = tally.trailing || analysis.leftovers.iter().any(here);
+    let left_over = stats.trailing || analysis.leftovers.iter().any(here);
     let in_history = analysis.history.iter().any(here);
+
     if analysis.faults.iter().any(|fault| fault.file == segment.open.path()) {
         "corrupt"
     } else if left_over {
         if in_history { "torn tail" } else { "unused" }
-    } else if tally.batches == 0 {
+    } else if stats.batches == 0 {
         "empty"
     } else {
         "intact"

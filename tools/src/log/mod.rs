@@ -100,14 +100,14 @@ fn range(first: Zxid, last: Zxid) -> String {
     if first == last { first.to_string() } else { format!("{first}..{last}") }
 }
 
-/// Runs one command. Its output goes to `out`, remarks about the output to `notes`.
+/// Runs one command. Its output goes to `out`, warnings about the output to `warn`.
 ///
 /// # Errors
 /// See [`Failure`].
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.command {
         Command::Ls(Dir { dir }) => ls::run(dir, out),
-        Command::Dump(options) => dump::run(options, out, notes),
+        Command::Dump(options) => dump::run(options, out, warn),
         Command::Verify(options) => verify::run(options, out),
         Command::Repair(options) => repair::run(options, out),
     }

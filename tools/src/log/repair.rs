@@ -70,9 +70,9 @@ impl Ranges {
         }
     }
 
-    fn words(&self) -> String {
-        let words: Vec<_> = self.ranges.iter().map(|(first, last)| range(*first, *last)).collect();
-        words.join(", ")
+    fn describe(&self) -> String {
+        let ranges: Vec<_> = self.ranges.iter().map(|(first, last)| range(*first, *last)).collect();
+        ranges.join(", ")
     }
 }
 
@@ -108,20 +108,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 
     let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
-    let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
-    let mut repair = Repair {
-        segments: &segments,
-        writer: Writer::new(
-            &options.to,
-            sizes.min().unwrap_or(SEGMENT_BYTES).max(SEGMENT_BYTES_MIN),
-            analysis.begin.prev,
-            analysis.begin.after,
-        )?,
-        first: None,
-        last: analysis.begin.after,
-        rewritten: 0,
-        dropped: Dropped::default(),
-    };
+    let mut repair = Repair::new(&segments, &analysis, &options.to)?;
     repair.copy(&analysis, options.salvage, is_empty)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
@@ -131,26 +118,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         identity.write(&RealFiles, &options.to)?;
     }
 
-    analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
-    for fault in &analysis.faults {
-        writeln!(out, "{fault}")?;
-    }
-    match missing_end {
-        // What looks like a torn tail was acknowledged.
-        Some(why) => writeln!(out, "{why}")?,
-        None => analysis.leftovers.iter().try_for_each(|it| writeln!(out, "skipped: {}", verify::left_over(it)))?,
-    }
-    for line in &dropped.lines {
-        writeln!(out, "dropped: {line}")?;
-    }
-    if dropped.readable.count > 0 {
-        writeln!(
-            out,
-            "not copied: {} after the corruption, although readable ({}); --salvage keeps them",
-            counted(dropped.readable.count, "transaction"),
-            dropped.readable.words()
-        )?;
-    }
+    report_losses(&analysis, missing_end.as_deref(), &dropped, out)?;
     if rewritten > 0 {
         let rewritten = counted(rewritten, "transaction");
         writeln!(out, "changed: {rewritten} had extra bytes at the end, which are not copied")?;
@@ -171,13 +139,51 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     }
 
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
-    let (count, to) = (counted(written.records, "transaction"), options.to.display());
+    let count = counted(written.records, "transaction");
+    let to = options.to.display();
     writeln!(
         out,
         "wrote {count}{range} to {to} and verified them; to use the new log, stop the server, move {} away and put \
          {to} in its place",
         dir.display()
     )?;
+    Ok(())
+}
+
+/// Prints the corruption in the old log, and everything that the new log lacks.
+fn report_losses(
+    analysis: &Analysis,
+    missing_end: Option<&str>,
+    dropped: &Dropped,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    for fault in &analysis.covered {
+        writeln!(out, "{fault}, but the snapshot has them")?;
+    }
+    for fault in &analysis.faults {
+        writeln!(out, "{fault}")?;
+    }
+
+    if let Some(why) = missing_end {
+        // What looks like a torn tail was acknowledged.
+        writeln!(out, "{why}")?;
+    } else {
+        for extent in &analysis.leftovers {
+            writeln!(out, "skipped: {}", verify::left_over(extent))?;
+        }
+    }
+
+    for line in &dropped.lines {
+        writeln!(out, "dropped: {line}")?;
+    }
+    if dropped.readable.count > 0 {
+        writeln!(
+            out,
+            "not copied: {} after the corruption, although readable ({}); --salvage keeps them",
+            counted(dropped.readable.count, "transaction"),
+            dropped.readable.describe()
+        )?;
+    }
     Ok(())
 }
 
@@ -201,23 +207,18 @@ fn report_next_start(server: &Server, log: &Path, from: Zxid, last: Zxid, out: &
 
 /// Refuses a target inside the original directory, because the original must not change.
 pub(crate) fn refuse_inside(to: &Path, dir: &Path) -> Result<(), Failure> {
-    let mut above = std::path::absolute(to).unwrap_or_else(|_| to.to_owned());
+    let target = std::path::absolute(to).unwrap_or_else(|_| to.to_owned());
     let dir = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-    loop {
-        if let Ok(real) = fs::canonicalize(&above) {
-            return if real.starts_with(&dir) {
-                let (to, dir) = (to.display(), dir.display());
-                Err(Failure::Usage(format!(
-                    "{to} is inside {dir}, which must not be modified; specify another directory"
-                )))
-            } else {
-                Ok(())
-            };
-        }
-        if !above.pop() {
-            return Ok(());
-        }
+
+    let existing_ancestor = target.ancestors().find_map(|ancestor| fs::canonicalize(ancestor).ok());
+    if existing_ancestor.is_some_and(|ancestor| ancestor.starts_with(&dir)) {
+        return Err(Failure::Usage(format!(
+            "{} is inside {}, which must not be modified; specify another directory",
+            to.display(),
+            dir.display()
+        )));
     }
+    Ok(())
 }
 
 struct Repair<'a> {
@@ -229,39 +230,57 @@ struct Repair<'a> {
     dropped: Dropped,
 }
 
-impl Repair<'_> {
+impl<'a> Repair<'a> {
+    /// Begins a new log in `to`.
+    fn new(segments: &'a [Segment], analysis: &Analysis, to: &Path) -> Result<Repair<'a>, Failure> {
+        let sizes =
+            segments.iter().filter(|segment| segment.header_error.is_none()).map(|segment| segment.open.header().size);
+        let segment_bytes = sizes.min().unwrap_or(SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
+        let writer = Writer::new(to, segment_bytes, analysis.begin.prev, analysis.begin.after)?;
+
+        Ok(Repair {
+            segments,
+            writer,
+            first: None,
+            last: analysis.begin.after,
+            rewritten: 0,
+            dropped: Dropped::default(),
+        })
+    }
+
     /// Copies the history: with `salvage` all of it, else up to the damage. With `cut`, it only counts what is readable.
     fn copy(&mut self, analysis: &Analysis, salvage: bool, mut cut: bool) -> Result<(), Failure> {
         let mut end = analysis.begin.prev;
         for extent in &analysis.history {
-            cut |= !salvage && extent.prev != end;
+            if !salvage && extent.prev != end {
+                cut = true;
+            }
             end = extent.end;
+
             if cut {
                 self.dropped.readable.add(extent.first, extent.last, extent.records);
-                continue;
-            }
-            match &extent.broken {
-                None => self.whole(extent)?,
-                Some(_) => {
-                    self.broken(extent, salvage)?;
-                    cut = !salvage;
-                }
+            } else if extent.broken.is_some() {
+                self.copy_broken(extent, salvage)?;
+                cut = !salvage;
+            } else {
+                self.copy_intact(extent)?;
             }
         }
         Ok(())
     }
 
-    fn whole(&mut self, extent: &Extent) -> Result<(), Failure> {
+    fn copy_intact(&mut self, extent: &Extent) -> Result<(), Failure> {
         let mut walk = Walk::from(self.segments, extent.at, extent.prev)?;
         let mut records = 0;
         while walk.end() != extent.end
             && let Some(found) = walk.next_batch()?
         {
             for record in found.contents().records {
-                self.take(&record)?;
+                self.copy_record(&record)?;
                 records += 1;
             }
         }
+
         if records != extent.records {
             return Err(Failure::Failed(format!(
                 "the log changed at {} while it was read; stop the server that uses it",
@@ -273,10 +292,11 @@ impl Repair<'_> {
 
     /// Copies the readable records of one broken batch: those before the fault and, with `salvage`, those
     /// after it.
-    fn broken(&mut self, extent: &Extent, salvage: bool) -> Result<(), Failure> {
+    fn copy_broken(&mut self, extent: &Extent, salvage: bool) -> Result<(), Failure> {
         let Some(found) = find_batch(self.segments, extent.at)? else { return Ok(()) };
         let contents = found.contents();
         let kept = if salvage { contents.records.len() } else { contents.before_flaw() };
+
         let mut lost = Ranges::default();
         // The next zxid according to the batch header. The zxids that it skips are lost.
         let mut expected = extent.first;
@@ -285,27 +305,30 @@ impl Repair<'_> {
                 lost.add(expected, Zxid(record.zxid().0 - 1), 0);
             }
             expected = Zxid(record.zxid().0 + 1);
-            self.take(record)?;
+            self.copy_record(record)?;
         }
         if expected <= extent.last {
             lost.add(expected, extent.last, 0);
         }
+
         for record in &contents.records[kept..] {
             self.dropped.readable.add(record.zxid(), record.zxid(), 1);
         }
-        self.dropped.lines.push(format!("{} of the batch at {}", lost.words(), extent.at));
+        self.dropped.lines.push(format!("{} of the batch at {}", lost.describe(), extent.at));
         Ok(())
     }
 
-    fn take(&mut self, record: &super::walk::Record<'_>) -> Result<(), Failure> {
+    fn copy_record(&mut self, record: &super::walk::Record<'_>) -> Result<(), Failure> {
         let zxid = record.zxid();
         if zxid <= self.last {
-            self.dropped
-                .lines
-                .push(format!("transaction {zxid} at {}, because it comes after {}", record.at, self.last));
+            let line = format!("transaction {zxid} at {}, because it comes after {}", record.at, self.last);
+            self.dropped.lines.push(line);
             return Ok(());
         }
-        self.rewritten += u64::from(record.entry.to_vec() != record.bytes);
+
+        if record.entry.to_vec() != record.bytes {
+            self.rewritten += 1;
+        }
         self.first.get_or_insert(zxid);
         self.last = zxid;
         Ok(self.writer.append(&record.entry)?)

@@ -29,7 +29,9 @@ impl Plan {
     /// When a file cannot be read.
     pub(super) fn new(segments: Vec<Segment>, analysis: Analysis, after: Option<Zxid>) -> Result<Plan, Failure> {
         let mut plan = Plan { segments, analysis, is_empty: false };
-        let (last, analysis) = (plan.last_before_corruption()?, &mut plan.analysis);
+        let last = plan.last_before_corruption()?;
+
+        let analysis = &mut plan.analysis;
         if let Some(first) = analysis.history.iter().rposition(|extent| Some(extent.prev_last) <= after)
             && (last < analysis.history[first].prev_last || !analysis.covered.is_empty())
         {
@@ -45,7 +47,8 @@ impl Plan {
     /// # Errors
     /// When a file cannot be read.
     pub(super) fn or_after_snapshot(self, server: &Server, salvage: bool) -> Result<Plan, Failure> {
-        let last_intact = self.analysis.history.iter().rfind(|extent| salvage && extent.broken.is_none());
+        let last_intact =
+            if salvage { self.analysis.history.iter().rfind(|extent| extent.broken.is_none()) } else { None };
         let whole = self.last_before_corruption()?.max(last_intact.map_or(Zxid::ZERO, |extent| extent.last));
 
         // The last candidate, or the failure that has ended the search.
@@ -79,7 +82,9 @@ impl Plan {
     }
 
     fn last_before_corruption(&self) -> Result<Zxid, Failure> {
-        let (mut end, mut last) = (self.analysis.begin.prev, self.analysis.begin.after);
+        let mut end = self.analysis.begin.prev;
+        let mut last = self.analysis.begin.after;
+
         for extent in &self.analysis.history {
             if extent.prev != end {
                 break;
@@ -89,7 +94,9 @@ impl Plan {
                 let contents = found.contents();
                 return Ok(contents.records[..contents.before_flaw()].last().map_or(last, |record| record.zxid()));
             }
-            (end, last) = (extent.end, extent.last);
+
+            end = extent.end;
+            last = extent.last;
         }
         Ok(last)
     }

@@ -57,7 +57,10 @@ pub(super) fn analysis(
     out: &mut dyn Write,
 ) -> Result<(Vec<Segment>, Analysis, Option<Zxid>), Failure> {
     let (segments, analysis) = Analysis::of(dir, after)?;
-    let (Some(server), None) = (server, after) else { return Ok((segments, analysis, after)) };
+    if after.is_some() {
+        return Ok((segments, analysis, after));
+    }
+    let Some(server) = server else { return Ok((segments, analysis, None)) };
 
     for gap_end in analysis.faults.iter().rev().filter_map(gap_end) {
         // The oldest snapshot leaves the longest part of the log to be checked. A running server may have deleted it.

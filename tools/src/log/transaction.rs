@@ -156,6 +156,7 @@ impl<'a> Change<'a> {
     fn new(txn: &Txn<'a>, with_data: bool) -> Change<'a> {
         let create = |create, ttl_ms| Details::Create(Create::new(create, ttl_ms, with_data));
         let set = |path, data, version| Details::SetData { path, version, data: Data::new(data, with_data) };
+
         let (op, details) = match txn {
             Txn::Create(txn) => (Op::Create, create(txn, None)),
             Txn::Create2(txn) => (Op::Create2, create(txn, None)),
@@ -184,8 +185,8 @@ impl<'a> Change<'a> {
         Change { op, details }
     }
 
-    fn any(&self, is: &mut dyn FnMut(&Change<'_>) -> bool) -> bool {
-        is(self) || matches!(&self.details, Details::Multi { parts, .. } if parts.iter().any(is))
+    fn any(&self, predicate: &mut dyn FnMut(&Change<'_>) -> bool) -> bool {
+        predicate(self) || matches!(&self.details, Details::Multi { parts, .. } if parts.iter().any(predicate))
     }
 }
 
@@ -225,7 +226,9 @@ impl fmt::Display for View<'_> {
         write!(f, "{} {:<11} session={} cxid={} ", self.time, self.zxid, self.session, self.cxid)?;
         write!(f, "{} @{}:{}", self.change, self.segment, self.offset)?;
         if let Details::Multi { parts, .. } = &self.change.details {
-            parts.iter().try_for_each(|part| write!(f, "\n    {part}"))?;
+            for part in parts {
+                write!(f, "\n    {part}")?;
+            }
         }
         Ok(())
     }
@@ -250,6 +253,7 @@ impl fmt::Display for Create<'_> {
 impl fmt::Display for Change<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.op.to_possible_value().expect("--op takes all kinds").get_name())?;
+
         match &self.details {
             Details::Create(create) => create.fmt(f),
             Details::Delete { path } => write!(f, " {}", plain(path)),
@@ -261,7 +265,10 @@ impl fmt::Display for Change<'_> {
             Details::CloseSession { paths: None } => Ok(()),
             Details::CloseSession { paths: Some(paths) } => {
                 write!(f, " ephemerals={}", paths.len())?;
-                paths.iter().try_for_each(|path| write!(f, " {}", plain(path)))
+                for path in paths {
+                    write!(f, " {}", plain(path))?;
+                }
+                Ok(())
             }
             Details::Check { path, version } => write!(f, " {} version={version}", plain(path)),
             Details::Error { code, error } => write!(f, " {error} ({code})"),

@@ -77,7 +77,7 @@ fn verify(
 
         match (recover_after(dir, from, |_| ()), analysis.faults.is_empty()) {
             (Ok(recovered), true) => {
-                head(dir, &segments, &analysis, server, out)?;
+                print_summary(dir, &segments, &analysis, server, out)?;
                 if let Some(prediction) = prediction {
                     prediction.check()?;
                     for warning in prediction.warnings() {
@@ -86,14 +86,14 @@ fn verify(
                 } else {
                     check_after(dir, from, recovered.log_last, server)?;
                 }
-                return fine(&segments, &analysis, &recovered, base.unwrap_or(from), out);
+                return print_intact(&segments, &analysis, &recovered, base.unwrap_or(from), out);
             }
             (Err(StorageError::Corrupt { file, offset, why }), false) => {
-                head(dir, &segments, &analysis, server, out)?;
+                print_summary(dir, &segments, &analysis, server, out)?;
                 for fault in &analysis.faults {
                     writeln!(out, "{fault}")?;
                 }
-                leftovers(&analysis, out)?;
+                print_leftovers(&analysis, out)?;
 
                 let dir = dir.display();
                 let fault = format!("{} offset {offset}: {why}", file_name(&file));
@@ -148,15 +148,18 @@ fn check_after(dir: &Path, after: Zxid, last: Zxid, server: Option<&Server>) -> 
     Ok(())
 }
 
-fn fine(
+fn print_intact(
     segments: &[Segment],
     analysis: &Analysis,
     recovered: &Recovered,
     snapshot: Zxid,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    analysis.covered.iter().try_for_each(|fault| writeln!(out, "{fault}, but the snapshot has them"))?;
-    leftovers(analysis, out)?;
+    for fault in &analysis.covered {
+        writeln!(out, "{fault}, but the snapshot has them")?;
+    }
+    print_leftovers(analysis, out)?;
+
     if let Some((file, offset)) = &recovered.torn
         && let Some(segment) = segments.iter().find(|segment| segment.open.path() == file)
         && segment.open.trace(u32::try_from(*offset).unwrap_or(u32::MAX), recovered.last)? == TailKind::Something
@@ -169,12 +172,13 @@ fn fine(
             recovered.last
         )?;
     }
+
     let records = counted(recovered.records, "transaction");
     writeln!(out, "ok: a server recovers {records} up to {}", recovered.last.max(snapshot))?;
     Ok(())
 }
 
-fn head(
+fn print_summary(
     dir: &Path,
     segments: &[Segment],
     analysis: &Analysis,
@@ -188,6 +192,7 @@ fn head(
     };
     let count = counted(segments.len() as u64, "segment");
     writeln!(out, "{}: {count}, {records} can be read{range}", dir.display())?;
+
     if analysis.begin.after > Zxid::ZERO {
         let after = analysis.begin.after;
         writeln!(out, "begins after transaction {after}: a server needs a snapshot that holds everything up to it")?;
@@ -198,7 +203,7 @@ fn head(
     Ok(())
 }
 
-fn leftovers(analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
+fn print_leftovers(analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
     for extent in &analysis.leftovers {
         writeln!(out, "left over: {}", left_over(extent))?;
     }
@@ -209,6 +214,7 @@ fn leftovers(analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failure> {
 pub fn left_over(extent: &Extent) -> String {
     let broken = extent.broken.as_ref().map_or(String::new(), |broken| format!(" ({})", broken.why));
     let count = extent.broken.as_ref().map_or(extent.records, |broken| broken.count);
-    let (count, range) = (counted(count, "transaction"), range(extent.first, extent.last));
+    let count = counted(count, "transaction");
+    let range = range(extent.first, extent.last);
     format!("{}: {count} {range}{broken}, left by a crash and never acknowledged; a server ignores this", extent.at)
 }

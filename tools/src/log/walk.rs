@@ -83,8 +83,7 @@ impl Contents<'_> {
 
 impl FoundBatch {
     fn new(segment: &Segment, at: u32, header: BatchHeader, body: Body) -> FoundBatch {
-        let (at, end) = (segment.open.position(at), segment.open.end_of(at, header.len));
-        FoundBatch { at, end, header, body }
+        FoundBatch { at: segment.open.position(at), end: segment.open.end_of(at, header.len), header, body }
     }
 
     fn whole(segment: &Segment, at: u32, batch: LoadedBatch) -> FoundBatch {
@@ -109,7 +108,8 @@ impl FoundBatch {
             }
             Body::Broken { offset, why, partial } => {
                 let flaw = Flaw { offset: *offset, why: (*why).to_owned(), as_written: false };
-                let survivors = partial.survivors().into_iter().map(|one| (one.index, one.offset, one.entry));
+                let survivors =
+                    partial.survivors().into_iter().map(|record| (record.index, record.offset, record.entry));
                 self.decode(survivors, Some(flaw))
             }
         }
@@ -158,7 +158,10 @@ pub fn links(segments: &[Segment]) -> Result<Links, StorageError> {
             }
             Err(_) => None,
         };
-        firsts.extend(header.map(|header| (index, header)));
+
+        if let Some(header) = header {
+            firsts.push((index, header));
+        }
         segment.open.close_file();
     }
     Ok(Links::new(firsts))
@@ -202,6 +205,7 @@ impl LogStart {
                 break;
             }
         }
+
         Ok(LogStart { prev: BatchRef::default(), after: Zxid::ZERO, at: start })
     }
 
@@ -306,22 +310,23 @@ impl<'a> Scan<'a> {
     pub fn next_batch(&mut self) -> Result<Option<FoundBatch>, StorageError> {
         self.skipped = None;
         let open = &self.segment.open;
+
         while u64::from(self.at) < open.file_len() {
             let found = match open.batch(self.at)? {
                 Ok(batch) => FoundBatch::whole(self.segment, self.at, batch),
-                Err(unreadable) => {
-                    let Some(partial) = unreadable.partial else {
-                        self.skipped.get_or_insert((self.at, unreadable.why));
-                        let next = open.headers(self.at, |at, _| ControlFlow::Break(at))?;
-                        // A running server may have written a valid batch at this place by now, so `next` may
-                        // be the same offset.
-                        self.at = next.unwrap_or(u32::MAX);
-                        continue;
-                    };
-                    let (offset, why) = (unreadable.offset, unreadable.why);
+                Err(Unreadable { offset, why, partial: Some(partial), .. }) => {
                     FoundBatch::new(self.segment, self.at, partial.header, Body::Broken { offset, why, partial })
                 }
+                Err(Unreadable { why, partial: None, .. }) => {
+                    self.skipped.get_or_insert((self.at, why));
+                    let next = open.headers(self.at, |at, _| ControlFlow::Break(at))?;
+                    // A running server may have written a valid batch at this place by now, so `next` may
+                    // be the same offset.
+                    self.at = next.unwrap_or(u32::MAX);
+                    continue;
+                }
             };
+
             // Later batches may have overwritten the blocks of a broken batch, so the search goes on at its
             // second block.
             self.at = match found.body {

@@ -42,17 +42,20 @@ pub struct Options {
 ///
 /// # Errors
 /// [`Failure::Failed`] (exit code 1) when they differ, [`Failure::Usage`] (2) when they cannot be compared.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let map_failure = |failure: Failure| match failure {
         Failure::Failed(why) | Failure::Missing(why) => Failure::Usage(why),
         other => other,
     };
     let log = options.log.as_deref().map(log_dir).transpose().map_err(map_failure)?;
-    let (a, b) = states(options, log.as_deref(), notes).map_err(map_failure)?;
-    let (mut only_a, mut only_b, mut changed) = (0_u64, 0_u64, 0_u64);
-    let names = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name)));
-    let mut names: Vec<&String> = names.collect();
+    let (a, b) = states(options, log.as_deref(), warn).map_err(map_failure)?;
+
+    let mut names: Vec<&String> = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name))).collect();
     names.sort();
+
+    let mut only_a = 0_u64;
+    let mut only_b = 0_u64;
+    let mut changed = 0_u64;
     for name in names {
         match (a.get(name), b.get(name)) {
             (Some(_), None) => {
@@ -65,33 +68,40 @@ pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) 
             }
             (Some(a), Some(b)) if a != b => {
                 changed += 1;
-                let differs = |key: &&String| a.get(*key) != b.get(*key);
-                let keys = a.keys().chain(b.keys().filter(|key| !a.contains_key(*key))).filter(differs);
-                let what = keys.map(|key| (key.clone(), json!({"a": a.get(key), "b": b.get(key)}))).collect();
-                print(out, options.json, "changed", name, &what)?;
+                print(out, options.json, "changed", name, &changed_fields(a, b))?;
             }
             _ => {}
         }
     }
     out.flush()?;
+
     if only_a + only_b + changed == 0 {
         return Ok(());
     }
     Err(Failure::Failed(format!("they differ: {only_a} only in A, {only_b} only in B, {changed} changed")))
 }
 
-fn print(out: &mut dyn Write, json: bool, how: &str, name: &str, what: &Map<String, Value>) -> Result<(), Failure> {
+/// The fields that differ, each with both values.
+fn changed_fields(a: &Map<String, Value>, b: &Map<String, Value>) -> Map<String, Value> {
+    let keys = a.keys().chain(b.keys().filter(|key| !a.contains_key(*key)));
+    keys.filter(|key| a.get(*key) != b.get(*key))
+        .map(|key| (key.clone(), json!({"a": a.get(key), "b": b.get(key)})))
+        .collect()
+}
+
+fn print(out: &mut dyn Write, json: bool, kind: &str, name: &str, fields: &Map<String, Value>) -> Result<(), Failure> {
     if json {
-        writeln!(out, "{}", json!({"difference": how, "name": name, "fields": what}))?;
+        writeln!(out, "{}", json!({"difference": kind, "name": name, "fields": fields}))?;
         return Ok(());
     }
-    let mark = match how {
+
+    let mark = match kind {
         "onlyA" => '-',
         "onlyB" => '+',
         _ => '~',
     };
     write!(out, "{mark} {}", plain(name))?;
-    for (key, both) in what {
+    for (key, both) in fields {
         write!(out, " {key}: {} -> {}", both["a"], both["b"])?;
     }
     writeln!(out)?;
@@ -102,17 +112,19 @@ fn print(out: &mut dyn Write, json: bool, how: &str, name: &str, what: &Map<Stri
 type State = BTreeMap<String, Map<String, Value>>;
 
 /// Loads both snapshots and replays the log onto both, if there is one.
-fn states(options: &Options, log: Option<&Path>, notes: &mut dyn FnMut(&str)) -> Result<(State, State), Failure> {
+fn states(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> Result<(State, State), Failure> {
     let mut read = |path: &Path| -> Result<Tree, Failure> {
         let (tree, summary) = load(&source::file(path)?, 0, |_| ())?;
         if log.is_none()
-            && let Some(note) = source::fuzzy(&summary)
+            && let Some(warning) = source::fuzzy(&summary)
         {
-            notes(&format!("{}: {note} (see --log)", path.display()));
+            warn(&format!("{}: {warning} (see --log)", path.display()));
         }
         Ok(tree)
     };
-    let (mut a, mut b) = (read(&options.a)?, read(&options.b)?);
+    let mut a = read(&options.a)?;
+    let mut b = read(&options.b)?;
+
     if let Some(log) = log {
         replay(&mut a, log, None)?;
         replay(&mut b, log, Some(a.last_applied()))?;
@@ -128,6 +140,7 @@ fn collect(tree: &Tree) -> State {
         (format!("session {id}"), Map::from_iter([("timeoutMs".to_owned(), json!(timeout_ms))]))
     };
     let mut state: State = tree.sessions().iter().map(session).collect();
+
     tree.walk(0, usize::MAX, |path, image| {
         let view = serde_json::to_value(View::new(path, &image, true)).expect("a node is JSON");
         if let Value::Object(mut fields) = view {

@@ -38,41 +38,55 @@ pub(super) fn is_below(path: &str, root: &str) -> bool {
 ///
 /// # Errors
 /// See [`Failure`]. Damage is an error.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
-    let mut failed: Option<io::Error> = None;
-    let result = read(&file, |extent| {
-        let written = match extent {
-            SnapshotItem::Session(id, timeout_ms) if options.path.is_empty() => match options.json {
-                true => writeln!(out, "{{\"session\":\"{id}\",\"timeoutMs\":{timeout_ms}}}"),
-                false => writeln!(out, "session {id} timeout={timeout_ms}ms"),
-            },
-            SnapshotItem::Node(path, image)
-                if options.path.is_empty() || options.path.iter().any(|root| is_below(path, root)) =>
-            {
-                let view = View::new(path, &image, options.data);
-                match options.json {
-                    true => writeln!(out, "{}", serde_json::to_string(&view).expect("a node is JSON")),
-                    false => writeln!(out, "{view}"),
-                }
-            }
-            _ => Ok(()),
-        };
-        written.map_err(|error| {
-            failed = Some(error);
-            String::new()
-        })
+
+    let mut output_error = None;
+    let result = read(&file, |item| {
+        if let Err(error) = print(item, options, out) {
+            output_error = Some(error);
+            return Err(String::new());
+        }
+        Ok(())
     });
-    match (failed, result) {
-        (Some(error), _) => Err(error.into()),
-        (None, Ok(summary)) => {
-            source::fuzzy(&summary).into_iter().for_each(|note| notes(&note));
+    if let Some(error) = output_error {
+        return Err(error.into());
+    }
+
+    match result {
+        Ok(summary) => {
+            if let Some(warning) = source::fuzzy(&summary) {
+                warn(&warning);
+            }
             Ok(())
         }
-        (None, Err(error @ StorageError::Corrupt { .. })) => {
+        Err(error @ StorageError::Corrupt { .. }) => {
             out.flush()?;
             Err(Failure::Failed(format!("{error}; the output is only a part of the snapshot")))
         }
-        (None, Err(error)) => Err(error.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Prints a session or a node, if the options select it.
+fn print(item: SnapshotItem<'_>, options: &Options, out: &mut dyn Write) -> io::Result<()> {
+    let selects_all = options.path.is_empty();
+    match item {
+        SnapshotItem::Session(id, timeout_ms) if selects_all => {
+            if options.json {
+                writeln!(out, "{{\"session\":\"{id}\",\"timeoutMs\":{timeout_ms}}}")
+            } else {
+                writeln!(out, "session {id} timeout={timeout_ms}ms")
+            }
+        }
+        SnapshotItem::Node(path, image) if selects_all || options.path.iter().any(|root| is_below(path, root)) => {
+            let view = View::new(path, &image, options.data);
+            if options.json {
+                writeln!(out, "{}", serde_json::to_string(&view).expect("a node is JSON"))
+            } else {
+                writeln!(out, "{view}")
+            }
+        }
+        _ => Ok(()),
     }
 }

@@ -28,16 +28,19 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         "{:<26} {:>12} {:>10} {:>9} {:<25} {:<6} {:<25} STATE",
         "FILE", "SIZE", "NODES", "SESSIONS", "ZXIDS", "COMPR", "TAKEN"
     )?;
+
     for path in files {
         let mut sessions = 0;
-        let found = read(&path, |extent| {
-            sessions += u64::from(matches!(extent, SnapshotItem::Session(..)));
+        let found = read(&path, |item| {
+            sessions += u64::from(matches!(item, SnapshotItem::Session(..)));
             Ok(())
         });
+
         let name = crate::log::source::file_name(&path);
         match found {
             Ok(summary) => {
-                let (header, footer) = (summary.header, summary.footer);
+                let header = summary.header;
+                let footer = summary.footer;
                 let range = format!("{}..{}", footer.start, footer.end);
                 writeln!(
                     out,

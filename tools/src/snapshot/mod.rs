@@ -47,16 +47,16 @@ enum Command {
     Diff(diff::Options),
 }
 
-/// Runs one command. Its output goes to `out`, remarks about the output to `notes`.
+/// Runs one command. Its output goes to `out`, warnings about the output to `warn`.
 ///
 /// # Errors
 /// See [`Failure`].
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.command {
         Command::Ls(options) => ls::run(options, out),
-        Command::Dump(options) => dump::run(options, out, notes),
+        Command::Dump(options) => dump::run(options, out, warn),
         Command::Verify(options) => verify::run(options, out),
-        Command::Stat(options) => stat::run(options, out, notes),
-        Command::Diff(options) => diff::run(options, out, notes),
+        Command::Stat(options) => stat::run(options, out, warn),
+        Command::Diff(options) => diff::run(options, out, warn),
     }
 }

@@ -30,6 +30,7 @@ pub(super) fn replay_and_find_end(tree: &mut Tree, dir: &Path, upto: Option<Zxid
                 tree.apply(&record.entry, None);
             }
         });
+
         return match recovered {
             Err(StorageError::Io { source, .. }) if is_deleted(&source) && attempts < ATTEMPTS_MAX => continue,
             // A segment that is recycled during the replay looks corrupt, but the next attempt does not find it.
@@ -48,12 +49,14 @@ fn is_deleted(error: &io::Error) -> bool {
 
 /// Returns true if the log has a readable transaction after `last`.
 fn continues_after(dir: &Path, last: Zxid) -> bool {
-    let mut found = false;
-    let mut read = || -> Result<(), StorageError> {
-        let mut log = LiveLogReader::open(dir, last)?;
-        while !found && log.next_batch(|record| found |= record.entry.header.zxid > last)?.is_continue() {}
-        Ok(())
-    };
     // If the log cannot be read here either, it is damaged.
-    read().is_ok() && found
+    let Ok(mut log) = LiveLogReader::open(dir, last) else { return false };
+
+    let mut found = false;
+    loop {
+        let Ok(next) = log.next_batch(|record| found |= record.entry.header.zxid > last) else { return false };
+        if found || next.is_break() {
+            return found;
+        }
+    }
 }

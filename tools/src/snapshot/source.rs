@@ -16,15 +16,20 @@ const APACHE: &[u8; 4] = b"ZKSN";
 /// # Errors
 /// When a path does not exist or cannot be read, or a file is not a Corral snapshot.
 pub fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
-    Ok(paths.iter().map(|path| found(path)).collect::<Result<Vec<_>, _>>()?.concat())
+    let mut files = Vec::new();
+    for path in paths {
+        files.extend(snapshots_at(path)?);
+    }
+    Ok(files)
 }
 
-fn found(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+fn snapshots_at(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     match fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {}
         Ok(_) => return file(path).map(|path| vec![path]),
-        Err(error) => return Err(unseen(path, &error)),
+        Err(error) => return Err(read_failure(path, &error)),
     }
+
     let here = snapshot::list(path)?;
     let below = path.join(SNAPSHOT_DIR);
     let found = if here.is_empty() && below.is_dir() { snapshot::list(&below)? } else { here };
@@ -37,7 +42,8 @@ fn found(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 /// When it is anything else.
 pub fn file(path: &Path) -> Result<PathBuf, Failure> {
     let usage_error = |why: &str| Failure::Usage(format!("{}: {why}", path.display()));
-    let mut file = File::open(path).map_err(|error| unseen(path, &error))?;
+    let mut file = File::open(path).map_err(|error| read_failure(path, &error))?;
+
     let mut magic = [0; 8];
     match file.read_exact(&mut magic) {
         Err(error) if error.kind() == ErrorKind::IsADirectory => {
@@ -51,18 +57,20 @@ pub fn file(path: &Path) -> Result<PathBuf, Failure> {
     }
 }
 
-fn unseen(path: &Path, error: &std::io::Error) -> Failure {
+fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
     match error.kind() {
         ErrorKind::NotFound => Failure::Usage(format!("{}: no such file or directory", path.display())),
         _ => Failure::Failed(format!("cannot read {}: {error}", path.display())),
     }
 }
 
-/// A note about a snapshot that matches the tree of no single moment. `None` if no transaction was applied
+/// A warning about a snapshot that matches the tree of no single moment. `None` if no transaction was applied
 /// while it was taken.
 pub fn fuzzy(summary: &Summary) -> Option<String> {
-    let (start, end) = (summary.footer.start, summary.footer.end);
-    (start < end).then(|| {
-        format!("fuzzy: transactions after {start} up to {end} are only partly included until the log is replayed")
-    })
+    let start = summary.footer.start;
+    let end = summary.footer.end;
+    if start >= end {
+        return None;
+    }
+    Some(format!("fuzzy: transactions after {start} up to {end} are only partly included until the log is replayed"))
 }

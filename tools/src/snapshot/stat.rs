@@ -7,7 +7,7 @@ use super::source;
 use crate::failure::Failure;
 use crate::notation::plain;
 use corral_engine::snapshot::reader::{SnapshotItem, read};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -38,50 +38,69 @@ struct Count {
 ///
 /// # Errors
 /// See [`Failure`]. Damage is an error.
-pub fn run(options: &Options, out: &mut dyn Write, notes: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
+    let top = usize::from(options.top);
+
     let mut subtrees: BTreeMap<String, Count> = BTreeMap::new();
     // The largest nodes, smallest first. A path that the file has twice may be listed twice.
-    let mut largest: BTreeMap<(u64, String), ()> = BTreeMap::new();
-    let summary = read(&file, |extent| {
-        if let SnapshotItem::Node(path, image) = extent {
-            let bytes = image.data.map_or(0, |data| data.len() as u64);
-            let ends = path.char_indices().skip(1).filter_map(|(at, c)| (c == '/').then_some(at));
-            let below = ends.chain((path.len() > 1).then_some(path.len())).take(options.depth);
-            for end in std::iter::once(1).chain(below) {
-                let count = match subtrees.get_mut(&path[..end]) {
-                    Some(count) => count,
-                    None => subtrees.entry(path[..end].to_owned()).or_default(),
-                };
-                count.nodes += 1;
-                count.ephemerals += u64::from(image.stat.owner.is_session());
-                count.data_bytes += bytes;
-                count.path_bytes += path.len() as u64;
-            }
-            if largest.len() < options.top.into() || largest.keys().next().is_some_and(|(least, _)| *least < bytes) {
-                largest.insert((bytes, path.to_owned()), ());
-                if largest.len() > options.top.into() {
-                    largest.pop_first();
-                }
+    let mut largest: BTreeSet<(u64, String)> = BTreeSet::new();
+    let summary = read(&file, |item| {
+        let SnapshotItem::Node(path, image) = item else { return Ok(()) };
+        let bytes = image.data.map_or(0, |data| data.len() as u64);
+
+        for root in subtree_roots(path, options.depth) {
+            let count = match subtrees.get_mut(root) {
+                Some(count) => count,
+                None => subtrees.entry(root.to_owned()).or_default(),
+            };
+            count.nodes += 1;
+            count.ephemerals += u64::from(image.stat.owner.is_session());
+            count.data_bytes += bytes;
+            count.path_bytes += path.len() as u64;
+        }
+
+        if largest.len() < top || largest.first().is_some_and(|(least, _)| *least < bytes) {
+            largest.insert((bytes, path.to_owned()));
+            if largest.len() > top {
+                largest.pop_first();
             }
         }
         Ok(())
     })?;
+
+    print_subtrees(subtrees, top, out)?;
+    writeln!(out, "\n{:>12}  LARGEST NODES", "DATA BYTES")?;
+    for (bytes, path) in largest.iter().rev() {
+        writeln!(out, "{bytes:>12}  {}", plain(path))?;
+    }
+
+    if let Some(warning) = source::fuzzy(&summary) {
+        warn(&warning);
+    }
+    Ok(())
+}
+
+/// The roots of the subtrees that contain `path`, down to `depth` levels below `/`.
+fn subtree_roots(path: &str, depth: usize) -> impl Iterator<Item = &str> {
+    let ancestor_ends = path.char_indices().skip(1).filter_map(|(at, c)| (c == '/').then_some(at));
+    let own_end = (path.len() > 1).then_some(path.len());
+    let ends = ancestor_ends.chain(own_end).take(depth);
+    std::iter::once(1).chain(ends).map(|end| &path[..end])
+}
+
+/// Prints the `top` subtrees with the most data.
+fn print_subtrees(subtrees: BTreeMap<String, Count>, top: usize, out: &mut dyn Write) -> Result<(), Failure> {
     let mut subtrees: Vec<(String, Count)> = subtrees.into_iter().collect();
     subtrees.sort_by_key(|(_, count)| std::cmp::Reverse((count.data_bytes, count.nodes)));
-    let all = subtrees.len();
+
     writeln!(out, "{:>12} {:>12} {:>14} {:>14}  SUBTREE", "NODES", "EPHEMERAL", "DATA BYTES", "PATH BYTES")?;
-    for (path, count) in subtrees.iter().take(options.top.into()) {
+    for (path, count) in subtrees.iter().take(top) {
         let Count { nodes, ephemerals, data_bytes, path_bytes } = count;
         writeln!(out, "{nodes:>12} {ephemerals:>12} {data_bytes:>14} {path_bytes:>14}  {}", plain(path))?;
     }
-    if all > options.top.into() {
-        writeln!(out, "{:>12} more subtrees with less data", all - usize::from(options.top))?;
+    if subtrees.len() > top {
+        writeln!(out, "{:>12} more subtrees with less data", subtrees.len() - top)?;
     }
-    writeln!(out, "\n{:>12}  LARGEST NODES", "DATA BYTES")?;
-    for (bytes, path) in largest.keys().rev() {
-        writeln!(out, "{bytes:>12}  {}", plain(path))?;
-    }
-    source::fuzzy(&summary).into_iter().for_each(|note| notes(&note));
     Ok(())
 }

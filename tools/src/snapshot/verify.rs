@@ -146,10 +146,14 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
         summary.file_bytes,
         footer.start
     );
+
     let Some(log) = log else {
-        source::fuzzy(&summary).into_iter().for_each(|note| text.push_str(&format!("; {note}")));
+        if let Some(warning) = source::fuzzy(&summary) {
+            text.push_str(&format!("; {warning}"));
+        }
         return Ok(text);
     };
+
     let last = replay_and_find_end(&mut tree, log, None)?;
     let is_complete = if log_ends_before(footer.start, last, footer.start) {
         Err(format!("the log ends with transaction {last}, before the snapshot"))
