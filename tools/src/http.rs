@@ -11,7 +11,7 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 /// Timeout for a connection.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Upper bound for a response, in bytes.
 const RESPONSE_MAX: u64 = 16 << 20;
 
@@ -43,10 +43,12 @@ impl Route {
         let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         // Responses to HTTP/1.0 are not chunked, and end with the connection.
         let request = format!("{target} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
+
         let response = match self {
             Route::Direct(addresses) => over_tcp(addresses, &request, timeout)?,
-            Route::Command(command) => over_command(command, &request, timeout)?,
+            Route::Command(command) => over_command(command, &request, timeout).map_err(|error| error.to_string())?,
         };
+
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
         let status_line = head.lines().next().unwrap_or("no answer").to_owned();
         Ok(Response { status_line, fields: serde_json::from_str(body).unwrap_or_default() })
@@ -54,42 +56,42 @@ impl Route {
 }
 
 fn over_tcp(addresses: &[SocketAddr], request: &str, timeout: Duration) -> Result<String, String> {
-    let mut last = "it has no address".to_owned();
+    let mut last_error = "it has no address".to_owned();
     for address in addresses {
-        let exchanged = TcpStream::connect_timeout(address, CONNECT).and_then(|mut stream| {
-            stream.set_read_timeout(Some(timeout))?;
-            stream.write_all(request.as_bytes())?;
-            read(stream)
-        });
-        match exchanged {
+        match exchange(address, request, timeout) {
             Ok(response) => return Ok(response),
-            Err(error) => last = format!("{address}: {error}"),
+            Err(error) => last_error = format!("{address}: {error}"),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-fn over_command(command: &str, request: &str, timeout: Duration) -> Result<String, String> {
-    let exchange = || {
-        let mut child =
-            Command::new("sh").arg("-c").arg(command).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let mut input = child.stdin.take().expect("it is a pipe");
-        let output = child.stdout.take().expect("it is a pipe");
-        // The input stays open until the response is complete: its end would say that nobody waits any more.
-        let response = input.write_all(request.as_bytes()).and_then(|()| read(TimeoutReader { output, timeout }));
-        drop(input);
-        if response.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
-            child.kill()?;
-        }
-        let status = child.wait()?;
-        match response {
-            Ok(response) if response.is_empty() => {
-                Err(std::io::Error::other(format!("the proxy command ended with {status}")))
-            }
-            other => other,
-        }
-    };
-    exchange().map_err(|error| error.to_string())
+fn exchange(address: &SocketAddr, request: &str, timeout: Duration) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(address, CONNECT_TIMEOUT)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.write_all(request.as_bytes())?;
+    read(stream)
+}
+
+fn over_command(command: &str, request: &str, timeout: Duration) -> std::io::Result<String> {
+    let mut child = Command::new("sh").arg("-c").arg(command).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut input = child.stdin.take().expect("it is a pipe");
+    let output = child.stdout.take().expect("it is a pipe");
+
+    // The input stays open until the response is complete: its end would say that nobody waits any more.
+    let response = input.write_all(request.as_bytes()).and_then(|()| read(TimeoutReader { output, timeout }));
+    drop(input);
+
+    if response.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
+        child.kill()?;
+    }
+    let status = child.wait()?;
+
+    let response = response?;
+    if response.is_empty() {
+        return Err(std::io::Error::other(format!("the proxy command ended with {status}")));
+    }
+    Ok(response)
 }
 
 /// The output of a command that may wait for ever, for example for a password.

@@ -24,6 +24,7 @@ impl Admin {
         let response = self.route.send("POST /commands/shed_connections", &headers, &body, timeout);
         let Response { status_line, fields } =
             response.map_err(|error| format!("has an admin server that does not answer: {error}"))?;
+
         match (fields["connections_shed"].as_u64(), fields["error"].as_str()) {
             (Some(closed), None) => Ok(closed),
             (_, error) => Err(format!("did not close any connections: {}", error.unwrap_or(&status_line))),

@@ -34,17 +34,31 @@ impl FromStr for Named {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Named, String> {
-        let wrong = || "expected an id, or a line like '4=zk4:2888:3888;2181' in quotes".to_owned();
+        let invalid = || "expected an id, or a line like '4=zk4:2888:3888;2181' in quotes".to_owned();
         let (id, line) = text.split_once('=').map_or((text, None), |(id, line)| (id, Some(line)));
-        let id: u32 = id.trim_start_matches("server.").parse().map_err(|_| wrong())?;
+        let id: u32 = id.trim_start_matches("server.").parse().map_err(|_| invalid())?;
+
         let has_client = |spec: &ServerSpec| spec.client.is_some() || spec.secure_client.is_some();
-        let spec = line.map(|line| ServerSpec::parse(line).filter(has_client).ok_or_else(wrong));
+        let spec = line.map(|line| ServerSpec::parse(line).filter(has_client).ok_or_else(invalid));
         Ok(Named { id: ServerId(id.into()), spec: spec.transpose()? })
     }
 }
 
 /// A server that joins, with its line.
-type Joining = (ServerId, ServerSpec);
+struct Joining {
+    id: ServerId,
+    spec: ServerSpec,
+}
+
+/// What must happen before a joining server can catch up.
+enum Startup {
+    /// Nothing, because it is an observer that was removed in order to be promoted.
+    Running,
+    /// It is started.
+    New,
+    /// It is started after the old server with its id has stopped.
+    Replacement { old_address: Option<String> },
+}
 
 /// What each server has answered: its state, or a phrase that follows its name.
 type MemberStates = BTreeMap<ServerId, Result<Synchronized, String>>;
@@ -66,7 +80,8 @@ pub(super) struct Change<'a> {
 impl<'a> Change<'a> {
     /// Refuses an ensemble that these commands cannot change.
     pub(super) fn new(
-        (deployment, committed): (Deployment, Configuration),
+        deployment: Deployment,
+        committed: Configuration,
         access: Access,
         timeout: Duration,
         out: &'a mut dyn Write,
@@ -85,7 +100,7 @@ impl<'a> Change<'a> {
     pub(super) fn add(mut self, new: Option<&Named>, is_observer: bool) -> Result<(), Failure> {
         let joining = self.joining(new, is_observer)?;
         self.refuse_move(&joining)?;
-        self.carry_out(None, Some(&joining))
+        self.apply(None, Some(&joining))
     }
 
     /// Removes a member.
@@ -95,17 +110,17 @@ impl<'a> Change<'a> {
             return report(self.out, &self.deployment.retire(id)?);
         }
         self.member(id)?;
-        self.carry_out(Some(id), None)
+        self.apply(Some(id), None)
     }
 
     /// Replaces a member. A new member without a line gets the role of the old one.
     pub(super) fn replace(mut self, old: ServerId, new: Option<&Named>) -> Result<(), Failure> {
         let has_line = new.is_some_and(|new| new.spec.is_some());
         let joining = self.joining(new, self.member(old)?.is_observer && !has_line)?;
-        if joining.0 != old {
+        if joining.id != old {
             self.refuse_move(&joining)?;
         }
-        self.carry_out(Some(old), Some(&joining))
+        self.apply(Some(old), Some(&joining))
     }
 
     fn member(&self, id: ServerId) -> Result<&ServerSpec, Failure> {
@@ -117,6 +132,7 @@ impl<'a> Change<'a> {
     fn joining(&self, new: Option<&Named>, is_observer: bool) -> Result<Joining, Failure> {
         let next = ServerId(self.committed.servers().keys().last().map_or(1, |id| id.0 + 1));
         let id = new.map_or(next, |new| new.id);
+
         let present =
             self.committed.servers().get(&id).filter(|spec| spec.client.is_some() || spec.secure_client.is_some());
         let spec = match (new.and_then(|new| new.spec.clone()), &self.deployment) {
@@ -124,75 +140,120 @@ impl<'a> Change<'a> {
                 return Err(Failure::Usage(format!("a line requires --hosts; on this machine, give only the id {id}")));
             }
             (Some(spec), _) => ServerSpec { is_observer: is_observer || spec.is_observer, ..spec },
-            (None, _) => ServerSpec { is_observer, ..present.cloned().map_or_else(|| self.deployment.line(id), Ok)? },
+            (None, _) => match present {
+                Some(spec) => ServerSpec { is_observer, ..spec.clone() },
+                None => ServerSpec { is_observer, ..self.deployment.line(id)? },
+            },
         };
-        Ok((id, spec))
+        Ok(Joining { id, spec })
     }
 
     /// Refuses an id that belongs to a member at other addresses.
-    fn refuse_move(&self, (id, spec): &Joining) -> Result<(), Failure> {
-        let is_elsewhere = |present: &&ServerSpec| {
-            present.addresses != spec.addresses || present.client.is_some() && present.client != spec.client
-        };
-        match self.committed.servers().get(id).filter(is_elsewhere) {
-            None => Ok(()),
-            Some(present) => Err(Failure::Usage(format!(
+    fn refuse_move(&self, joining: &Joining) -> Result<(), Failure> {
+        let Joining { id, spec } = joining;
+        let Some(present) = self.committed.servers().get(id) else { return Ok(()) };
+
+        let has_other_client = present.client.is_some() && present.client != spec.client;
+        if present.addresses != spec.addresses || has_other_client {
+            return Err(Failure::Usage(format!(
                 "member {id} exists, as {present}; choose another id, or use `corral-tool ensemble replace {id}`"
-            ))),
+            )));
         }
+        Ok(())
     }
 
-    fn carry_out(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
+    fn apply(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
         let target = changed(&self.committed, leaving, joining)?;
-        let takes_over = joining.is_some_and(|(id, _)| leaving == Some(*id));
+        let takes_over = joining.is_some_and(|new| leaving == Some(new.id));
         if !takes_over && target.has_same_members(&self.committed) {
             return report(self.out, &format!("nothing to change: the ensemble has {}", describe(&self.committed)));
         }
-        let survey = self.survey(&self.committed);
-        let first = self.leaves_first(&survey, &target, takes_over, joining)?;
-        let newcomer = joining.filter(|(id, _)| takes_over || !self.committed.servers().contains_key(id));
-        let between = first.map(|id| changed(&self.committed, Some(id), None)).transpose()?;
-        let lack = [&self.committed].into_iter().chain(&between).find_map(|it| lack_of_quorum(it, &survey, None));
-        if let Some(lack) = lack.or_else(|| lack_of_quorum(&target, &survey, newcomer.map(|(id, _)| *id))) {
-            return Err(unchanged(&format!("{lack}; bring the missing members back, or remove them first")));
-        }
+
+        let states = self.poll_members(&self.committed);
+        let removed_first = self.leaves_first(&states, &target, takes_over, joining)?;
+        let newcomer = joining.filter(|new| takes_over || !self.committed.servers().contains_key(&new.id));
+        self.check_quorums(&states, removed_first, &target, newcomer.map(|new| new.id))?;
+
         // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data for that.
         let is_listed_first = leaving.is_none() && matches!(self.deployment, Deployment::Remote { .. });
-        if let Some(observer) = newcomer.filter(|(_, spec)| is_listed_first && spec.is_observer) {
-            self.add_observer(observer)?;
+        if is_listed_first
+            && let Some(new) = newcomer
+            && new.spec.is_observer
+        {
+            self.add_observer(new)?;
             return self.report_members();
         }
-        let old = joining.filter(|_| takes_over).map(|new| self.predecessor(new, &survey)).transpose()?.flatten();
-        if first.is_some() {
-            self.commit(first, None)?;
-        }
-        let mut finish = || {
-            if let Some((id, spec)) = joining.filter(|_| newcomer.is_some() || first.is_some()) {
-                if takes_over {
-                    self.end_predecessor(*id, old.as_deref())?;
-                }
-                if newcomer.is_some() {
-                    let started = self.deployment.start(*id, spec, &self.committed)?;
-                    self.say(&started);
-                }
-                self.await_learner(*id, spec, "follower")?;
-            }
-            self.commit(leaving.filter(|_| !takes_over), joining)
+
+        let is_two_step = removed_first.is_some();
+        let startup = match newcomer {
+            Some(new) if takes_over => Some(Startup::Replacement { old_address: self.predecessor(new, &states)? }),
+            Some(_) => Some(Startup::New),
+            None if is_two_step => Some(Startup::Running),
+            None => None,
         };
-        finish().map_err(|failure| self.with_next_step(failure, joining, first.is_some()))?;
-        if let Some(id) = leaving.filter(|_| !takes_over) {
+        if is_two_step {
+            self.commit(removed_first, None)?;
+        }
+        if let Some(new) = joining
+            && let Some(startup) = startup
+        {
+            self.catch_up(new, startup).map_err(|failure| self.with_next_step(failure, joining, is_two_step))?;
+        }
+
+        let removed_last = if takes_over { None } else { leaving };
+        self.commit(removed_last, joining).map_err(|failure| self.with_next_step(failure, joining, is_two_step))?;
+        if let Some(id) = removed_last {
             let retired = self.deployment.retire(id)?;
-            self.say(&retired);
+            self.report_progress(&retired);
         }
         self.report_members()
     }
 
+    /// Fails unless every configuration on the way to `target` has a quorum. The `newcomer` counts only in `target`.
+    fn check_quorums(
+        &self,
+        states: &MemberStates,
+        removed_first: Option<ServerId>,
+        target: &Configuration,
+        newcomer: Option<ServerId>,
+    ) -> Result<(), Failure> {
+        let check = |configuration: &Configuration, expected| match lack_of_quorum(configuration, states, expected) {
+            Some(why) => Err(unchanged(&format!("{why}; bring the missing members back, or remove them first"))),
+            None => Ok(()),
+        };
+        let intermediate = removed_first.map(|id| changed(&self.committed, Some(id), None)).transpose()?;
+
+        check(&self.committed, None)?;
+        if let Some(intermediate) = &intermediate {
+            check(intermediate, None)?;
+        }
+        check(target, newcomer)
+    }
+
+    /// Starts a joining server if necessary, and waits until it has caught up as a follower without a vote.
+    fn catch_up(&mut self, new: &Joining, startup: Startup) -> Result<(), Failure> {
+        match startup {
+            Startup::Running => {}
+            Startup::New => self.start(new)?,
+            Startup::Replacement { old_address } => {
+                self.end_predecessor(new.id, old_address.as_deref())?;
+                self.start(new)?;
+            }
+        }
+        self.await_learner(new.id, &new.spec, "follower")
+    }
+
+    fn start(&mut self, new: &Joining) -> Result<(), Failure> {
+        let started = self.deployment.start(new.id, &new.spec, &self.committed)?;
+        self.report_progress(&started);
+        Ok(())
+    }
+
     /// Lists an observer in the configuration, and then starts it.
     fn add_observer(&mut self, observer: &Joining) -> Result<(), Failure> {
-        let (id, spec) = observer;
+        let Joining { id, spec } = observer;
         self.commit(None, Some(observer))?;
-        let started = self.deployment.start(*id, spec, &self.committed)?;
-        self.say(&started);
+        self.start(observer)?;
         self.await_learner(*id, spec, "observer").map_err(|failure| {
             Failure::Failed(format!("{failure}; it stays an observer until `corral-tool ensemble remove {id}`"))
         })
@@ -200,15 +261,19 @@ impl<'a> Change<'a> {
 
     /// Adds to a failure what the operator must do about a joining server that is no member now.
     fn with_next_step(&self, failure: Failure, joining: Option<&Joining>, was_removed: bool) -> Failure {
-        match joining.filter(|(id, _)| !self.committed.servers().contains_key(id)) {
-            Some((id, _)) if was_removed => Failure::Failed(format!(
-                "{failure}; member {id} has been removed, so finish with `corral-tool ensemble add`"
-            )),
-            Some((id, _)) if self.deployment.find(*id).is_some() => {
-                Failure::Failed(format!("{failure}; to discard the new server, run `corral-tool ensemble remove {id}`"))
-            }
-            _ => failure,
+        let Some(Joining { id, .. }) = joining else { return failure };
+        if self.committed.servers().contains_key(id) {
+            return failure;
         }
+
+        let next_step = if was_removed {
+            format!("member {id} has been removed, so finish with `corral-tool ensemble add`")
+        } else if self.deployment.find(*id).is_some() {
+            format!("to discard the new server, run `corral-tool ensemble remove {id}`")
+        } else {
+            return failure;
+        };
+        Failure::Failed(format!("{failure}; {next_step}"))
     }
 
     fn report_members(&mut self) -> Result<(), Failure> {
@@ -218,99 +283,124 @@ impl<'a> Change<'a> {
     /// The member that must be removed before it is added.
     fn leaves_first(
         &self,
-        survey: &MemberStates,
+        states: &MemberStates,
         target: &Configuration,
         takes_over: bool,
         joining: Option<&Joining>,
     ) -> Result<Option<ServerId>, Failure> {
-        let Some((id, spec)) = joining else { return Ok(None) };
+        let Some(Joining { id, spec }) = joining else { return Ok(None) };
+        if takes_over {
+            return Ok(Some(*id));
+        }
+
         let is_promoted =
             !spec.is_observer && self.committed.servers().get(id).is_some_and(|present| present.is_observer);
-        if takes_over || !is_promoted {
-            return Ok(takes_over.then_some(*id));
+        if !is_promoted {
+            return Ok(None);
         }
-        if let Err(what) = &survey[id] {
+
+        if let Err(what) = &states[id] {
             return Err(unchanged(&format!("member {id} {what}; it must catch up before it may vote")));
         }
-        let is_needed = !target.ensemble().is_quorum(|voter| voter != *id && is_up(survey, voter));
+        let is_needed = !target.ensemble().is_quorum(|voter| voter != *id && is_up(states, voter));
         Ok(is_needed.then_some(*id))
     }
 
     /// The address of a server on another host that still has the id of a new one, unless the new one gets that address, too.
-    fn predecessor(&self, (id, spec): &Joining, survey: &MemberStates) -> Result<Option<String>, Failure> {
+    fn predecessor(&self, new: &Joining, states: &MemberStates) -> Result<Option<String>, Failure> {
+        let Joining { id, spec } = new;
         let Deployment::Remote { .. } = self.deployment else { return Ok(None) };
+
         let old = self.deployment.address(*id, &self.committed.servers()[id]).ok();
         if old != self.deployment.new_address(spec) {
             return Ok(old);
         }
+
         // The tool could not tell the old server from the new one.
-        match is_up(survey, *id) {
-            true => {
-                Err(unchanged(&format!("member {id} still serves at the address of its replacement; stop it first")))
-            }
-            false => Ok(None),
+        if is_up(states, *id) {
+            return Err(unchanged(&format!(
+                "member {id} still serves at the address of its replacement; stop it first"
+            )));
         }
+        Ok(None)
     }
 
     /// Makes sure that the server at `old` does not compete with its successor for their id.
     fn end_predecessor(&mut self, id: ServerId, old: Option<&str>) -> Result<(), Failure> {
         let retired = self.deployment.retire(id)?;
-        self.say(&retired);
+        self.report_progress(&retired);
+
         let Some(old) = old else { return Ok(()) };
         self.wait(&format!("the old server {id} has stopped"), |this| {
-            Ok(this.access.probe(old).map_or(Ok(()), |_| Err(format!("it still serves at {old}"))))
+            let still_serves = this.access.probe(old).is_ok();
+            Ok(if still_serves { Err(format!("it still serves at {old}")) } else { Ok(()) })
         })
     }
 
     /// Waits until a server without a vote serves in this `mode` and has caught up.
     fn await_learner(&mut self, id: ServerId, spec: &ServerSpec, mode: &str) -> Result<(), Failure> {
         let goal = format!("server {id} has caught up");
-        self.say(&format!("waiting until {goal}"));
+        self.report_progress(&format!("waiting until {goal}"));
+
         self.wait(&goal, |this| {
             let address = this.deployment.address(id, spec).map_err(|what| {
                 let what = this.deployment.find(id).map_or(what, |member| member.why_stopped());
                 Failure::Failed(format!("server {id} was not added: it {what}"))
             })?;
-            let found = this.probe(id, &address, &this.committed).and_then(|found| match found.mode == mode {
-                true => Ok(()),
-                false => Err(format!("serves as {}, not as {mode}", found.mode)),
-            });
-            Ok(found.map_err(|what| format!("it {what}")))
+            Ok(match this.probe(id, &address, &this.committed) {
+                Ok(found) if found.mode == mode => Ok(()),
+                Ok(found) => Err(format!("it serves as {}, not as {mode}", found.mode)),
+                Err(what) => Err(format!("it {what}")),
+            })
         })
     }
 
     /// Makes one reconfiguration, and waits until the members that were synchronized serve with it.
     fn commit(&mut self, leaving: Option<ServerId>, joining: Option<&Joining>) -> Result<(), Failure> {
         let target = changed(&self.committed, leaving, joining)?;
-        let (removed, added) =
-            (leaving.map(|id| id.to_string()), joining.map(|(id, spec)| format!("server.{id}={spec}")));
-        let (leaving, joining) = (removed.as_deref(), added.as_deref());
-        let request = ReconfigRequest { joining, leaving, members: None, version: self.committed.version().0 };
-        let steps = [joining.map(|line| format!("adding {line}")), leaving.map(|id| format!("removing member {id}"))];
-        self.say(&steps.into_iter().flatten().collect::<Vec<_>>().join(", and "));
+        let removed = leaving.map(|id| id.to_string());
+        let added = joining.map(|new| format!("server.{}={}", new.id, new.spec));
+        let request = ReconfigRequest {
+            joining: added.as_deref(),
+            leaving: removed.as_deref(),
+            members: None,
+            version: self.committed.version().0,
+        };
+
+        let mut steps = Vec::new();
+        if let Some(line) = &added {
+            steps.push(format!("adding {line}"));
+        }
+        if let Some(id) = &removed {
+            steps.push(format!("removing member {id}"));
+        }
+        self.report_progress(&steps.join(", and "));
+
         let mut before = None;
         self.committed = self.wait("the change is committed", |this| this.try_commit(request, &target, &mut before))?;
+
         let before = before.unwrap_or_default();
-        let had_leader = before.values().flatten().any(|found| found.mode == "leader");
-        let leader = self.wait("all members use the new configuration", |this| {
-            let survey = this.survey(&this.committed);
-            let leader = survey.iter().find(|(_, found)| found.as_ref().is_ok_and(|found| found.mode == "leader"));
-            for (id, found) in survey.iter().filter(|(id, _)| is_up(&before, **id)) {
-                match found {
-                    Err(what) => return Ok(Err(format!("member {id} {what}"))),
-                    Ok(found) if (found.mode == "observer") != this.committed.servers()[id].is_observer => {
-                        return Ok(Err(format!("member {id} still serves as {}", found.mode)));
-                    }
-                    Ok(_) => {}
-                }
-            }
-            Ok(match leader {
-                None if had_leader => Err("none of them leads".to_owned()),
-                leader => Ok(leader.map_or(String::new(), |(id, _)| format!("; member {id} leads"))),
-            })
-        })?;
-        self.say(&format!("configuration {:x} is active{leader}", self.committed.version().0));
+        let leader = self.wait("all members use the new configuration", |this| Ok(this.check_active(&before)))?;
+        let leader = leader.map_or(String::new(), |id| format!("; member {id} leads"));
+        self.report_progress(&format!("configuration {:x} is active{leader}", self.committed.version().0));
         Ok(())
+    }
+
+    /// Checks that the members that were synchronized `before` serve in their new roles. Returns the leader.
+    fn check_active(&self, before: &MemberStates) -> Attempt<Option<ServerId>> {
+        let states = self.poll_members(&self.committed);
+        for (id, state) in states.iter().filter(|(id, _)| is_up(before, **id)) {
+            let found = state.as_ref().map_err(|what| format!("member {id} {what}"))?;
+            if (found.mode == "observer") != self.committed.servers()[id].is_observer {
+                return Err(format!("member {id} still serves as {}", found.mode));
+            }
+        }
+
+        let leader = find_leader(&states);
+        if leader.is_none() && find_leader(before).is_some() {
+            return Err("none of them leads".to_owned());
+        }
+        Ok(leader)
     }
 
     /// Returns the new configuration if a member has it, and otherwise sends the request, if that is safe. So a lost reply is
@@ -325,55 +415,43 @@ impl<'a> Change<'a> {
         servers.extend(self.committed.servers().clone());
         let address = |id: &ServerId| self.deployment.address(*id, &servers[id]);
         let query = |id: &ServerId| (*id, address(id).and_then(|address| self.access.probe(&address)));
-        let survey: MemberStates = servers.keys().map(query).collect();
-        let mut configurations = survey.values().flatten().map(|found| &found.configuration);
+        let states: MemberStates = servers.keys().map(query).collect();
+
+        let mut configurations = states.values().flatten().map(|found| &found.configuration);
         if let Some(newer) = configurations.find(|found| found.version() > self.committed.version()) {
-            return match has_same_peers(newer, target) {
-                true => Ok(Ok(newer.clone())),
-                false => Err(Failure::Failed(format!(
-                    "another client has changed the ensemble, which now has {}; check whether your change is still needed",
-                    describe(newer)
-                ))),
-            };
+            if has_same_peers(newer, target) {
+                return Ok(Ok(newer.clone()));
+            }
+            return Err(Failure::Failed(format!(
+                "another client has changed the ensemble, which now has {}; check whether your change is still needed",
+                describe(newer)
+            )));
         }
+
         let check =
             |(id, found): (ServerId, Attempt<_>)| (id, found.and_then(|found| belongs(found, id, &self.committed)));
-        let survey: MemberStates = survey.into_iter().map(check).collect();
-        if let Some(lack) = [&self.committed, target].into_iter().find_map(|it| lack_of_quorum(it, &survey, None)) {
-            return Ok(Err(lack));
+        let states: MemberStates = states.into_iter().map(check).collect();
+        for configuration in [&self.committed, target] {
+            if let Some(why) = lack_of_quorum(configuration, &states, None) {
+                return Ok(Err(why));
+            }
         }
+
         // A member that keeps its role is the most likely to deliver the reply.
-        let up = self.committed.servers().keys().filter(|id| is_up(&survey, **id));
+        let up = self.committed.servers().keys().filter(|id| is_up(&states, **id));
         let via = up.max_by_key(|id| target.servers().get(id) == servers.get(id)).expect("a quorum has a member");
-        before.get_or_insert(survey);
-        let error = match address(via).and_then(|address| self.access.reconfigure(&address, request)) {
-            Err(what) => return Ok(Err(format!("member {via} {what}"))),
-            Ok(Ok(())) => return Ok(Err("the leader has committed it, but no member shows it yet".to_owned())),
-            Ok(Err(error)) => error,
+        before.get_or_insert(states);
+
+        let retry_reason = match address(via).and_then(|address| self.access.reconfigure(&address, request)) {
+            Err(what) => format!("member {via} {what}"),
+            Ok(Ok(())) => "the leader has committed it, but no member shows it yet".to_owned(),
+            Ok(Err(error)) => check_retryable(&error, target)?,
         };
-        let refused = |why: &str| Err(Failure::Failed(format!("the leader has refused the change: {why}")));
-        match error.code() {
-            Some(ErrorCode::ReconfigDisabled) => refused(DISABLED),
-            Some(ErrorCode::NoAuth) => refused(
-                "it needs write permission on /zookeeper/config; give a super user's credentials (see \
-                 DigestAuthenticationProvider.superDigest) with --auth or --client-configuration",
-            ),
-            Some(ErrorCode::BadArguments) if target.ensemble().voters().len() == 1 => {
-                refused("a single voter needs standaloneEnabled=false; set it on all members, and restart them")
-            }
-            Some(ErrorCode::BadArguments) => {
-                refused("the new line is invalid, or has an address of another member; see the leader's log")
-            }
-            Some(ErrorCode::NewConfigNoQuorum) => Ok(Err("the leader sees no quorum of the new voters".to_owned())),
-            Some(ErrorCode::ReconfigInProgress) => Ok(Err("another reconfiguration is in progress".to_owned())),
-            Some(ErrorCode::BadVersion) => Ok(Err("the configuration has just changed".to_owned())),
-            _ if matches!(error, ClientError::Refused { .. }) => refused(&format!("{error}; see the leader's log")),
-            _ => Ok(Err(format!("the request got no reply, and may still be committed: {error}"))),
-        }
+        Ok(Err(retry_reason))
     }
 
     /// Asks all members of `configuration`.
-    fn survey(&self, configuration: &Configuration) -> MemberStates {
+    fn poll_members(&self, configuration: &Configuration) -> MemberStates {
         let query =
             |id, spec| self.deployment.address(id, spec).and_then(|address| self.probe(id, &address, configuration));
         configuration.servers().iter().map(|(id, spec)| (*id, query(*id, spec))).collect()
@@ -389,12 +467,14 @@ impl<'a> Change<'a> {
         goal: &str,
         mut attempt: impl FnMut(&Self) -> Result<Attempt<T>, Failure>,
     ) -> Result<T, Failure> {
-        let (began, mut reminder) = (Instant::now(), FIRST_REMINDER);
+        let began = Instant::now();
+        let mut reminder = FIRST_REMINDER;
         loop {
             let missing = match attempt(self)? {
                 Ok(done) => return Ok(done),
                 Err(missing) => missing,
             };
+
             let waited = began.elapsed();
             if waited >= self.timeout {
                 return Err(Failure::Failed(format!(
@@ -404,14 +484,14 @@ impl<'a> Change<'a> {
             }
             if waited >= reminder {
                 reminder = waited + REMINDER;
-                self.say(&format!("waiting for {} until {goal}: {missing}", seconds(waited)));
+                self.report_progress(&format!("waiting for {} until {goal}: {missing}", seconds(waited)));
             }
             pause(waited, self.timeout);
         }
     }
 
     /// Reports progress. A closed output does not stop a change halfway: it makes the last line fail.
-    fn say(&mut self, text: &str) {
+    fn report_progress(&mut self, text: &str) {
         let _ = report(self.out, text);
     }
 }
@@ -423,6 +503,29 @@ fn unchanged(why: &str) -> Failure {
     Failure::Failed(format!("nothing was changed, because {why}"))
 }
 
+/// Describes a transient error of the reconfiguration to `target`, and fails on a permanent one.
+fn check_retryable(error: &ClientError, target: &Configuration) -> Result<String, Failure> {
+    let refused = |why: &str| Err(Failure::Failed(format!("the leader has refused the change: {why}")));
+    match error.code() {
+        Some(ErrorCode::ReconfigDisabled) => refused(DISABLED),
+        Some(ErrorCode::NoAuth) => refused(
+            "it needs write permission on /zookeeper/config; give a super user's credentials (see \
+             DigestAuthenticationProvider.superDigest) with --auth or --client-configuration",
+        ),
+        Some(ErrorCode::BadArguments) if target.ensemble().voters().len() == 1 => {
+            refused("a single voter needs standaloneEnabled=false; set it on all members, and restart them")
+        }
+        Some(ErrorCode::BadArguments) => {
+            refused("the new line is invalid, or has an address of another member; see the leader's log")
+        }
+        Some(ErrorCode::NewConfigNoQuorum) => Ok("the leader sees no quorum of the new voters".to_owned()),
+        Some(ErrorCode::ReconfigInProgress) => Ok("another reconfiguration is in progress".to_owned()),
+        Some(ErrorCode::BadVersion) => Ok("the configuration has just changed".to_owned()),
+        _ if matches!(error, ClientError::Refused { .. }) => refused(&format!("{error}; see the leader's log")),
+        _ => Ok(format!("the request got no reply, and may still be committed: {error}")),
+    }
+}
+
 /// What a request makes of `committed`.
 fn changed(
     committed: &Configuration,
@@ -430,8 +533,13 @@ fn changed(
     joining: Option<&Joining>,
 ) -> Result<Configuration, Failure> {
     let mut servers = committed.servers().clone();
-    servers.retain(|id, _| Some(*id) != leaving);
-    servers.extend(joining.cloned());
+    if let Some(id) = leaving {
+        servers.remove(&id);
+    }
+    if let Some(new) = joining {
+        servers.insert(new.id, new.spec.clone());
+    }
+
     if servers.values().all(|spec| spec.is_observer) {
         return Err(unchanged("the ensemble would have no voter left; add another member first"));
     }
@@ -456,31 +564,44 @@ fn has_same_peers(one: &Configuration, other: &Configuration) -> bool {
     one.ensemble() == other.ensemble() && lines.all(|(one, other)| one.addresses == other.addresses)
 }
 
-fn is_up(survey: &MemberStates, id: ServerId) -> bool {
-    survey.get(&id).is_some_and(Result::is_ok)
+fn is_up(states: &MemberStates, id: ServerId) -> bool {
+    states.get(&id).is_some_and(Result::is_ok)
+}
+
+fn find_leader(states: &MemberStates) -> Option<ServerId> {
+    let (id, _) = states.iter().find(|(_, state)| state.as_ref().is_ok_and(|found| found.mode == "leader"))?;
+    Some(*id)
 }
 
 /// Says why the synchronized voters of a configuration are no quorum. `expected` counts, although it has not joined yet.
-fn lack_of_quorum(configuration: &Configuration, survey: &MemberStates, expected: Option<ServerId>) -> Option<String> {
-    let (ensemble, counts) = (configuration.ensemble(), |id| Some(id) == expected || is_up(survey, id));
+fn lack_of_quorum(configuration: &Configuration, states: &MemberStates, expected: Option<ServerId>) -> Option<String> {
+    let ensemble = configuration.ensemble();
+    let counts = |id| Some(id) == expected || is_up(states, id);
     if ensemble.is_quorum(counts) {
         return None;
     }
-    let missing = ensemble.voters().filter(|id| !counts(*id));
-    let missing = missing.filter_map(|id| Some(format!("member {id} {}", survey.get(&id)?.as_ref().err()?)));
-    let (voters, missing) = (listed(ensemble.voters()), missing.collect::<Vec<_>>().join(", "));
-    Some(format!("the voters {voters} would have no quorum: {missing}"))
+
+    let mut missing = Vec::new();
+    for id in ensemble.voters().filter(|id| !counts(*id)) {
+        if let Some(Err(what)) = states.get(&id) {
+            missing.push(format!("member {id} {what}"));
+        }
+    }
+    Some(format!("the voters {} would have no quorum: {}", listed(ensemble.voters()), missing.join(", ")))
 }
 
 /// The members by role.
 fn describe(configuration: &Configuration) -> String {
-    let role = |name: &str, is_observer| {
+    let mut roles = Vec::new();
+    for (name, is_observer) in [("voter", false), ("observer", true)] {
         let ids = configuration.servers().iter().filter(|(_, spec)| spec.is_observer == is_observer);
         let ids: Vec<ServerId> = ids.map(|(id, _)| *id).collect();
-        let plural = if ids.len() == 1 { "" } else { "s" };
-        (!ids.is_empty()).then(|| format!("{name}{plural} {}", listed(ids)))
-    };
-    [role("voter", false), role("observer", true)].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+        if !ids.is_empty() {
+            let plural = if ids.len() == 1 { "" } else { "s" };
+            roles.push(format!("{name}{plural} {}", listed(ids)));
+        }
+    }
+    roles.join(" and ")
 }
 
 fn listed(ids: impl IntoIterator<Item = ServerId>) -> String {

@@ -28,14 +28,14 @@ impl Deployment {
         server: Option<PathBuf>,
         access: &Access,
     ) -> Result<(Deployment, Configuration), Failure> {
-        let mut lacks = Vec::new();
+        let mut errors = Vec::new();
         for member in local::members(&dir)? {
             match member.address().and_then(|address| access.probe(&address)) {
                 Ok(found) => return Ok((Deployment::Local { dir, server }, found.configuration)),
-                Err(what) => lacks.push(format!("member {} {what}", member.id)),
+                Err(what) => errors.push(format!("member {} {what}", member.id)),
             }
         }
-        Err(nobody_serves(&lacks, "start a quorum with `corral-tool ensemble start`"))
+        Err(nobody_serves(&errors, "start a quorum with `corral-tool ensemble start`"))
     }
 
     /// The ensemble to which `hosts` belong, and its configuration.
@@ -44,20 +44,26 @@ impl Deployment {
         new_host: Option<Host>,
         access: &Access,
     ) -> Result<(Deployment, Configuration), Failure> {
-        let (mut first, mut known, mut lacks) = (None, BTreeMap::new(), Vec::new());
+        let mut first = None;
+        let mut known = BTreeMap::new();
+        let mut errors = Vec::new();
         for host in hosts {
             match access.probe(&host.name) {
                 Ok(found) => {
                     let configuration: &Configuration = first.get_or_insert_with(|| found.configuration.clone());
-                    let id = configuration.servers().keys().find(|id| found.has_id(**id));
-                    known.extend(id.map(|id| (*id, host.name.clone())));
+                    if let Some(id) = configuration.servers().keys().find(|id| found.has_id(**id)) {
+                        known.insert(*id, host.name.clone());
+                    }
                 }
-                Err(what) => lacks.push(format!("{} {what}", host.name)),
+                Err(what) => errors.push(format!("{} {what}", host.name)),
             }
         }
+
         let deployment =
             Deployment::Remote { known, port: hosts[0].port, has_tls: access.security.tls.is_some(), new_host };
-        Ok((deployment, first.ok_or_else(|| nobody_serves(&lacks, "check --hosts, and that a quorum is running"))?))
+        let configuration =
+            first.ok_or_else(|| nobody_serves(&errors, "check --hosts, and that a quorum is running"))?;
+        Ok((deployment, configuration))
     }
 
     /// Where the member with this line serves clients.
@@ -94,13 +100,21 @@ impl Deployment {
         }
     }
 
-    /// Starts a server that follows the members of `now` without a vote, or has the operator start it. Returns what to say.
-    pub(super) fn start(&mut self, id: ServerId, spec: &ServerSpec, now: &Configuration) -> Result<String, Failure> {
-        // Servers that call themselves observers cannot form a quorum of their own.
-        let own = format!("server.{id}={}", ServerSpec { is_observer: true, ..spec.clone() });
-        let mut lines = now.lines();
-        lines.extend((!now.servers().contains_key(&id)).then_some(own));
-        let (address, is_running) = (self.new_address(spec), self.find(id).is_some_and(|it| it.pid().is_some()));
+    /// Starts a server that follows the members of `current` without a vote, or has the operator start it. Returns what to say.
+    pub(super) fn start(
+        &mut self,
+        id: ServerId,
+        spec: &ServerSpec,
+        current: &Configuration,
+    ) -> Result<String, Failure> {
+        let mut lines = current.lines();
+        if !current.servers().contains_key(&id) {
+            // Servers that call themselves observers cannot form a quorum of their own.
+            lines.push(format!("server.{id}={}", ServerSpec { is_observer: true, ..spec.clone() }));
+        }
+
+        let address = self.new_address(spec);
+        let is_running = self.find(id).is_some_and(|member| member.pid().is_some());
         match self {
             // An earlier run has started it.
             Deployment::Local { .. } if is_running => Ok(format!("member {id} is already running")),
@@ -111,7 +125,9 @@ impl Deployment {
                 Ok(format!("started member {id} at {}", member.client))
             }
             Deployment::Remote { known, .. } => {
-                known.extend(address.map(|address| (id, address)));
+                if let Some(address) = address {
+                    known.insert(id, address);
+                }
                 Ok(format!(
                     "if server {id} is not running yet, start it with a dataDir that contains only myid, and with these \
                      lines in its zoo.cfg:\n    reconfigEnabled=true\n    standaloneEnabled=false\n    {}",
@@ -139,8 +155,8 @@ impl Deployment {
     }
 }
 
-fn nobody_serves(lacks: &[String], todo: &str) -> Failure {
-    Failure::Failed(format!("nothing was changed, because no member serves: {}; {todo}", lacks.join(", ")))
+fn nobody_serves(errors: &[String], remedy: &str) -> Failure {
+    Failure::Failed(format!("nothing was changed, because no member serves: {}; {remedy}", errors.join(", ")))
 }
 
 /// Where other hosts reach the client port of a line. `port` is used if the line has none of that kind.

@@ -6,7 +6,7 @@
 
 use super::admin::Admin;
 use super::roll::Target;
-use super::view::{ANSWER, Counts, View, try_session};
+use super::view::{Counts, QUERY_TIMEOUT, View, try_session};
 use crate::failure::Failure;
 use crate::http::Route;
 use clap::Args;
@@ -37,7 +37,7 @@ pub(super) struct Location {
 const TAIL_BYTES: u64 = 4096;
 
 /// Pause between two checks of a member.
-pub(super) const STEP: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long to wait for members to serve, or to stop.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,6 +81,7 @@ impl LocalMember {
             file.seek(SeekFrom::Start(size.saturating_sub(TAIL_BYTES)))?;
             file.take(TAIL_BYTES).read_to_end(&mut end)
         });
+
         let text = String::from_utf8_lossy(&end);
         let last = text.lines().rfind(|line| !line.trim().is_empty()).map_or(String::new(), |line| format!(": {line}"));
         format!("has stopped; see {}{last}", log.display())
@@ -90,18 +91,22 @@ impl LocalMember {
     pub(super) fn pid(&self) -> Option<Pid> {
         let pid: i32 = std::fs::read_to_string(self.dir.join("pid")).ok()?.trim().parse().ok()?;
         // Another process may have this id now. Ours has the member's configuration file on its command line.
-        Pid::from_raw(pid).filter(|_| has_argument(pid, &self.config()))
+        let process = Pid::from_raw(pid)?;
+        has_argument(pid, &self.config()).then_some(process)
     }
 
     /// Its client address, if it is running. Otherwise another program may have its port.
     pub(super) fn address(&self) -> Result<String, String> {
-        self.pid().map(|_| self.client.to_string()).ok_or_else(|| "is down".to_owned())
+        if self.pid().is_none() {
+            return Err("is down".to_owned());
+        }
+        Ok(self.client.to_string())
     }
 
     /// Its role (`leader`, `follower` or `observer`) and newest zxid, if it serves.
     pub(super) fn mode(&self) -> Option<(String, String)> {
         self.pid()?;
-        let srvr = Srvr::query(self.client, ANSWER).ok()?;
+        let srvr = Srvr::query(self.client, QUERY_TIMEOUT).ok()?;
         Some((srvr.mode()?.to_owned(), srvr.field("Zxid")?.to_owned()))
     }
 
@@ -114,13 +119,15 @@ impl LocalMember {
         let mut command = Command::new(server);
         command.arg("--config").arg(self.config()).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
+
         // In its own process group the server keeps running when this tool and the terminal are gone.
         let mut child = command.process_group(0).spawn().map_err(failed)?;
         std::fs::write(self.dir.join("pid"), format!("{}\n", child.id())).map_err(failed)?;
+
         // A process that has just been spawned does not have the server's command line yet, so `pid` does not
         // recognize it. Wait until it does, or until the process has ended.
         while self.pid().is_none() && child.try_wait().map_err(failed)?.is_none() {
-            std::thread::sleep(STEP);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -133,16 +140,16 @@ impl LocalMember {
     }
 
     /// Waits until its process has ended.
-    pub(super) fn await_end(&self) -> Result<(), Failure> {
-        let late = Instant::now() + TIMEOUT;
+    pub(super) fn await_exit(&self) -> Result<(), Failure> {
+        let deadline = Instant::now() + TIMEOUT;
         while self.pid().is_some() {
-            if Instant::now() > late {
+            if Instant::now() > deadline {
                 return Err(Failure::Failed(format!(
                     "member {} is still running after 30 s; kill it with `corral-tool ensemble kill`",
                     self.id
                 )));
             }
-            std::thread::sleep(STEP);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -150,7 +157,8 @@ impl LocalMember {
     /// Stops it, and renames its directory, so that it is no member any more. Returns the new path.
     pub(super) fn retire(&self) -> Result<PathBuf, Failure> {
         self.signal(Signal::TERM)?;
-        self.await_end()?;
+        self.await_exit()?;
+
         let mut names = (1..u32::MAX).map(|number| self.dir.with_extension(format!("removed-{number}")));
         let to = names.find(|path| !path.exists()).expect("no directory has that many entries");
         std::fs::rename(&self.dir, &to)
@@ -164,6 +172,7 @@ impl LocalMember {
         let text = std::fs::read_to_string(dir.join("zoo.cfg")).ok()?;
         let port = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u16>().ok());
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+
         // A server may move its client port from zoo.cfg into its line.
         let line = newest_line(&dir, id);
         let client = line.as_ref().and_then(|line| Some(line.client.as_ref()?.port)).or_else(|| port("clientPort="));
@@ -171,6 +180,7 @@ impl LocalMember {
             let why = format!("{}/zoo.cfg: clientPort is missing or not a port number", dir.display());
             return Some(Err(Failure::Failed(why)));
         };
+
         let is_observer = line.is_some_and(|line| line.is_observer);
         Some(Ok(LocalMember { id, dir, client, is_observer, admin: port("admin.serverPort=").map(at) }))
     }
@@ -231,25 +241,38 @@ pub(super) fn line(first: u16, id: u8) -> ServerSpec {
 pub(super) fn create(dir: &Path, servers: u8, first: u16, options: &[String]) -> std::io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let dir = dir.canonicalize()?;
-    let random = || rand::rngs::OsRng.try_next_u64().map_err(std::io::Error::other);
-    let auth = format!("super:{:016x}{:016x}", random()?, random()?);
-    // A file that is already there may have other permissions.
-    let _ = std::fs::remove_file(dir.join(SUPER_USER));
-    writeln!(File::options().write(true).create_new(true).mode(0o600).open(dir.join(SUPER_USER))?, "{auth}")?;
+
+    let auth = create_super_user(&dir)?;
     let algorithm = options.iter().rev().find_map(|line| line.strip_prefix("DigestAuthenticationProvider.digestAlg="));
     let hash = Hash::ALL.into_iter().find(|hash| Some(hash.name()) == algorithm).unwrap_or_default();
     let digest = DigestOptions { hash, super_digest: None }.identity(&auth);
+
     let common =
         "tickTime=2000 initLimit=10 syncLimit=5 4lw.commands.whitelist=* reconfigEnabled=true standaloneEnabled=false";
     let mut lines: Vec<String> = common.split(' ').map(str::to_owned).collect();
     lines.push(format!("DigestAuthenticationProvider.superDigest={digest}"));
     lines.extend((1..=servers).map(|id| format!("server.{id}={}", line(first, id))));
     lines.extend_from_slice(options);
+
     for id in 1..=servers {
+        let member_dir = write_member(&dir, first, id, &lines)?;
         // Nobody has data, so the first members need not wait for the others.
-        std::fs::write(write_member(&dir, first, id, &lines)?.join("initialize"), "")?;
+        std::fs::write(member_dir.join("initialize"), "")?;
     }
     Ok(())
+}
+
+/// Generates the credentials of the super user, and stores them in `dir`.
+fn create_super_user(dir: &Path) -> std::io::Result<String> {
+    let random = || rand::rngs::OsRng.try_next_u64().map_err(std::io::Error::other);
+    let auth = format!("super:{:016x}{:016x}", random()?, random()?);
+
+    let path = dir.join(SUPER_USER);
+    // A file that is already there may have other permissions.
+    let _ = std::fs::remove_file(&path);
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+    writeln!(file, "{auth}")?;
+    Ok(auth)
 }
 
 /// Writes the files of a server that joins the ensemble in `dir`, with these lines of members and the other settings of a present
@@ -259,20 +282,26 @@ pub(super) fn create_joiner(dir: &Path, id: u8, servers: &[String]) -> Result<Lo
     let model = all.iter().find(|member| member.pid().is_some()).unwrap_or(&all[0]);
     let dir = model.dir.parent().expect("it is in the directory of the ensemble");
     let failed = |error| Failure::Failed(format!("{}: cannot create member {id}: {error}", dir.display()));
+
     let text = std::fs::read_to_string(model.config()).map_err(failed)?;
     let own = ["dataDir=", "clientPort=", "clientPortAddress=", "admin.serverPort=", "dynamicConfigFile=", "server."];
     let common = text.lines().filter(|line| !own.iter().any(|key| line.starts_with(key)));
     let lines: Vec<String> = common.map(str::to_owned).chain(servers.iter().cloned()).collect();
-    all.iter().filter(|member| member.id == id).try_for_each(|old| old.retire().map(drop))?;
+
+    if let Some(old) = all.iter().find(|member| member.id == id) {
+        old.retire()?;
+    }
     write_member(dir, first_port(&all), id, &lines).map_err(failed)?;
     LocalMember::read(dir, id).unwrap_or_else(|| Err(failed(std::io::ErrorKind::NotFound.into())))
 }
 
 /// Creates the directory of a member, and returns it. `lines` follow its own settings.
 fn write_member(ensemble: &Path, first: u16, id: u8, lines: &[String]) -> std::io::Result<PathBuf> {
-    let (dir, port) = (ensemble.join(id.to_string()), first + u16::from(id) - 1);
+    let dir = ensemble.join(id.to_string());
+    let port = first + u16::from(id) - 1;
     std::fs::create_dir_all(&dir)?;
     std::fs::write(dir.join("myid"), format!("{id}\n"))?;
+
     let text = format!(
         "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.serverPort={}\n{}\n",
         dir.display(),
@@ -347,6 +376,7 @@ impl Target for Local {
             let why = why.map_or_else(|| check.status.to_string(), str::to_owned);
             return Err(format!("would not start again: {} rejects its configuration: {why}", self.server.display()));
         }
+
         self.member.signal(Signal::TERM).map_err(|error| error.to_string())?;
         self.is_stopping = true;
         Ok(())
@@ -357,7 +387,8 @@ impl Target for Local {
             (Some(_), true) => Ok(Some("has not exited after SIGTERM".to_owned())),
             (None, true) => {
                 self.is_stopping = false;
-                self.member.launch(&self.server).map(|()| None).map_err(|error| error.to_string())
+                self.member.launch(&self.server).map_err(|error| error.to_string())?;
+                Ok(None)
             }
             (Some(_), false) => Ok(None),
             (None, false) => Err(self.member.why_stopped()),
@@ -377,6 +408,7 @@ fn has_argument(pid: i32, argument: &Path) -> bool {
         if command.split(|byte| *byte == 0).any(|word| word == argument.as_os_str().as_encoded_bytes()) {
             return true;
         }
+
         let is_stable = command.ends_with(&[0]) && command == previous;
         if is_stable || std::fs::read_link(format!("/proc/{pid}/exe")).is_err() {
             break;

@@ -27,7 +27,7 @@ use corral_net::ClientSecurity;
 use corral_proto::ServerId;
 use corral_server::cli::client_options::ClientOptions;
 use deployment::Deployment;
-use local::{Local, LocalMember, Location, STEP, TIMEOUT, chosen, members, server_program};
+use local::{Local, LocalMember, Location, POLL_INTERVAL, TIMEOUT, chosen, members, server_program};
 use probe::Access;
 use remote::{AdminEndpoint, Host, Remote};
 use roll::Target;
@@ -221,21 +221,22 @@ impl AdminOptions {
     }
 
     /// What to do if an admin server of these members cannot be reached.
-    fn todo(&self, hosts: &[Host], client: &ClientOptions) -> String {
-        let hosts: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
-        match (&self.admin_via, &hosts[..]) {
-            (None, [_, ..]) => format!(
-                "if it listens only on localhost, use `corral-tool ensemble spread --hosts {}{} --admin-via 'ssh -W \
-                 localhost:{} {{host}}'`",
-                hosts.join(","),
-                client
-                    .client_configuration
-                    .as_ref()
-                    .map_or(String::new(), |file| { format!(" --client-configuration {}", file.display()) }),
-                self.admin_port
-            ),
-            _ => "try again with `corral-tool ensemble spread`".to_owned(),
+    fn remedy(&self, hosts: &[Host], client: &ClientOptions) -> String {
+        if self.admin_via.is_some() || hosts.is_empty() {
+            return "try again with `corral-tool ensemble spread`".to_owned();
         }
+
+        let hosts: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+        let client_option = match &client.client_configuration {
+            Some(file) => format!(" --client-configuration {}", file.display()),
+            None => String::new(),
+        };
+        format!(
+            "if it listens only on localhost, use `corral-tool ensemble spread --hosts {}{client_option} --admin-via \
+             'ssh -W localhost:{} {{host}}'`",
+            hosts.join(","),
+            self.admin_port
+        )
     }
 }
 
@@ -264,17 +265,18 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 /// Finds the ensemble that is to be changed.
 fn change<'a>(options: &ChangeOptions, joiner: &JoinerOptions, out: &'a mut dyn Write) -> Result<Change<'a>, Failure> {
     let ChangeOptions { location: Location { dir }, hosts, client, auth, timeout } = options;
-    let auth = auth.clone().or_else(|| hosts.is_empty().then(|| local::super_user(dir)).flatten());
+    let auth = if auth.is_none() && hosts.is_empty() { local::super_user(dir) } else { auth.clone() };
     let access = Access { security: security(hosts, client)?, auth };
-    let found = match &hosts[..] {
+
+    let (deployment, committed) = match &hosts[..] {
         [] => Deployment::local(dir.clone(), joiner.server.clone(), &access)?,
         hosts => Deployment::remote(hosts, joiner.new_host.clone(), &access)?,
     };
-    Change::new(found, access, *timeout, out)
+    Change::new(deployment, committed, access, *timeout, out)
 }
 
 /// Writes the configurations of a new ensemble.
-fn make(start: &Start) -> Result<(), Failure> {
+fn create(start: &Start) -> Result<(), Failure> {
     let dir = &start.location.dir;
     local::create(dir, start.servers.unwrap_or(3), start.port.unwrap_or(2181), &start.options)
         .map_err(|error| Failure::Failed(format!("{}: cannot create an ensemble: {error}", dir.display())))
@@ -283,13 +285,18 @@ fn make(start: &Start) -> Result<(), Failure> {
 /// Refuses options for a new ensemble that the existing one does not have.
 fn refuse_other(start: &Start, members: &[LocalMember]) -> Result<(), Failure> {
     let port = local::first_port(members);
-    let other = [
-        start.port.is_some_and(|wanted| wanted != port).then_some("--port"),
-        start.servers.is_some_and(|wanted| usize::from(wanted) != members.len()).then_some("--servers"),
-        start.options.iter().any(|line| !members[0].has_line(line)).then_some("--option"),
-    ];
-    let Some(option) = other.into_iter().flatten().next() else { return Ok(()) };
-    let (dir, count) = (start.location.dir.display(), members.len());
+    let option = if start.port.is_some_and(|wanted| wanted != port) {
+        "--port"
+    } else if start.servers.is_some_and(|wanted| usize::from(wanted) != members.len()) {
+        "--servers"
+    } else if start.options.iter().any(|line| !members[0].has_line(line)) {
+        "--option"
+    } else {
+        return Ok(());
+    };
+
+    let dir = start.location.dir.display();
+    let count = members.len();
     Err(Failure::Usage(format!(
         "{option} applies only to a new ensemble, but {dir} already has one, with {count} members starting at port \
          {port}; choose another directory with --dir, or edit the members' zoo.cfg files"
@@ -301,40 +308,53 @@ fn start(start: &Start, out: &mut dyn Write) -> Result<(), Failure> {
         return Err(Failure::Usage(format!("option {option:?} must have the form KEY=VALUE")));
     }
     if !local::exists(&start.location.dir) {
-        make(start)?;
+        create(start)?;
     }
+
     let server = server_program(start.server.as_deref())?;
     let all = members(&start.location.dir)?;
     refuse_other(start, &all)?;
-    for member in chosen(members(&start.location.dir)?, &start.members)?.iter().filter(|member| member.pid().is_none())
-    {
-        member.launch(&server)?;
+
+    for member in chosen(members(&start.location.dir)?, &start.members)? {
+        if member.pid().is_none() {
+            member.launch(&server)?;
+        }
     }
+    await_serving(&all);
+    status(&all, out)?;
+
+    for member in &all {
+        let is_chosen = start.members.is_empty() || start.members.contains(&member.id);
+        if is_chosen && member.pid().is_none() {
+            return Err(Failure::Failed(format!("member {} {}", member.id, member.why_stopped())));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until all running members serve, at most for `TIMEOUT`.
+fn await_serving(all: &[LocalMember]) {
     let running = || all.iter().filter(|member| member.pid().is_some());
-    let late = Instant::now() + TIMEOUT;
     let voters = all.iter().filter(|member| !member.is_observer).count();
     // Without a majority of running voters, no member ever serves.
     let has_quorum = || running().filter(|member| !member.is_observer).count() > voters / 2;
-    while has_quorum() && running().any(|member| member.mode().is_none()) && Instant::now() < late {
-        std::thread::sleep(STEP);
-    }
-    status(&all, out)?;
-    match all
-        .iter()
-        .find(|member| (start.members.is_empty() || start.members.contains(&member.id)) && member.pid().is_none())
-    {
-        Some(member) => Err(Failure::Failed(format!("member {} {}", member.id, member.why_stopped()))),
-        None => Ok(()),
+
+    let deadline = Instant::now() + TIMEOUT;
+    while has_quorum() && running().any(|member| member.mode().is_none()) && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<(), Failure> {
     let all = members(&which.location.dir)?;
-    let doomed = chosen(members(&which.location.dir)?, &which.members)?;
-    for member in &doomed {
+    let targets = chosen(members(&which.location.dir)?, &which.members)?;
+
+    for member in &targets {
         member.signal(signal)?;
     }
-    doomed.iter().try_for_each(LocalMember::await_end)?;
+    for member in &targets {
+        member.await_exit()?;
+    }
     status(&all, out)
 }
 
@@ -356,6 +376,7 @@ fn remotes(
     if let Some((_, twice)) = hosts.iter().enumerate().find(|(index, host)| hosts[..*index].contains(host)) {
         return Err(Failure::Usage(format!("--hosts lists {} twice", twice.name)));
     }
+
     Ok(hosts
         .iter()
         .map(|host| Box::new(Remote::new(host.clone(), security.clone(), command, admin.clone())) as Box<dyn Target>)
@@ -369,11 +390,13 @@ fn locals(location: &Location, server: &Path, admin: &AdminEndpoint) -> Result<V
 }
 
 fn roll(options: &Roll, out: &mut dyn Write) -> Result<(), Failure> {
-    let (admin, security) = (options.admin.endpoint(), security(&options.hosts, &options.client)?);
+    let admin = options.admin.endpoint();
+    let security = security(&options.hosts, &options.client)?;
     let mut all = match &options.restart {
         Some(command) => remotes(&options.hosts, &security, command, &admin)?,
         None => locals(&options.location, &server_program(options.server.as_deref())?, &admin)?,
     };
+
     let names: Vec<&str> = all.iter().map(|member| member.name()).collect();
     if let Some(unknown) = options.members.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(Failure::Usage(format!("there is no member {unknown}; the ensemble has {}", names.join(", "))));
@@ -381,24 +404,27 @@ fn roll(options: &Roll, out: &mut dyn Write) -> Result<(), Failure> {
     let is_chosen =
         |index: &usize| options.members.is_empty() || options.members.iter().any(|name| name == names[*index]);
     let chosen = (0..all.len()).filter(is_chosen).collect();
+
     match roll::roll(&mut all, chosen, options.timeout, options.dry_run, out)? {
         Some(clients) if !options.no_spread => {
-            spread::spread(&all, Some(&clients), &options.admin.todo(&options.hosts, &options.client), out)
+            spread::spread(&all, Some(&clients), &options.admin.remedy(&options.hosts, &options.client), out)
         }
         _ => Ok(()),
     }
 }
 
 fn spread(options: &Spread, out: &mut dyn Write) -> Result<(), Failure> {
-    let (admin, security) = (options.admin.endpoint(), security(&options.hosts, &options.client)?);
+    let admin = options.admin.endpoint();
+    let security = security(&options.hosts, &options.client)?;
     let all = match &options.hosts[..] {
         [] => locals(&options.location, Path::new(""), &admin)?,
         hosts => remotes(hosts, &security, "", &admin)?,
     };
-    roll::poll_members(&all).map_err(|roll::Lack { member, what }| {
+
+    roll::poll_members(&all).map_err(|roll::MemberError { member, what }| {
         Failure::Failed(format!("the clients were not rebalanced, because member {} {what}", all[member].name()))
     })?;
-    spread::spread(&all, None, &options.admin.todo(&options.hosts, &options.client), out)
+    spread::spread(&all, None, &options.admin.remedy(&options.hosts, &options.client), out)
 }
 
 fn status(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
@@ -412,11 +438,12 @@ fn status(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
         };
         writeln!(out, "{:<7} {:<17} {pid:<9} {mode:<10} {zxid}", member.id, member.client.to_string())?;
     }
+
     for member in members.iter().filter(|member| member.pid().is_some()) {
-        view::Counts::query(member.client)
-            .mismatch(&member.id.to_string())
-            .iter()
-            .try_for_each(|line| writeln!(out, "{line}"))?;
+        let counts = view::Counts::query(member.client);
+        if let Some(warning) = counts.mismatch(&member.id.to_string()) {
+            writeln!(out, "{warning}")?;
+        }
     }
     Ok(())
 }
@@ -437,7 +464,7 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let base_args = ["start", "--dir", dir.path().to_str().unwrap()];
         let parse = |words: &[&str]| Line::parse_from([&base_args[..], words].concat()).start;
-        make(&parse(&["--port", "2191", "-o", "tickTime=200"])).unwrap();
+        create(&parse(&["--port", "2191", "-o", "tickTime=200"])).unwrap();
         let all = members(dir.path()).unwrap();
         for words in [&[][..], &["--port", "2191"], &["--servers", "3", "-o", "tickTime=200"]] {
             refuse_other(&parse(words), &all).unwrap();

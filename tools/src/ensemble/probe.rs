@@ -5,8 +5,8 @@
 //! **Not here**: what follows from the answers ([`super::change`]).
 
 use super::view::View;
-use corral_net::ClientSecurity;
 use corral_net::client::{BlockingClient, ClientError, Session, endpoints};
+use corral_net::{ClientSecurity, Endpoint};
 use corral_proto::request::{PathWatch, ReconfigRequest, Request};
 use corral_proto::response::Response;
 use corral_proto::{ServerId, SessionId};
@@ -14,7 +14,7 @@ use corral_zab::Configuration;
 use std::time::Duration;
 
 /// Timeout of a request. A member that needs longer for a `sync` has not caught up.
-const REQUEST: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIG: &str = "/zookeeper/config";
 
 /// How the tool connects to members.
@@ -51,17 +51,11 @@ impl Access {
     /// Why it is not synchronized, as a phrase that follows its name.
     pub(super) fn probe(&self, address: &str) -> Result<Synchronized, String> {
         let (mode, mut client) = self.connect(address)?;
-        let mut read = || {
-            client.request(&Request::Sync(Some(CONFIG)))?;
-            Ok(match client.request(&Request::GetData(PathWatch { path: CONFIG, watch: false }))? {
-                Response::Data(Some(text), _) => String::from_utf8_lossy(text).into_owned(),
-                _ => String::new(),
-            })
-        };
-        let text = read().map_err(|error: ClientError| format!("does not complete a sync: {error}"))?;
+        let text = sync_and_read_config(&mut client).map_err(|error| format!("does not complete a sync: {error}"))?;
         let session = client.session().id;
         // Otherwise the session expires.
         let _ = client.close();
+
         let configuration = Configuration::parse(&text).map_err(|error| format!("has an invalid {CONFIG}: {error}"))?;
         Ok(Synchronized { mode, configuration, session })
     }
@@ -86,23 +80,33 @@ impl Access {
     /// Opens a session with a server that serves as a part of an ensemble. Also returns its mode.
     fn connect(&self, address: &str) -> Result<(String, BlockingClient), String> {
         let endpoints = endpoints(address, &self.security).map_err(|error| format!("cannot be queried: {error}"))?;
-        let mut last = String::new();
+
+        let mut last_error = String::new();
         for endpoint in &endpoints {
-            let opened = View::query(endpoint).and_then(|view| {
-                let open = || {
-                    let mut client = BlockingClient::connect(endpoint, Session::new(REQUEST * 2), REQUEST)?;
-                    if let Some(auth) = &self.auth {
-                        client.request(&Request::Auth { scheme: Some("digest"), auth: Some(auth.as_bytes()) })?;
-                    }
-                    Ok((view.mode, client))
-                };
-                open().map_err(|error: ClientError| format!("does not open a session: {error}"))
-            });
-            match opened {
-                Ok(opened) => return Ok(opened),
-                Err(why) => last = why,
+            match View::query(endpoint) {
+                Ok(view) => match self.open_session(endpoint) {
+                    Ok(client) => return Ok((view.mode, client)),
+                    Err(error) => last_error = format!("does not open a session: {error}"),
+                },
+                Err(why) => last_error = why,
             }
         }
-        Err(last)
+        Err(last_error)
+    }
+
+    fn open_session(&self, endpoint: &Endpoint) -> Result<BlockingClient, ClientError> {
+        let mut client = BlockingClient::connect(endpoint, Session::new(REQUEST_TIMEOUT * 2), REQUEST_TIMEOUT)?;
+        if let Some(auth) = &self.auth {
+            client.request(&Request::Auth { scheme: Some("digest"), auth: Some(auth.as_bytes()) })?;
+        }
+        Ok(client)
+    }
+}
+
+fn sync_and_read_config(client: &mut BlockingClient) -> Result<String, ClientError> {
+    client.request(&Request::Sync(Some(CONFIG)))?;
+    match client.request(&Request::GetData(PathWatch { path: CONFIG, watch: false }))? {
+        Response::Data(Some(text), _) => Ok(String::from_utf8_lossy(text).into_owned()),
+        _ => Ok(String::new()),
     }
 }

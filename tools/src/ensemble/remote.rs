@@ -7,7 +7,7 @@
 
 use super::admin::Admin;
 use super::roll::Target;
-use super::view::{ANSWER, Counts, View, try_session};
+use super::view::{Counts, QUERY_TIMEOUT, View, try_session};
 use crate::http::Route;
 use corral_net::ClientSecurity;
 use corral_net::Endpoint;
@@ -32,16 +32,19 @@ impl FromStr for Host {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Host, String> {
-        let wrong = || format!("{text:?} is not HOST:PORT with the name or address of a host");
-        let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
-        let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(wrong)?;
+        let invalid = || format!("{text:?} is not HOST:PORT with the name or address of a host");
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
+        let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(invalid)?;
+
         let address = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let is_host = match address {
             Some(address) => address.parse::<Ipv6Addr>().is_ok(),
             None => is_host_name(host),
         };
-        let host = address.unwrap_or(host).to_owned();
-        if is_host { Ok(Host { name: text.to_owned(), host, port }) } else { Err(wrong()) }
+        if !is_host {
+            return Err(invalid());
+        }
+        Ok(Host { name: text.to_owned(), host: address.unwrap_or(host).to_owned(), port })
     }
 }
 
@@ -115,7 +118,11 @@ impl Target for Remote {
 
     fn counts(&self) -> Counts {
         // The address that answers to `srvr` is the one to ask.
-        self.first(|server| View::query(server).map(|_| Counts::query(server))).unwrap_or_default()
+        let counts = self.first(|server| {
+            View::query(server)?;
+            Ok(Counts::query(server))
+        });
+        counts.unwrap_or_default()
     }
 
     fn accepts_sessions(&self) -> bool {
@@ -143,14 +150,16 @@ impl Target for Remote {
     }
 
     fn proceed(&mut self) -> Result<Option<String>, String> {
-        if self.old.as_mut().is_some_and(Witness::sees_the_end) {
+        if self.old.as_mut().is_some_and(Witness::process_has_exited) {
             self.old = None;
         }
+
         if let Some(child) = &mut self.running {
             let ended = child
                 .try_wait()
                 .map_err(|error| format!("has a restart command whose status cannot be read: {error}"))?;
             let Some(status) = ended else { return Ok(Some("has a restart command that is still running".to_owned())) };
+
             // Its process id may belong to another process from now on.
             self.running = None;
             if !status.success() {
@@ -158,14 +167,18 @@ impl Target for Remote {
                 return Err(format!("{state}, and its restart command has failed ({status})"));
             }
         }
-        Ok(self.old.is_some().then(|| "still runs its old process, although the restart command has ended".to_owned()))
+
+        if self.old.is_some() {
+            return Ok(Some("still runs its old process, although the restart command has ended".to_owned()));
+        }
+        Ok(None)
     }
 }
 
 impl Drop for Remote {
     fn drop(&mut self) {
         if let Some(child) = &mut self.running {
-            end_with_children(child.id());
+            kill_with_children(child.id());
             let _ = child.wait();
         }
     }
@@ -173,13 +186,15 @@ impl Drop for Remote {
 
 /// Kills a process, and what it has started. A process group would be simpler, but it would be in the background, where ssh
 /// cannot ask for a password.
-fn end_with_children(id: u32) {
+fn kill_with_children(id: u32) {
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
     if let Some(pid) = i32::try_from(id).ok().and_then(Pid::from_raw) {
         // It may have ended by itself.
         let _ = kill_process(pid, Signal::KILL);
     }
-    children.split_whitespace().filter_map(|child| child.parse().ok()).for_each(end_with_children);
+    for child in children.split_whitespace().filter_map(|child| child.parse().ok()) {
+        kill_with_children(child);
+    }
 }
 
 /// A connection to a server's process, which ends with that process. A command may return before the old process has stopped.
@@ -197,13 +212,13 @@ const RENEWED: Duration = Duration::from_secs(3);
 
 impl Witness {
     fn new(address: SocketAddr) -> Result<Witness, String> {
-        let connected = TcpStream::connect_timeout(&address, ANSWER);
-        let stream = connected.and_then(|stream| stream.set_nonblocking(true).map(|()| stream));
-        let stream = stream.map_err(|error| format!("does not accept connections at {address}: {error}"))?;
+        let failed = |error| format!("does not accept connections at {address}: {error}");
+        let stream = TcpStream::connect_timeout(&address, QUERY_TIMEOUT).map_err(failed)?;
+        stream.set_nonblocking(true).map_err(failed)?;
         Ok(Witness { address, stream, since: Instant::now() })
     }
 
-    fn sees_the_end(&mut self) -> bool {
+    fn process_has_exited(&mut self) -> bool {
         let is_open = match self.stream.peek(&mut [0]) {
             Ok(count) => count > 0,
             Err(error) => error.kind() == ErrorKind::WouldBlock,
@@ -212,6 +227,7 @@ impl Witness {
         if !is_open && age < TRUSTED {
             return true;
         }
+
         if !is_open || age > RENEWED {
             match Witness::new(self.address) {
                 Ok(new) => *self = new,

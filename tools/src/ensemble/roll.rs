@@ -61,7 +61,7 @@ pub(super) struct Complete {
 }
 
 /// Why an ensemble is not complete.
-pub(super) struct Lack {
+pub(super) struct MemberError {
     pub(super) member: usize,
     pub(super) what: String,
 }
@@ -75,45 +75,43 @@ pub(super) fn roll(
     members: &mut [Box<dyn Target>],
     mut chosen: Vec<usize>,
     timeout: Duration,
-    is_dry: bool,
+    dry_run: bool,
     out: &mut dyn Write,
 ) -> Result<Option<Vec<u64>>, Failure> {
-    let mut now = poll_members(members).map_err(|Lack { member, what }| {
+    let mut current = poll_members(members).map_err(|MemberError { member, what }| {
         Failure::Failed(format!(
             "nothing was restarted, because member {} {what}; fix this first, because a restart could cause a loss \
              of quorum",
             members[member].name()
         ))
     })?;
-    members.iter().filter_map(|it| it.counts().mismatch(it.name())).try_for_each(|line| report(out, &line))?;
+    for member in members.iter() {
+        if let Some(warning) = member.counts().mismatch(member.name()) {
+            report(out, &warning)?;
+        }
+    }
+
     // The sort is stable, so the others keep their order.
-    chosen.sort_by_key(|member| *member == now.leader);
-    if is_dry {
+    chosen.sort_by_key(|member| *member == current.leader);
+    if dry_run {
         for (number, member) in (1..).zip(chosen) {
-            writeln!(out, "{number}. member {} ({})", members[member].name(), now.views[member].mode)?;
+            writeln!(out, "{number}. member {} ({})", members[member].name(), current.views[member].mode)?;
         }
         return Ok(None);
     }
-    let clients = now.views.iter().map(|view| view.clients).collect();
-    if !now.counts.are_known() {
-        let leader = members[now.leader].name();
-        let text = format!(
-            "the leader, member {leader}, does not report which members are synchronized, because `mntr` is not in \
-             its 4lw.commands.whitelist; a member is assumed to have rejoined once it serves clients"
-        );
-        report(out, &text)?;
-    }
-    let voters = now.views.iter().filter(|view| view.mode != "observer").count() as u64;
-    if now.counts.voters.unwrap_or(voters) < 3 {
-        report(out, "the ensemble has fewer than three voters, so it is unavailable while one of them restarts")?;
-    }
-    let (began, count) = (Instant::now(), chosen.len());
+
+    let clients = current.views.iter().map(|view| view.clients).collect();
+    warn_of_risks(&current, members[current.leader].name(), out)?;
+
+    let began = Instant::now();
+    let count = chosen.len();
     while !chosen.is_empty() {
         let member = chosen.remove(0);
         let name = members[member].name().to_owned();
-        report(out, &format!("member {name} ({}): restart", now.views[member].mode))?;
+        report(out, &format!("member {name} ({}): restart", current.views[member].mode))?;
+
         let began = Instant::now();
-        now = restart(members, member, &now.views[member], timeout, out).map_err(|why| {
+        current = restart(members, member, &current.views[member], timeout, out).map_err(|why| {
             let others: Vec<&str> = chosen.iter().map(|member| members[*member].name()).collect();
             let others = match &others[..] {
                 [] => "it was the last one".to_owned(),
@@ -121,40 +119,67 @@ pub(super) fn roll(
             };
             Failure::Failed(format!("{why}; {others}"))
         })?;
-        report(out, &format!("member {name} ({}): back after {}", now.views[member].mode, seconds(began.elapsed())))?;
+        report(
+            out,
+            &format!("member {name} ({}): back after {}", current.views[member].mode, seconds(began.elapsed())),
+        )?;
+
         // Another member may lead now.
-        chosen.sort_by_key(|member| *member == now.leader);
+        chosen.sort_by_key(|member| *member == current.leader);
     }
-    let (count, leader) = (counted(count as u64, "member"), members[now.leader].name());
+
+    let count = counted(count as u64, "member");
+    let leader = members[current.leader].name();
     report(out, &format!("restarted {count} in {}; member {leader} leads", seconds(began.elapsed())))?;
     Ok(Some(clients))
 }
 
+/// Warns if the tool cannot tell that a member has rejoined, or if a restart makes the ensemble unavailable.
+fn warn_of_risks(ensemble: &Complete, leader: &str, out: &mut dyn Write) -> Result<(), Failure> {
+    if !ensemble.counts.are_known() {
+        let text = format!(
+            "the leader, member {leader}, does not report which members are synchronized, because `mntr` is not in \
+             its 4lw.commands.whitelist; a member is assumed to have rejoined once it serves clients"
+        );
+        report(out, &text)?;
+    }
+
+    let voters = ensemble.views.iter().filter(|view| view.mode != "observer").count() as u64;
+    if ensemble.counts.voters.unwrap_or(voters) < 3 {
+        report(out, "the ensemble has fewer than three voters, so it is unavailable while one of them restarts")?;
+    }
+    Ok(())
+}
+
 /// Asks all members.
-pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, Lack> {
-    let (mut views, mut lacks) = (Vec::new(), Vec::new());
+pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, MemberError> {
+    let mut views = Vec::new();
+    let mut errors = Vec::new();
     for (index, member) in members.iter().enumerate() {
         match member.query() {
             Ok(view) => views.push(view),
-            Err(what) => lacks.push((index, what)),
+            Err(what) => errors.push((index, what)),
         }
     }
+
     // All are named: without its leader no member serves, and the leader may be the last of them.
-    if let Some((member, first)) = lacks.first() {
-        let others = lacks[1..].iter().map(|(index, what)| format!(", member {} {what}", members[*index].name()));
-        return Err(Lack { member: *member, what: first.clone() + &others.collect::<String>() });
+    if let Some((member, first)) = errors.first() {
+        let others = errors[1..].iter().map(|(index, what)| format!(", member {} {what}", members[*index].name()));
+        return Err(MemberError { member: *member, what: first.clone() + &others.collect::<String>() });
     }
+
     let mut leaders = (0..views.len()).filter(|member| views[*member].mode == "leader");
-    let leader = leaders.next().ok_or_else(|| Lack {
+    let leader = leaders.next().ok_or_else(|| MemberError {
         member: 0,
         what: "serves under a leader that is not among the listed members".to_owned(),
     })?;
     if let Some(member) = leaders.next() {
-        return Err(Lack { member, what: format!("leads, and so does member {}", members[leader].name()) });
+        return Err(MemberError { member, what: format!("leads, and so does member {}", members[leader].name()) });
     }
+
     let counts = members[leader].counts();
     match counts.missing(&views) {
-        Some(what) => Err(Lack { member: leader, what }),
+        Some(what) => Err(MemberError { member: leader, what }),
         None => Ok(Complete { views, leader, counts }),
     }
 }
@@ -171,21 +196,25 @@ fn restart(
     out: &mut dyn Write,
 ) -> Result<Complete, String> {
     let name = members[member].name().to_owned();
-    let (began, mut reminder) = (Instant::now(), FIRST_REMINDER);
+    let began = Instant::now();
+    let mut reminder = FIRST_REMINDER;
     members[member].begin().map_err(|what| format!("member {name} was not restarted: it {what}"))?;
+
     loop {
         let missing = match members[member].proceed() {
             Err(what) => return Err(format!("member {name} did not come back: it {what}")),
-            Ok(Some(what)) => Lack { member, what },
-            Ok(None) => match is_back(members, member, before) {
+            Ok(Some(what)) => MemberError { member, what },
+            Ok(None) => match check_rejoined(members, member, before) {
                 Ok(complete) => return Ok(complete),
                 Err(missing) => missing,
             },
         };
+
         let waited = began.elapsed();
-        let what = match missing.member == member {
-            true => format!("it {}", missing.what),
-            false => format!("member {} {}", members[missing.member].name(), missing.what),
+        let what = if missing.member == member {
+            format!("it {}", missing.what)
+        } else {
+            format!("member {} {}", members[missing.member].name(), missing.what)
         };
         if waited >= timeout {
             return Err(format!("member {name} did not come back in {}: {what}", seconds(waited)));
@@ -205,12 +234,12 @@ pub(super) fn pause(waited: Duration, timeout: Duration) {
     std::thread::sleep(pause.min(timeout - waited));
 }
 
-fn is_back(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<Complete, Lack> {
-    let lack = |what| Lack { member, what };
+fn check_rejoined(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<Complete, MemberError> {
     // The others are not asked before there is news.
-    let now = members[member].query().map_err(lack)?;
-    if now.zxid < before.last_txn() {
-        return Err(lack(format!("serves, but its zxid is {:#x}, and was {:#x} before", now.zxid, before.zxid)));
+    let current = members[member].query().map_err(|what| MemberError { member, what })?;
+    if current.zxid < before.last_txn() {
+        let what = format!("serves, but its zxid is {:#x}, and was {:#x} before", current.zxid, before.zxid);
+        return Err(MemberError { member, what });
     }
     poll_members(members)
 }

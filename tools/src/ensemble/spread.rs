@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 /// Closes connections at most this often. More would only disturb clients that come back to the same member every time.
 const ROUNDS: usize = 4;
 /// How long to wait for clients that do not come back.
-const AWAY: Duration = Duration::from_secs(5);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two questions to the members.
-const STEP: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member closes more connections than this in a second.
-const SLOWEST: u64 = 200;
+const SHED_RATE_MIN: u64 = 200;
 
 /// The number of clients of each member.
 pub(super) fn clients(views: &[View]) -> Vec<u64> {
@@ -28,46 +28,50 @@ pub(super) fn clients(views: &[View]) -> Vec<u64> {
 }
 
 /// Spreads the clients so that each member has at least half of an even share, and says how many each one has. `before` has the
-/// numbers before a restart. `todo` says how to do it otherwise.
+/// numbers before a restart. `remedy` says how to do it otherwise.
 ///
 /// # Errors
 /// The output cannot be written.
 pub(super) fn spread(
     members: &[Box<dyn Target>],
     before: Option<&[u64]>,
-    todo: &str,
+    remedy: &str,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let Some(first) = settle(members, before.map_or(0, |before| before.iter().sum())) else { return Ok(()) };
     let leader_serves = leader_serves(members, &first);
 
-    let (mut now, mut problem) = (first.clone(), None);
+    let mut current = first.clone();
+    let mut problem = None;
     for _ in 0..ROUNDS {
-        let shares = shares(&now, leader_serves);
+        let shares = shares(&current, leader_serves);
         if shares.iter().all(|share| *share == 0) {
             break;
         }
-        let closed = shed(members, &now, &shares);
+
+        let closed = shed(members, &current, &shares);
         // One that cannot do this is no reason to leave the clients of the others away.
-        let Some(next) = settle(members, clients(&now).iter().sum()) else { break };
-        now = next;
+        let Some(next) = settle(members, clients(&current).iter().sum()) else { break };
+        current = next;
         if let Err(why) = closed {
             problem = Some(why);
             break;
         }
     }
+
     let names: Vec<&str> = members.iter().map(|member| member.name()).collect();
     let listed = |clients: &[u64]| clients.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let mut text = format!("clients of {}: ", names.join(", "));
     if let Some(before) = before {
         text += &format!("{} before the restarts, ", listed(before));
     }
-    if clients(&now) != clients(&first) {
+    if clients(&current) != clients(&first) {
         text += &format!("{} before rebalancing, ", listed(&clients(&first)));
     }
-    report(out, &format!("{text}{} now", listed(&clients(&now))))?;
+    report(out, &format!("{text}{} now", listed(&clients(&current))))?;
+
     match problem {
-        Some(why) => report(out, &format!("the clients were not rebalanced, because {why}; {todo}")),
+        Some(why) => report(out, &format!("the clients were not rebalanced, because {why}; {remedy}")),
         None => Ok(()),
     }
 }
@@ -91,11 +95,15 @@ fn shares(views: &[View], leader_serves: bool) -> Vec<u64> {
         mode => mode == "follower",
     };
     let taking: Vec<u64> = views.iter().filter(|view| takes(view)).map(|view| view.clients).collect();
-    let (n, least) = (taking.len() as u64, taking.iter().copied().min().unwrap_or(0));
+    let n = taking.len() as u64;
+    let least = taking.iter().copied().min().unwrap_or(0);
     let half_of_even = taking.iter().sum::<u64>() / n.max(1) / 2;
-    let share = |view: &View| match takes(view) && least < half_of_even {
-        true => 100 * (n - 1) * (view.clients - least) / (n * view.clients.max(1)),
-        false => 0,
+    if least >= half_of_even {
+        return vec![0; views.len()];
+    }
+
+    let share = |view: &View| {
+        if takes(view) { 100 * (n - 1) * (view.clients - least) / (n * view.clients.max(1)) } else { 0 }
     };
     views.iter().map(share).collect()
 }
@@ -104,36 +112,43 @@ fn shares(views: &[View], leader_serves: bool) -> Vec<u64> {
 ///
 /// # Errors
 /// Why one of them does not do it.
-fn shed(members: &[Box<dyn Target>], now: &[View], shares: &[u64]) -> Result<(), String> {
-    let all = members.iter().zip(now).zip(shares).filter(|(_, share)| **share > 0);
+fn shed(members: &[Box<dyn Target>], current: &[View], shares: &[u64]) -> Result<(), String> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> = all
-            .map(|((member, view), share)| {
-                let (name, admin) = (member.name(), member.admin());
-                let timeout = Duration::from_secs(15 + view.clients / SLOWEST);
-                scope.spawn(move || {
-                    let closed = admin.and_then(|admin| admin.shed(*share, timeout));
-                    closed.map(drop).map_err(|what| format!("member {name} {what}"))
-                })
-            })
-            .collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("the thread does not panic"))
+        let mut threads = Vec::new();
+        for ((member, view), &share) in members.iter().zip(current).zip(shares) {
+            if share == 0 {
+                continue;
+            }
+            let admin = member.admin();
+            let timeout = Duration::from_secs(15 + view.clients / SHED_RATE_MIN);
+            let thread = scope.spawn(move || admin?.shed(share, timeout));
+            threads.push((member.name(), thread));
+        }
+
+        for (name, thread) in threads {
+            let closed = thread.join().expect("the thread does not panic");
+            closed.map_err(|what| format!("member {name} {what}"))?;
+        }
+        Ok(())
     })
 }
 
 /// Waits until the members have this many clients, or until no more come. `None` if a member does not serve any more.
 fn settle(members: &[Box<dyn Target>], wanted: u64) -> Option<Vec<View>> {
-    let (mut most, mut moved) = (0, Instant::now());
+    let mut most = 0;
+    let mut last_increase = Instant::now();
     loop {
-        let now = poll_members(members).ok()?.views;
-        let all: u64 = clients(&now).iter().sum();
+        let current = poll_members(members).ok()?.views;
+        let all: u64 = clients(&current).iter().sum();
         if all > most {
-            (most, moved) = (all, Instant::now());
+            most = all;
+            last_increase = Instant::now();
         }
-        if all >= wanted || moved.elapsed() > AWAY {
-            return Some(now);
+
+        if all >= wanted || last_increase.elapsed() > RECONNECT_TIMEOUT {
+            return Some(current);
         }
-        std::thread::sleep(STEP);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -11,7 +11,7 @@ use corral_net::srvr::Srvr;
 use std::time::Duration;
 
 /// Timeout of a four-letter word.
-pub(super) const ANSWER: Duration = Duration::from_secs(2);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Opening a session takes longer, because it needs a commit.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,13 +32,13 @@ impl View {
     /// # Errors
     /// Why it is no serving member, as a phrase that follows its name.
     pub(super) fn query(server: impl Into<Endpoint>) -> Result<View, String> {
-        let answer = Srvr::query(server, ANSWER).map_err(|error| format!("does not answer: {error}"))?;
-        View::parse(&answer)
+        let reply = Srvr::query(server, QUERY_TIMEOUT).map_err(|error| format!("does not answer: {error}"))?;
+        View::parse(&reply)
     }
 
-    fn parse(answer: &Srvr) -> Result<View, String> {
-        let Some((mode, zxid)) = answer.mode().zip(answer.field("Zxid")) else {
-            return Err(match answer.first_line() {
+    fn parse(reply: &Srvr) -> Result<View, String> {
+        let Some((mode, zxid)) = reply.mode().zip(reply.field("Zxid")) else {
+            return Err(match reply.first_line() {
                 Some(line) if line.ends_with("is not currently serving requests") => "does not serve".to_owned(),
                 Some(line) => format!("does not serve: {line}"),
                 None => "closes the connection without an answer".to_owned(),
@@ -49,9 +49,10 @@ impl View {
             "standalone" => return Err("runs standalone, not as a part of an ensemble".to_owned()),
             _ => return Err(format!("does not serve writes: its mode is {mode}")),
         }
+
         let digits = zxid.trim_start_matches("0x");
         let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("reports an invalid zxid: {zxid:?}"))?;
-        let clients = answer.field("Connections").and_then(|count| count.parse().ok());
+        let clients = reply.field("Connections").and_then(|count| count.parse().ok());
         // The connection over which it was asked is one of them.
         Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })
     }
@@ -68,9 +69,10 @@ impl View {
 /// # Errors
 /// Why the server has not granted the session.
 pub(super) fn try_session(server: impl Into<Endpoint>) -> Result<(), String> {
-    let client = BlockingClient::connect(server, Session::new(SESSION_TIMEOUT), SESSION_TIMEOUT);
+    let client = BlockingClient::connect(server, Session::new(SESSION_TIMEOUT), SESSION_TIMEOUT)
+        .map_err(|error| error.to_string())?;
     // If closing fails, the session expires.
-    let _ = client.map_err(|error| error.to_string())?.close();
+    let _ = client.close();
     Ok(())
 }
 
@@ -87,11 +89,12 @@ pub(super) struct Counts {
 impl Counts {
     /// Asks the member there. All is `None` if it does not say.
     pub(super) fn query(member: impl Into<Endpoint>) -> Counts {
-        four_letter_word(member, "mntr", ANSWER).map_or_else(|_| Counts::default(), |answer| Counts::parse(&answer))
+        four_letter_word(member, "mntr", QUERY_TIMEOUT)
+            .map_or_else(|_| Counts::default(), |reply| Counts::parse(&reply))
     }
 
-    fn parse(answer: &str) -> Counts {
-        let value = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    fn parse(reply: &str) -> Counts {
+        let value = |name: &str| reply.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         Counts {
             voters: value("zk_quorum_size\t"),
             synced_followers: value("zk_synced_followers\t"),
@@ -102,12 +105,13 @@ impl Counts {
 
     /// A line for the operator if the configuration of this member is not in force.
     pub(super) fn mismatch(&self, name: &str) -> Option<String> {
-        self.is_member_list_stale.then(|| {
-            format!(
-                "member {name} is configured with other members than the ensemble has; compare its server lines \
-                 with /zookeeper/config"
-            )
-        })
+        if !self.is_member_list_stale {
+            return None;
+        }
+        Some(format!(
+            "member {name} is configured with other members than the ensemble has; compare its server lines \
+             with /zookeeper/config"
+        ))
     }
 
     /// False if the leader does not say which members are synchronized.
@@ -124,6 +128,7 @@ impl Counts {
             ("followers", self.synced_followers, followers),
             ("observers", self.synced_observers, serving("observer")),
         ];
+
         kinds.into_iter().find_map(|(kind, synced, all)| {
             let synced = synced.filter(|synced| *synced < all)?;
             Some(format!("leads, and only {synced} of its {all} {kind} are synchronized"))
@@ -141,19 +146,19 @@ mod tests {
 
     #[test]
     fn only_members_of_an_ensemble_that_serve_writes_count() {
-        let answer = |mode: &str| {
+        let reply = |mode: &str| {
             format!("Zookeeper version: 3.8.0\nConnections: 8\nZxid: 0x10000000a\nMode: {mode}\nNode count: 5\n")
         };
         let observer = View { clients: 7, ..view("observer", 0x1_0000_000a) };
-        assert_eq!(View::parse(&Srvr(answer("observer"))), Ok(observer));
-        for (answer, why) in [
-            (answer("standalone"), "runs standalone, not as a part of an ensemble"),
-            (answer("read-only"), "does not serve writes: its mode is read-only"),
+        assert_eq!(View::parse(&Srvr(reply("observer"))), Ok(observer));
+        for (reply, why) in [
+            (reply("standalone"), "runs standalone, not as a part of an ensemble"),
+            (reply("read-only"), "does not serve writes: its mode is read-only"),
             ("This ZooKeeper instance is not currently serving requests\n".to_owned(), "does not serve"),
             ("HTTP/1.1 400 Bad Request\r\n".to_owned(), "does not serve: HTTP/1.1 400 Bad Request"),
             (String::new(), "closes the connection without an answer"),
         ] {
-            assert_eq!(View::parse(&Srvr(answer)), Err(why.to_owned()));
+            assert_eq!(View::parse(&Srvr(reply)), Err(why.to_owned()));
         }
     }
 

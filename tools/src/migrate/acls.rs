@@ -10,10 +10,23 @@ use corral_server::requests::scheme::Scheme;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Nodes that are asked for at a time.
-const AT_ONCE: usize = 64;
+const BATCH_NODES: usize = 64;
 
 /// A number of nodes, and one of them.
-pub(super) type Nodes = (usize, String);
+#[derive(Debug, Default)]
+pub(super) struct Nodes {
+    pub(super) count: usize,
+    pub(super) example: String,
+}
+
+impl Nodes {
+    fn add(&mut self, path: &str) {
+        if self.count == 0 {
+            path.clone_into(&mut self.example);
+        }
+        self.count += 1;
+    }
+}
 
 /// What the ACLs of a tree need.
 #[derive(Debug, Default)]
@@ -33,50 +46,49 @@ pub(super) struct AclScan {
 /// # Errors
 /// Connection errors.
 pub(super) fn scan(client: &mut BlockingClient, limit: usize) -> Result<AclScan, ClientError> {
-    let (mut found, mut todo) = (AclScan::default(), VecDeque::from(["/".to_owned()]));
-    while !todo.is_empty() && found.seen < limit {
-        let paths: Vec<String> = todo.drain(..todo.len().min(AT_ONCE).min(limit - found.seen)).collect();
+    let mut found = AclScan::default();
+    let mut queue = VecDeque::from(["/".to_owned()]);
+
+    while !queue.is_empty() && found.seen < limit {
+        let batch_len = queue.len().min(BATCH_NODES).min(limit - found.seen);
+        let paths: Vec<String> = queue.drain(..batch_len).collect();
         found.seen += paths.len();
         let requests: Vec<Request<'_>> = paths
             .iter()
             .flat_map(|path| [Request::GetAcl(path), Request::GetChildren(PathWatch { path, watch: false })])
             .collect();
+
         client.pipeline(&requests, |index, header, body| {
             let path = &paths[index / 2];
             if header.error == ErrorCode::NoAuth.code() && index % 2 == 0 {
-                count(&mut found.unreadable, path);
+                found.unreadable.add(path);
             }
             // A node may have been deleted meanwhile.
             if header.error != 0 {
                 return;
             }
+
             match Response::decode(requests[index].op(), &mut Decoder::new(body)) {
                 Ok(Response::Acl(acl, _)) => {
                     let schemes: BTreeSet<&str> = acl.iter().filter_map(|entry| entry.scheme).collect();
-                    for scheme in
-                        schemes.into_iter().filter(|name| *name != "world" && Scheme::from_name(name).is_none())
-                    {
-                        count(found.unknown.entry(scheme.to_owned()).or_default(), path);
+                    for scheme in schemes {
+                        if scheme != "world" && Scheme::from_name(scheme).is_none() {
+                            found.unknown.entry(scheme.to_owned()).or_default().add(path);
+                        }
                     }
                 }
                 Ok(Response::Children(names)) => {
-                    let above = if path == "/" { "" } else { path };
-                    // More could never be looked at.
-                    let room = (limit - found.seen).saturating_sub(todo.len());
-                    found.has_more |= names.len() > room;
-                    todo.extend(names.iter().take(room).map(|name| format!("{above}/{name}")));
+                    let parent = if path == "/" { "" } else { path };
+                    // The scan would reach its limit before any further children.
+                    let capacity = (limit - found.seen).saturating_sub(queue.len());
+                    found.has_more |= names.len() > capacity;
+                    queue.extend(names.iter().take(capacity).map(|name| format!("{parent}/{name}")));
                 }
                 _ => {}
             }
         })?;
     }
-    found.has_more |= !todo.is_empty();
-    Ok(found)
-}
 
-fn count(nodes: &mut Nodes, path: &str) {
-    if nodes.0 == 0 {
-        path.clone_into(&mut nodes.1);
-    }
-    nodes.0 += 1;
+    found.has_more |= !queue.is_empty();
+    Ok(found)
 }

@@ -19,11 +19,11 @@ use corral_proto::response::Response;
 use corral_server::cli::client_options::ClientOptions;
 use corral_server::config::text;
 use corral_table::Table;
-use rules::{Finding, Weight};
+use rules::{Finding, Severity};
 use serde_json::json;
 use server::{ServerView, TIMEOUT};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Options of `corral-tool migrate`.
 #[derive(Debug, clap::Args)]
@@ -55,13 +55,65 @@ pub struct Options {
 /// # Errors
 /// When something is in the way, or a file cannot be read.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let file = options.config.as_ref().map(|path| match std::fs::read(path) {
-        Ok(bytes) => Ok((path, text::decode(&bytes))),
+    let config_text = options.config.as_deref().map(read_config).transpose()?;
+    let Inspection { servers, members, mut findings } = inspect_ensemble(options)?;
+
+    for server in &servers {
+        findings.extend(rules::of_server(server, &members, config_text.as_deref()));
+    }
+    findings.extend(unchecked_members(&members, options.check.len()));
+    if let Some(path) = &options.config
+        && let Some(text) = &config_text
+    {
+        findings.extend(rules::of_file(path, text, &members, &corral_server::os::variables()));
+    }
+    if options.check.is_empty() {
+        let what = "Java flags that are set elsewhere, such as in ZooKeeper's systemd unit, were not checked";
+        findings.push(Finding::new(Severity::Note, what, "add --check with the address of the running server"));
+    }
+    let findings = rules::joined(findings);
+
+    if options.json {
+        print_json(&servers, &findings, out)?;
+    } else {
+        print(&servers, &findings, out)?;
+        writeln!(
+            out,
+            "\nReview cron jobs and runbooks: neither zkCleanup.sh nor removing version-2 affects Corral's data."
+        )?;
+    }
+
+    let unresolved = findings.iter().filter(|finding| finding.weight < Severity::Note).count();
+    if unresolved > 0 {
+        let count = counted(unresolved as u64, "finding");
+        return Err(Failure::Failed(format!("{count} must be resolved before migrating to Corral")));
+    }
+    Ok(())
+}
+
+fn read_config(path: &Path) -> Result<String, Failure> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(text::decode(&bytes)),
         Err(error) => Err(Failure::Usage(format!("{}: cannot be read: {error}", path.display()))),
-    });
-    let file = file.transpose()?;
+    }
+}
+
+/// What the running servers report.
+struct Inspection {
+    servers: Vec<ServerView>,
+    /// The text of `/zookeeper/config`.
+    members: String,
+    /// The findings about unreachable servers and about ACLs.
+    findings: Vec<Finding>,
+}
+
+/// Queries every server, and inspects the tree on the first one that serves clients.
+fn inspect_ensemble(options: &Options) -> Result<Inspection, Failure> {
     let security = options.client.security().map_err(Failure::Usage)?;
-    let (mut servers, mut found, mut members) = (Vec::new(), Vec::new(), None);
+
+    let mut servers = Vec::new();
+    let mut findings = Vec::new();
+    let mut members = None;
     for name in &options.check {
         match ServerView::query(name, &security, options.admin_port) {
             Ok((server, endpoint)) => {
@@ -69,7 +121,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                     let tree = inspect_tree(&endpoint, options);
                     let (text, acls) = tree.map_err(|error| Failure::Failed(error.to_string()))?;
                     members = Some(text);
-                    found.extend(acls);
+                    findings.extend(acls);
                 }
                 servers.push(server);
             }
@@ -78,45 +130,12 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
                     Some(_) => "start it, or correct the address",
                     None => "start it, or correct the address; a TLS port needs --client-configuration",
                 };
-                found.push(Finding::new(Weight::Blocks, error.to_string(), action));
+                findings.push(Finding::new(Severity::Blocks, error.to_string(), action));
             }
         }
     }
-    let members = members.unwrap_or_default();
-    servers.iter().for_each(|server| {
-        found.extend(rules::of_server(server, &members, file.as_ref().map(|(_, text)| text.as_str())))
-    });
-    found.extend(missing(&members, options.check.len()));
-    if let Some((path, text)) = &file {
-        found.extend(rules::of_file(path, text, &members, &corral_server::os::variables()));
-    }
-    if options.check.is_empty() {
-        let what = "Java flags that are set elsewhere, such as in ZooKeeper's systemd unit, were not checked";
-        found.push(Finding::new(Weight::Note, what, "add --check with the address of the running server"));
-    }
-    let found = rules::joined(found);
-    if options.json {
-        let seen = |server: &ServerView| {
-            json!({"server": server.name, "version": server.version(), "mode": server.mode(),
-                "nodes": server.metric("znode_count"), "bytes": server.metric("approximate_data_size")})
-        };
-        let servers: Vec<_> = servers.iter().map(seen).collect();
-        writeln!(out, "{:#}", json!({"servers": servers, "findings": found}))?;
-    } else {
-        print(&servers, &found, out)?;
-        writeln!(
-            out,
-            "\nReview cron jobs and runbooks: neither zkCleanup.sh nor removing version-2 affects Corral's data."
-        )?;
-    }
-    let in_the_way = found.iter().filter(|finding| finding.weight < Weight::Note).count();
-    match in_the_way {
-        0 => Ok(()),
-        count => Err(Failure::Failed(format!(
-            "{} must be resolved before migrating to Corral",
-            counted(count as u64, "finding")
-        ))),
-    }
+
+    Ok(Inspection { servers, members: members.unwrap_or_default(), findings })
 }
 
 /// Reads the list of members, and checks the access control lists.
@@ -125,46 +144,72 @@ fn inspect_tree(server: &Endpoint, options: &Options) -> Result<(String, Vec<Fin
     if let Some(user) = &options.auth {
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(user.as_bytes()) })?;
     }
+
     let config = Request::GetData(PathWatch { path: "/zookeeper/config", watch: false });
     let members = match client.request(&config) {
         Ok(Response::Data(data, _)) => String::from_utf8_lossy(data.unwrap_or_default()).into_owned(),
         Ok(_) | Err(ClientError::Refused { .. }) => String::new(),
         Err(error) => return Err(error),
     };
-    let found = rules::of_acls(&acls::scan(&mut client, options.nodes)?);
+
+    let findings = rules::of_acls(&acls::scan(&mut client, options.nodes)?);
     client.close()?;
-    Ok((members, found))
+    Ok((members, findings))
 }
 
 /// Says so if the ensemble has more members than were named.
-fn missing(members: &str, named: usize) -> Option<Finding> {
+fn unchecked_members(members: &str, named: usize) -> Option<Finding> {
     let all = members.lines().filter(|line| line.starts_with("server.")).count();
+    if named == 0 || all <= named {
+        return None;
+    }
+
     let what = format!("the ensemble has {all} members, and only {named} were checked");
-    (named > 0 && all > named).then(|| Finding::new(Weight::Note, what, "list all of them"))
+    Some(Finding::new(Severity::Note, what, "list all of them"))
 }
 
-fn print(servers: &[ServerView], found: &[Finding], out: &mut dyn Write) -> Result<(), Failure> {
+fn print_json(servers: &[ServerView], findings: &[Finding], out: &mut dyn Write) -> Result<(), Failure> {
+    let describe = |server: &ServerView| {
+        json!({
+            "server": server.name,
+            "version": server.version(),
+            "mode": server.mode(),
+            "nodes": server.metric("znode_count"),
+            "bytes": server.metric("approximate_data_size"),
+        })
+    };
+    let servers: Vec<_> = servers.iter().map(describe).collect();
+    Ok(writeln!(out, "{:#}", json!({"servers": servers, "findings": findings}))?)
+}
+
+fn print(servers: &[ServerView], findings: &[Finding], out: &mut dyn Write) -> Result<(), Failure> {
     let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
     if !servers.is_empty() {
         let mut rows = vec![["SERVER", "VERSION", "MODE", "NODES", "BYTES"].map(str::to_owned)];
-        rows.extend(servers.iter().map(|server| {
-            let (nodes, bytes) = (server.metric("znode_count"), server.metric("approximate_data_size"));
-            let [version, mode] = [server.version(), server.mode().unwrap_or("-")].map(str::to_owned);
-            [server.name.clone(), version, mode, number(nodes), number(bytes)]
-        }));
+        for server in servers {
+            rows.push([
+                server.name.clone(),
+                server.version().to_owned(),
+                server.mode().unwrap_or("-").to_owned(),
+                number(server.metric("znode_count")),
+                number(server.metric("approximate_data_size")),
+            ]);
+        }
         write!(out, "{}", Table::of_text(&rows))?;
         writeln!(out)?;
     }
-    if found.is_empty() {
+
+    if findings.is_empty() {
         writeln!(out, "nothing blocks a migration to Corral")?;
         return Ok(());
     }
+
     let mut rows = vec![["", "SERVER", "FINDING"].map(str::to_owned)];
-    for finding in found {
+    for finding in findings {
         let weight = match finding.weight {
-            Weight::Blocks => "blocks",
-            Weight::Change => "change",
-            Weight::Note => "note",
+            Severity::Blocks => "blocks",
+            Severity::Change => "change",
+            Severity::Note => "note",
         };
         let is_all = finding.servers.is_empty() || finding.servers.len() == servers.len() && servers.len() > 1;
         let at = if is_all { "all".to_owned() } else { finding.servers.join(" ") };

@@ -2,7 +2,7 @@
 //!
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
-use super::acls::AclScan;
+use super::acls::{AclScan, Nodes};
 use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Weight {
+pub(super) enum Severity {
     /// Something that clients or servers use does not exist in Corral, or the ensemble is not ready.
     Blocks,
     /// Something must be changed before the first member is replaced.
@@ -27,7 +27,7 @@ pub(super) enum Weight {
 /// One finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
-    pub(super) weight: Weight,
+    pub(super) weight: Severity,
     /// The servers that it concerns. Empty for the whole ensemble.
     pub(super) servers: Vec<String>,
     pub(super) what: String,
@@ -36,7 +36,7 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(weight: Weight, what: impl Into<String>, action: impl Into<String>) -> Finding {
+    pub(super) fn new(weight: Severity, what: impl Into<String>, action: impl Into<String>) -> Finding {
         Finding { weight, servers: Vec::new(), what: what.into(), action: action.into() }
     }
 
@@ -51,61 +51,70 @@ const TESTED: (u32, u32) = (3, 8);
 /// Checks the state of one server. `members` is the text of `/zookeeper/config`. `file` is the text of a configuration that is
 /// checked elsewhere.
 pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) -> Vec<Finding> {
-    let mut found = Vec::new();
-    if server.mode().is_none() {
-        let action = "start the missing members, and wait until one leads";
-        found.push(Finding::new(Weight::Blocks, "does not serve clients", action));
-    }
-    let mut numbers = server.version().split('.').map(|number| number.parse::<u32>().unwrap_or(0));
-    let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    if release < TESTED && release.0 > 0 {
-        let what = format!("runs {}; a rolling migration requires 3.8 or later", server.version());
-        found.push(Finding::new(
-            Weight::Blocks,
-            what,
-            "upgrade ZooKeeper first, or stop it and use `corral-tool import`",
-        ));
-    }
-    for name in ["digest_mismatches_count", "unrecoverable_error_count"] {
-        if let Some(count @ 1..) = server.metric(name) {
-            let action =
-                "replace the data of the member that differs; the four-letter word `hash` shows which one does";
-            found.push(Finding::new(Weight::Blocks, format!("its data may be wrong: {name} is {count}"), action));
-        }
-    }
-    if let Some((synced, voters)) = server.metric("synced_followers").zip(server.metric("quorum_size"))
-        && synced + 1 < voters
-    {
-        let what = format!("it leads, but only {synced} of {} followers are synchronized", voters - 1);
-        found.push(Finding::new(Weight::Blocks, what, "bring them back first: each replacement stops one member"));
-    }
+    let mut findings = of_health(server);
+
     if server.has_unknown_flags {
         let what = "its Java flags could not be read, and may have security settings";
         let action = "check this server alone, as root on its host, or enable its admin server (--admin-port)";
-        found.push(Finding::new(Weight::Change, what, action));
+        findings.push(Finding::new(Severity::Change, what, action));
     }
     for (name, value) in &server.properties {
         if let Some(why) = config::why_java_only(name, value, &Environment::new()) {
-            found.push(Finding::new(Weight::Note, format!("Java property {name} {why}"), ""));
+            findings.push(Finding::new(Severity::Note, format!("Java property {name} {why}"), ""));
         }
     }
 
     let check = |text, server| of_config(Path::new("zoo.cfg"), text, server, members);
     match (&server.config, file) {
-        (Some(text), _) => found.extend(check(text, server)),
+        (Some(text), _) => findings.extend(check(text, server)),
         (None, Some(text)) => {
             // Only its Java properties can add to the findings about the file.
             let without_properties = ServerView { id: server.id, ..ServerView::default() };
             let of_file = check(text, &without_properties);
-            found.extend(check(text, server).into_iter().filter(|finding| !of_file.contains(finding)));
+            findings.extend(check(text, server).into_iter().filter(|finding| !of_file.contains(finding)));
         }
         (None, None) if server.mode().is_none() => {}
         (None, None) => {
             let action = "specify its file with --config, or the port of its admin server with --admin-port";
-            found.push(Finding::new(Weight::Change, "its configuration is not known", action));
+            findings.push(Finding::new(Severity::Change, "its configuration is not known", action));
         }
     }
-    found.into_iter().map(|finding| finding.at(&server.name)).collect()
+    findings.into_iter().map(|finding| finding.at(&server.name)).collect()
+}
+
+/// Checks that the server's release and its current state allow a rolling migration.
+fn of_health(server: &ServerView) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if server.mode().is_none() {
+        let action = "start the missing members, and wait until one leads";
+        findings.push(Finding::new(Severity::Blocks, "does not serve clients", action));
+    }
+
+    let mut numbers = server.version().split('.').map(|number| number.parse::<u32>().unwrap_or(0));
+    let major = numbers.next().unwrap_or(0);
+    let minor = numbers.next().unwrap_or(0);
+    if major > 0 && (major, minor) < TESTED {
+        let what = format!("runs {}; a rolling migration requires 3.8 or later", server.version());
+        let action = "upgrade ZooKeeper first, or stop it and use `corral-tool import`";
+        findings.push(Finding::new(Severity::Blocks, what, action));
+    }
+
+    for name in ["digest_mismatches_count", "unrecoverable_error_count"] {
+        if let Some(count @ 1..) = server.metric(name) {
+            let action =
+                "replace the data of the member that differs; the four-letter word `hash` shows which one does";
+            findings.push(Finding::new(Severity::Blocks, format!("its data may be wrong: {name} is {count}"), action));
+        }
+    }
+
+    if let Some(synced) = server.metric("synced_followers")
+        && let Some(voters) = server.metric("quorum_size")
+        && synced + 1 < voters
+    {
+        let what = format!("it leads, but only {synced} of {} followers are synchronized", voters - 1);
+        findings.push(Finding::new(Severity::Blocks, what, "bring them back first: each replacement stops one member"));
+    }
+    findings
 }
 
 /// Checks the configuration of a running server. Its Java properties count as settings, too.
@@ -128,9 +137,10 @@ fn of_settings(
 ) -> Vec<Finding> {
     let mut settings = match config::parse(path, text) {
         Ok(settings) => settings,
-        Err(error) => return vec![Finding::new(Weight::Change, error.to_string(), "")],
+        Err(error) => return vec![Finding::new(Severity::Change, error.to_string(), "")],
     };
-    let mut found = Vec::new();
+
+    let mut findings = Vec::new();
     let from_java = java_settings(server, &settings);
     for setting in &from_java {
         let key = &setting.key;
@@ -140,28 +150,22 @@ fn of_settings(
             let what = format!(
                 "{key} is set on the Java command line; Corral finds it only in the scripts beside zoo.cfg or their variables"
             );
-            found.push(Finding::new(Weight::Change, what, format!("add {key}={} to zoo.cfg", setting.shown())));
+            findings.push(Finding::new(Severity::Change, what, format!("add {key}={} to zoo.cfg", setting.shown())));
         }
     }
+
     settings.extend(from_java);
-    add_members(&mut settings, local.map(|_| path), members, &mut found);
-    let is_set = |key: &str, value: Option<&str>| {
-        settings.iter().any(|setting| setting.key == key && value.is_none_or(|value| value == setting.value))
-    };
-    if !is_set("admin.serverAddress", None) && !is_set("admin.enableServer", Some("false")) {
-        let what = "the admin server of Corral listens on 127.0.0.1 only, not on all addresses";
-        let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if other hosts need access";
-        found.push(Finding::new(Weight::Note, what, action));
+    let local_path = local.is_some().then_some(path);
+    add_members(&mut settings, local_path, members, &mut findings);
+
+    findings.extend(of_admin_address(&settings));
+    for (what, action) in config::unsafe_data_paths(&settings) {
+        findings.push(Finding::new(Severity::Change, what, action));
     }
-    found.extend(
-        config::unsafe_data_paths(&settings)
-            .into_iter()
-            .map(|(what, action)| Finding::new(Weight::Change, what, action)),
-    );
-    found.extend(of_cleanup(&settings));
+    findings.extend(of_cleanup(&settings));
     if local.is_some() && old_package::is_present() {
         for (what, action) in old_package::owned_data_paths(&settings) {
-            found.push(Finding::new(Weight::Note, what, action));
+            findings.push(Finding::new(Severity::Note, what, action));
         }
     }
 
@@ -173,10 +177,24 @@ fn of_settings(
     };
     let environment = local.cloned().unwrap_or_default();
     let review = config::review_settings(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
-    found.extend(review.errors.iter().map(problem));
-    found.extend(review.skipped_flags.into_iter().map(|warning| Finding::new(Weight::Change, warning, "")));
-    found.extend(review.warnings.into_iter().map(|warning| Finding::new(Weight::Note, warning, "")));
-    found
+
+    findings.extend(review.errors.iter().map(problem));
+    findings.extend(review.skipped_flags.into_iter().map(|warning| Finding::new(Severity::Change, warning, "")));
+    findings.extend(review.warnings.into_iter().map(|warning| Finding::new(Severity::Note, warning, "")));
+    findings
+}
+
+/// The default address of the admin server differs from ZooKeeper's.
+fn of_admin_address(settings: &[Setting]) -> Option<Finding> {
+    let has_address = settings.iter().any(|setting| setting.key == "admin.serverAddress");
+    let is_disabled = settings.iter().any(|setting| setting.key == "admin.enableServer" && setting.value == "false");
+    if has_address || is_disabled {
+        return None;
+    }
+
+    let what = "the admin server of Corral listens on 127.0.0.1 only, not on all addresses";
+    let action = "add admin.serverAddress=0.0.0.0 to zoo.cfg if other hosts need access";
+    Some(Finding::new(Severity::Note, what, action))
 }
 
 /// A host that turns purging off usually leaves it to a cron job, which does not find Corral's files.
@@ -186,30 +204,30 @@ fn of_cleanup(settings: &[Setting]) -> Option<Finding> {
         return None;
     }
     let what = "purging is off, and zkCleanup.sh does not delete Corral's snapshots and logs, so the disk will fill";
-    Some(Finding::new(Weight::Note, what, "set autopurge.purgeInterval=1, and remove the cron job"))
+    Some(Finding::new(Severity::Note, what, "set autopurge.purgeInterval=1, and remove the cron job"))
 }
 
 /// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or else those of
 /// the running ensemble.
-fn add_members(settings: &mut Vec<Setting>, local: Option<&Path>, members: &str, found: &mut Vec<Finding>) {
-    let named = settings.iter().rfind(|setting| setting.key == "dynamicConfigFile").map(|it| PathBuf::from(&it.value));
+fn add_members(settings: &mut Vec<Setting>, local: Option<&Path>, members: &str, findings: &mut Vec<Finding>) {
+    let named = last_value(settings, "dynamicConfigFile").map(PathBuf::from);
     settings.retain(|setting| setting.key != "dynamicConfigFile");
     if settings.iter().any(|setting| setting.key.starts_with("server.")) {
         return;
     }
-    // Both files may have been copied from their host.
-    let places = named
-        .iter()
-        .zip(local)
-        .flat_map(|(named, local)| [local.with_file_name(named.file_name().unwrap_or_default()), named.clone()]);
-    let own_file = places.into_iter().find_map(|path| Some((config::text::read(&path).ok()?, path)));
+
+    let own_file = match (&named, local) {
+        (Some(named), Some(local)) => read_dynamic_file(named, local),
+        _ => None,
+    };
     let (text, path) = own_file.unwrap_or_else(|| (members.to_owned(), "/zookeeper/config".into()));
     let mut listed = config::parse(&path, &text).unwrap_or_default();
     listed.retain(|setting| setting.key != "version");
+
     match (named, listed.is_empty()) {
         (Some(named), true) => {
             let what = format!("the members were not checked, because {} cannot be read here", named.display());
-            found.push(Finding::new(Weight::Note, what, "copy it beside the file of --config, or use --check"));
+            findings.push(Finding::new(Severity::Note, what, "copy it beside the file of --config, or use --check"));
             // The other settings are checked as those of a standalone server, whose port is not in a line.
             settings.retain(|setting| setting.key != "standaloneEnabled");
             if !settings.iter().any(|setting| setting.key == "clientPort") {
@@ -219,40 +237,73 @@ fn add_members(settings: &mut Vec<Setting>, local: Option<&Path>, members: &str,
         (None, false) => {
             let lines: Vec<String> = listed.iter().map(|Setting { key, value, .. }| format!("{key}={value}")).collect();
             let what = "the configuration does not list the members";
-            found.push(Finding::new(Weight::Change, what, format!("add to zoo.cfg: {}", lines.join(" "))));
+            findings.push(Finding::new(Severity::Change, what, format!("add to zoo.cfg: {}", lines.join(" "))));
         }
         _ => {}
     }
     settings.extend(listed);
 }
 
+/// The text and the actual path of the dynamic file that is `named` in `config_file`.
+fn read_dynamic_file(named: &Path, config_file: &Path) -> Option<(String, PathBuf)> {
+    // Both files may have been copied from their host.
+    let sibling = config_file.with_file_name(named.file_name().unwrap_or_default());
+    for path in [sibling, named.to_owned()] {
+        if let Ok(text) = config::text::read(&path) {
+            return Some((text, path));
+        }
+    }
+    None
+}
+
 /// The id of the server that has these settings: that in its `myid` if it `is_local`, that of the line with its client port, or the
 /// first one.
 fn likely_id(settings: &[Setting], is_local: bool) -> Option<i64> {
-    let value = |key: &str| settings.iter().rfind(|setting| setting.key == key).map(|setting| &setting.value);
-    let lines = || settings.iter().filter_map(|it| Some((it.key.strip_prefix("server.")?.parse().ok()?, &it.value)));
-    let in_file = || config::text::read(&Path::new(value("dataDir")?).join("myid")).ok()?.trim().parse().ok();
+    let lines: Vec<(i64, &String)> = settings
+        .iter()
+        .filter_map(|setting| Some((setting.key.strip_prefix("server.")?.parse().ok()?, &setting.value)))
+        .collect();
+
+    if is_local
+        && let Some(myid) = read_myid(settings)
+        && lines.iter().any(|(id, _)| *id == myid)
+    {
+        return Some(myid);
+    }
+
     let port = |line: &str| Some(ServerSpec::parse(line)?.client?.port.to_string());
-    let with_port = lines().find(|(_, line)| port(line).as_ref() == value("clientPort"));
-    let listed = is_local.then(in_file).flatten().filter(|own: &i64| lines().any(|(id, _)| id == *own));
-    listed.or_else(|| Some(with_port.or_else(|| lines().next())?.0))
+    let with_port = lines.iter().find(|(_, line)| port(line).as_deref() == last_value(settings, "clientPort"));
+    let (id, _) = with_port.or(lines.first())?;
+    Some(*id)
+}
+
+fn read_myid(settings: &[Setting]) -> Option<i64> {
+    let path = Path::new(last_value(settings, "dataDir")?).join("myid");
+    config::text::read(&path).ok()?.trim().parse().ok()
+}
+
+fn last_value<'a>(settings: &'a [Setting], key: &str) -> Option<&'a str> {
+    settings.iter().rfind(|setting| setting.key == key).map(|setting| setting.value.as_str())
 }
 
 /// The properties of a Java process that are settings here and are not in the file.
 fn java_settings(server: &ServerView, file: &[Setting]) -> Vec<Setting> {
-    let key = |name: &'_ str| match name {
-        "java.security.auth.login.config" => "sasl.jaasFile".to_owned(),
-        name => name.trim_start_matches("zookeeper.").to_owned(),
-    };
-    let properties = server.properties.iter().map(|(name, value)| (key(name), value));
-    let known = properties.filter(|(key, value)| {
+    let mut settings = Vec::new();
+    for (name, value) in &server.properties {
+        let key = match name.as_str() {
+            "java.security.auth.login.config" => "sasl.jaasFile",
+            name => name.trim_start_matches("zookeeper."),
+        };
+
         let is_used = keys::find(key).is_some_and(|known| !matches!(known.support, KeySupport::Ignored(_)));
         // ZooKeeper reads `jute.maxbuffer` only from its flags, so another value in the file does not replace it.
-        let replaces = |setting: &Setting| setting.key == *key && (key != "jute.maxbuffer" || setting.value == **value);
-        is_used && !file.iter().any(replaces)
-    });
-    let origin = Origin::File { path: PathBuf::from("java"), line: 0 };
-    known.map(|(key, value)| Setting { key, value: value.clone(), origin: origin.clone() }).collect()
+        let replaces = |setting: &Setting| setting.key == key && (key != "jute.maxbuffer" || setting.value == *value);
+        if is_used && !file.iter().any(replaces) {
+            let origin = Origin::File { path: PathBuf::from("java"), line: 0 };
+            settings.push(Setting { key: key.to_owned(), value: value.clone(), origin });
+        }
+    }
+    settings
 }
 
 /// Where a setting is.
@@ -271,40 +322,50 @@ fn problem(error: &ConfigError) -> Finding {
                 Some(value) => format!("disable it: {key}={value}"),
                 None => "disable it by removing the key".to_owned(),
             };
-            Finding::new(Weight::Blocks, format!("{}: {reason}", location(origin, key)), action)
+            Finding::new(Severity::Blocks, format!("{}: {reason}", location(origin, key)), action)
         }
         ConfigError::UnknownKey { origin, key, nearest } => {
             let action = nearest.map_or("remove it".to_owned(), |nearest| format!("remove it, or write {nearest}"));
             let what = format!("{}: unknown key, which ZooKeeper ignores", location(origin, key));
-            Finding::new(Weight::Change, what, action)
+            Finding::new(Severity::Change, what, action)
         }
         ConfigError::BadValue { origin, key, wrong, allowed } => {
-            Finding::new(Weight::Change, format!("{}: {wrong}", location(origin, key)), format!("allowed: {allowed}"))
+            Finding::new(Severity::Change, format!("{}: {wrong}", location(origin, key)), format!("allowed: {allowed}"))
         }
-        error => Finding::new(Weight::Change, error.to_string(), ""),
+        error => Finding::new(Severity::Change, error.to_string(), ""),
     }
 }
 
 /// Checks the access control lists.
 pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for (scheme, (count, path)) in &scan.unknown {
+    let mut findings = Vec::new();
+    for (scheme, Nodes { count, example: path }) in &scan.unknown {
         let nodes = counted(*count as u64, "node");
         let what =
             format!("{scheme} identities, which Corral does not support, have permissions on {nodes}: {path:?}, …");
-        found.push(Finding::new(Weight::Blocks, what, "grant these permissions to digest or ip identities (setAcl)"));
+        findings.push(Finding::new(
+            Severity::Blocks,
+            what,
+            "grant these permissions to digest or ip identities (setAcl)",
+        ));
     }
-    let (count, path) = &scan.unreadable;
+
+    let Nodes { count, example: path } = &scan.unreadable;
     if *count > 0 {
         let nodes = counted(*count as u64, "node");
         let what = format!("the ACL of {nodes} cannot be read: {path:?}, …");
-        found.push(Finding::new(Weight::Note, what, "specify a user with read permission using --auth USER:PASSWORD"));
+        findings.push(Finding::new(
+            Severity::Note,
+            what,
+            "specify a user with read permission using --auth USER:PASSWORD",
+        ));
     }
+
     if scan.has_more {
         let what = format!("the ACL check covered only the first {}", counted(scan.seen as u64, "node"));
-        found.push(Finding::new(Weight::Note, what, "check more with --nodes"));
+        findings.push(Finding::new(Severity::Note, what, "check more with --nodes"));
     }
-    found
+    findings
 }
 
 /// Joins equal findings of several servers. The most important ones come first.
@@ -312,13 +373,14 @@ pub(super) fn joined(all: Vec<Finding>) -> Vec<Finding> {
     let mut joined: Vec<Finding> = Vec::new();
     for finding in all {
         let same = |other: &&mut Finding| {
-            (other.weight, &other.what, &other.action) == (finding.weight, &finding.what, &finding.action)
+            other.weight == finding.weight && other.what == finding.what && other.action == finding.action
         };
         match joined.iter_mut().find(same) {
             Some(other) => other.servers.extend(finding.servers),
             None => joined.push(finding),
         }
     }
+
     joined.sort_by_key(|finding| finding.weight);
     joined
 }
@@ -327,7 +389,7 @@ pub(super) fn joined(all: Vec<Finding>) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    fn findings(text: &str, properties: &[(&str, &str)], members: &str) -> Vec<(Weight, String, String)> {
+    fn findings(text: &str, properties: &[(&str, &str)], members: &str) -> Vec<(Severity, String, String)> {
         let properties = properties.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let server = ServerView { properties, ..ServerView::default() };
         let text = format!("dataDir=/d\nclientPort=2181\nadmin.serverAddress=0.0.0.0\n{text}");
@@ -345,7 +407,7 @@ mod tests {
         assert_eq!(findings(quorum, &[], ""), []);
         let found = findings("secureClientPort=2281\nssl.ocsp=true\nfoo=1", &[("file.encoding", "UTF-8")], "");
         let text = format!("{found:#?}");
-        assert_eq!(found.iter().map(|(weight, ..)| *weight).max(), Some(Weight::Change), "{text}");
+        assert_eq!(found.iter().map(|(weight, ..)| *weight).max(), Some(Severity::Change), "{text}");
         for part in
             ["zoo.cfg:4: secureClientPort: there is no key store", "ssl.ocsp=false", "zoo.cfg:6: foo: unknown key"]
         {
@@ -358,8 +420,8 @@ mod tests {
         let java = [("jute.maxbuffer", "2000000"), ("zookeeper.snapCount", "100000"), ("zookeeper.ssl.ocsp", "true")];
         let found = findings("", &java, "");
         assert_eq!(found.len(), 2, "{found:#?}");
-        assert_eq!((found[0].0, &*found[0].2), (Weight::Change, "add jute.maxbuffer=2000000 to zoo.cfg"));
-        assert!(found[1].0 == Weight::Blocks && found[1].1.starts_with("Java property ssl.ocsp: "), "{found:#?}");
+        assert_eq!((found[0].0, &*found[0].2), (Severity::Change, "add jute.maxbuffer=2000000 to zoo.cfg"));
+        assert!(found[1].0 == Severity::Blocks && found[1].1.starts_with("Java property ssl.ocsp: "), "{found:#?}");
         let found = findings("sessionRequireClientSASLAuth=true", &[("java.security.auth.login.config", "/j")], "");
         assert_eq!((found.len(), &*found[0].2), (1, "add sasl.jaasFile=/j to zoo.cfg"), "{found:#?}");
         let found = findings("", &[("zookeeper.ssl.keyStore.password", "secret")], "");
@@ -384,7 +446,7 @@ mod tests {
         let check = || of_file(&dir.path().join("zoo.cfg"), text, "", &Environment::new());
         let found = check();
         assert!(found[0].what.starts_with("the members were not checked"), "{found:#?}");
-        assert!(found.iter().all(|finding| finding.weight == Weight::Note), "{found:#?}");
+        assert!(found.iter().all(|finding| finding.weight == Severity::Note), "{found:#?}");
         let dynamic = dir.path().join("zoo.cfg.dynamic.100000000");
         std::fs::write(&dynamic, "server.1=a:1:2;2181").unwrap();
         assert_eq!(check(), []);
@@ -397,9 +459,9 @@ mod tests {
         let members = "server.1=a:1:2:participant;0.0.0.0:2181\nserver.2=b:1:2:participant;0.0.0.0:2181\nversion=0";
         let found = findings("initLimit=5\nsyncLimit=2", &[], members);
         assert!(found[0].2.contains("server.1=a:1:2:participant;0.0.0.0:2181 server.2="), "{found:#?}");
-        assert!(found[1..].iter().all(|(weight, ..)| *weight == Weight::Note), "{found:#?}");
+        assert!(found[1..].iter().all(|(weight, ..)| *weight == Severity::Note), "{found:#?}");
         let found = findings("dynamicConfigFile=/x.dynamic.0\ninitLimit=5\nsyncLimit=2", &[], members);
-        assert!(found.iter().all(|(weight, ..)| *weight == Weight::Note), "{found:#?}");
+        assert!(found.iter().all(|(weight, ..)| *weight == Severity::Note), "{found:#?}");
     }
 
     #[test]

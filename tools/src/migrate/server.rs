@@ -61,25 +61,19 @@ impl ServerView {
     /// `port` is the key of the port at which the server was asked.
     fn at(name: &str, endpoint: &Endpoint, port: &str, srvr: Srvr, admin_port: Option<u16>) -> ServerView {
         let address = endpoint.address;
-        let pairs = |text: &str| -> BTreeMap<String, String> {
-            let pairs = text.lines().filter_map(|line| line.split_once('\t'));
-            pairs.map(|(name, value)| (name.trim_start_matches("zk_").to_owned(), value.to_owned())).collect()
-        };
         let admin = SocketAddr::new(address.ip(), admin_port.unwrap_or(ADMIN_PORT));
-        let fields = |command: &str| -> BTreeMap<String, String> {
-            let Some(Value::Object(fields)) = command_of(admin, command) else { return BTreeMap::new() };
-            let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            // A member of a ZooKeeper ensemble may report null as its configuration.
-            fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))).collect()
-        };
-        let settings = fields("configuration");
-        let mut config = fields("initial_configuration").remove("initial_configuration");
+        let settings = admin_fields(admin, "configuration");
+        let config = admin_fields(admin, "initial_configuration").remove("initial_configuration");
+
         let is_own = admin_port.is_some() || !is_of_another(&settings, config.as_deref(), port, address.port());
-        let fields = |command: &str| if is_own { fields(command) } else { BTreeMap::new() };
-        config = config.filter(|_| is_own);
+        let fields = |command: &str| if is_own { admin_fields(admin, command) } else { BTreeMap::new() };
+        let config = if is_own { config } else { None };
+
         let mut metrics = fields("monitor");
-        if metrics.is_empty() {
-            metrics = four_letter_word(endpoint, "mntr", TIMEOUT).map_or_else(|_| BTreeMap::new(), |it| pairs(&it));
+        if metrics.is_empty()
+            && let Ok(reply) = four_letter_word(endpoint, "mntr", TIMEOUT)
+        {
+            metrics = parse_mntr(&reply);
         }
 
         let mut properties = Some(fields("system_properties")).filter(|shown| !shown.is_empty());
@@ -142,6 +136,19 @@ fn is_of_another(settings: &BTreeMap<String, String>, config: Option<&str>, key:
         }
     };
     shown.is_some_and(|shown| shown != port.to_string())
+}
+
+fn parse_mntr(reply: &str) -> BTreeMap<String, String> {
+    let pairs = reply.lines().filter_map(|line| line.split_once('\t'));
+    pairs.map(|(name, value)| (name.trim_start_matches("zk_").to_owned(), value.to_owned())).collect()
+}
+
+/// The fields of the response to a command of the admin server, as text. Empty if the command fails.
+fn admin_fields(admin: SocketAddr, command: &str) -> BTreeMap<String, String> {
+    let Some(Value::Object(fields)) = command_of(admin, command) else { return BTreeMap::new() };
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    // A member of a ZooKeeper ensemble may report null as its configuration.
+    fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))).collect()
 }
 
 /// The response to a command of the admin server. `None` if there is no such server or command.
