@@ -59,25 +59,28 @@ fn main() -> ExitCode {
         Ok(cli) => cli.tool,
         Err(error) => return usage::explain("corral-tool", &error),
     };
+
     let mut out = BufWriter::with_capacity(64 << 10, std::io::stdout().lock());
-    let mut notes = |note: &str| eprintln!("corral-tool: {note}");
-    let done = match tool {
-        Tool::Backup(options) => backup::run(&options, &mut out, &mut notes),
+    let mut warn = |warning: &str| eprintln!("corral-tool: {warning}");
+    let result = match tool {
+        Tool::Backup(options) => backup::run(&options, &mut out, &mut warn),
         Tool::Ensemble(options) => ensemble::run(&options, &mut out),
-        Tool::Export(options) => export::run(&options, &mut out, &mut notes),
-        Tool::Import(options) => import::run(&options, &mut out, &mut notes),
+        Tool::Export(options) => export::run(&options, &mut out, &mut warn),
+        Tool::Import(options) => import::run(&options, &mut out, &mut warn),
         Tool::Lab(command) => corral_lab::run(&command, &mut out).map_err(Into::into),
-        Tool::Log(options) => log::run(&options, &mut out, &mut notes),
+        Tool::Log(options) => log::run(&options, &mut out, &mut warn),
         Tool::Migrate(options) => migrate::run(&options, &mut out),
         Tool::Notices(options) => notices::run(&options, &mut out),
-        Tool::Restore(options) => backup::restore::run(&options, &mut out, &mut notes),
+        Tool::Restore(options) => backup::restore::run(&options, &mut out, &mut warn),
         Tool::Sim(options) => sim::run(&options, &mut out),
-        Tool::Snapshot(options) => snapshot::run(&options, &mut out, &mut notes),
+        Tool::Snapshot(options) => snapshot::run(&options, &mut out, &mut warn),
     };
-    let done = done.and(out.flush().map_err(Into::into));
+
+    let flushed = out.flush().map_err(Into::into);
     // If the flush failed, a second write would fail too. `into_parts` drops the buffer without one.
     let _ = out.into_parts();
-    match done {
+
+    match result.and(flushed) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.is_quiet() {

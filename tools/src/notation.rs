@@ -34,7 +34,7 @@ pub struct Acl<'a> {
 impl<'a> Data<'a> {
     /// Keeps the length of `data`, and the bytes only if `with_data` is set.
     pub fn new(data: Option<&'a [u8]>, with_data: bool) -> Data<'a> {
-        let shown = data.filter(|_| with_data);
+        let shown = if with_data { data } else { None };
         Data { data_length: data.map(<[u8]>::len), data_base64: shown.map(|data| STANDARD.encode(data)), shown }
     }
 }
@@ -66,9 +66,13 @@ impl fmt::Display for Acls<'_> {
         if self.0.is_empty() {
             return f.write_str("none");
         }
+
         for (index, acl) in self.0.iter().enumerate() {
-            f.write_str(if index > 0 { "," } else { "" })?;
-            let [scheme, id] = [acl.scheme, acl.id].map(Option::unwrap_or_default);
+            if index > 0 {
+                f.write_str(",")?;
+            }
+            let scheme = acl.scheme.unwrap_or_default();
+            let id = acl.id.unwrap_or_default();
             write!(f, "{}:{}:{}", plain(scheme), plain(id), letters(acl.perms))?;
         }
         Ok(())
@@ -88,7 +92,7 @@ pub fn letters(bits: i32) -> String {
 
 /// True for characters that a terminal obeys instead of showing them: control characters, and those that change the direction of
 /// the text around them.
-pub fn is_obeyed(c: char) -> bool {
+pub fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -96,6 +100,6 @@ pub fn is_obeyed(c: char) -> bool {
 /// Returns the text unchanged, or quoted and escaped if it is empty or contains whitespace, characters that a terminal obeys,
 /// quotes or backslashes.
 pub fn plain(text: &str) -> Cow<'_, str> {
-    let breaks = |c: char| c.is_whitespace() || is_obeyed(c) || c == '"' || c == '\\';
+    let breaks = |c: char| c.is_whitespace() || is_terminal_control(c) || c == '"' || c == '\\';
     if text.is_empty() || text.contains(breaks) { Cow::Owned(format!("{text:?}")) } else { Cow::Borrowed(text) }
 }

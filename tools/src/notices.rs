@@ -57,43 +57,57 @@ struct Crate {
 /// # Errors
 /// There are no sources, `cargo` cannot be run, or a crate has no licence.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
-    let own = options.sources.join("LICENSE");
-    let unread =
-        |error| Failure::Usage(format!("{}: {error}; name the directory with the sources of Corral", own.display()));
-    let own = fs::read_to_string(&own).map_err(unread)?;
+    let path = options.sources.join("LICENSE");
+    let own_license = fs::read_to_string(&path).map_err(|error| {
+        Failure::Usage(format!("{}: {error}; name the directory with the sources of Corral", path.display()))
+    })?;
     let crates = linked(&metadata(&options.sources)?);
+
     let standard = "Rust's standard library, MIT OR Apache-2.0";
     writeln!(out, "Corral is licensed under Apache-2.0. Its programs contain:\n\n{standard}")?;
-    crates.iter().try_for_each(|it| writeln!(out, "{}, {}", it.name, it.license))?;
+    for library in &crates {
+        writeln!(out, "{}, {}", library.name, library.license)?;
+    }
+
     // By the text without its line breaks: the text as it is, and what it belongs to.
     let mut texts: BTreeMap<String, (String, BTreeSet<String>)> = BTreeMap::new();
-    let mut add = |text: String, of: &str| {
+    let mut add = |text: String, owner: &str| {
         let key = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        texts.entry(key).or_insert_with(|| (text, BTreeSet::new())).1.insert(of.to_owned());
+        let (_, owners) = texts.entry(key).or_insert_with(|| (text, BTreeSet::new()));
+        owners.insert(owner.to_owned());
     };
-    add(own.clone(), "Corral");
-    add(own.clone(), "Rust's standard library");
-    for it in &crates {
-        let mut found = Vec::new();
-        find(&it.dir, &mut found).map_err(|error| Failure::Failed(format!("{}: {error}", it.dir.display())))?;
-        if found.is_empty() {
-            found.push(match &it.license {
-                license if license.contains("Apache-2.0") => own.clone(),
-                license if license.contains("MIT") => format!("Copyright (c) {}\n{MIT}", it.authors),
-                license => {
-                    let dir = it.dir.display();
-                    let why = format!("{dir}: there is no file with the licence of this crate ({license:?})");
-                    return Err(Failure::Failed(why));
-                }
-            });
+    add(own_license.clone(), "Corral");
+    add(own_license.clone(), "Rust's standard library");
+    for library in &crates {
+        for text in license_texts(library, &own_license)? {
+            add(text, &library.name);
         }
-        found.into_iter().for_each(|text| add(text, &it.name));
     }
-    for (text, of) in texts.values() {
-        let of: Vec<&str> = of.iter().map(String::as_str).collect();
-        writeln!(out, "\n{LINE}\n{}\n{LINE}\n\n{}", of.join(", "), text.trim_end())?;
+
+    for (text, owners) in texts.values() {
+        let owners: Vec<&str> = owners.iter().map(String::as_str).collect();
+        writeln!(out, "\n{LINE}\n{}\n{LINE}\n\n{}", owners.join(", "), text.trim_end())?;
     }
     Ok(())
+}
+
+/// The licence files of a crate or, if it has none, the standard text of the licence that it names.
+fn license_texts(library: &Crate, apache_license: &str) -> Result<Vec<String>, Failure> {
+    let dir = library.dir.display();
+    let mut texts = Vec::new();
+    find(&library.dir, &mut texts).map_err(|error| Failure::Failed(format!("{dir}: {error}")))?;
+    if !texts.is_empty() {
+        return Ok(texts);
+    }
+
+    let license = &library.license;
+    if license.contains("Apache-2.0") {
+        Ok(vec![apache_license.to_owned()])
+    } else if license.contains("MIT") {
+        Ok(vec![format!("Copyright (c) {}\n{MIT}", library.authors)])
+    } else {
+        Err(Failure::Failed(format!("{dir}: there is no file with the licence of this crate ({license:?})")))
+    }
 }
 
 /// What cargo knows about the workspace in `sources` and all crates that it uses on Linux.
@@ -101,6 +115,7 @@ fn metadata(sources: &Path) -> Result<Value, Failure> {
     let platform = format!("{ARCH}-unknown-linux-gnu");
     let mut cargo = Command::new("cargo");
     cargo.args(["metadata", "--format-version", "1", "--locked", "--filter-platform", &platform]).current_dir(sources);
+
     let output = cargo.output().map_err(|error| Failure::Failed(format!("cannot run cargo: {error}")))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -115,25 +130,27 @@ fn metadata(sources: &Path) -> Result<Value, Failure> {
 /// The crates from elsewhere that are linked into the programs of the workspace. Left out are those that only tests, builds
 /// or macros need.
 fn linked(metadata: &Value) -> Vec<Crate> {
-    let items = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let by_id = |list: &Value| items(list).into_iter().map(|it| (text(&it["id"]), it)).collect::<BTreeMap<_, _>>();
-    let (packages, nodes) = (by_id(&metadata["packages"]), by_id(&metadata["resolve"]["nodes"]));
-    let builds = |package: &Value, kind: &str| {
-        items(&package["targets"]).iter().any(|it| items(&it["kind"]).contains(&kind.into()))
-    };
+    let packages = by_id(&metadata["packages"]);
+    let nodes = by_id(&metadata["resolve"]["nodes"]);
+
     let mut linked = BTreeSet::new();
-    let mut ahead: Vec<String> = items(&metadata["workspace_members"]).iter().map(text).collect();
-    ahead.retain(|id| packages.get(id).is_some_and(|package| builds(package, "bin")));
-    while let Some(id) = ahead.pop() {
-        if packages.get(&id).is_none_or(|package| builds(package, "proc-macro")) || !linked.insert(id.clone()) {
+    let mut pending: Vec<String> = items(&metadata["workspace_members"]).iter().map(text).collect();
+    pending.retain(|id| packages.get(id).is_some_and(|package| has_target(package, "bin")));
+    while let Some(id) = pending.pop() {
+        let Some(package) = packages.get(&id) else { continue };
+        if has_target(package, "proc-macro") || !linked.insert(id.clone()) {
             continue;
         }
-        // The kind of an ordinary dependency is null.
-        let is_ordinary = |it: &Value| items(&it["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
-        let used = nodes.get(&id).map(|node| items(&node["deps"])).unwrap_or_default();
-        ahead.extend(used.iter().filter(|it| is_ordinary(it)).map(|it| text(&it["pkg"])));
+
+        let Some(node) = nodes.get(&id) else { continue };
+        for dependency in items(&node["deps"]) {
+            // The kind of an ordinary dependency is null.
+            if items(&dependency["dep_kinds"]).iter().any(|kind| kind["kind"].is_null()) {
+                pending.push(text(&dependency["pkg"]));
+            }
+        }
     }
+
     let foreign = linked.iter().map(|id| &packages[id]).filter(|package| !package["source"].is_null());
     let mut crates: Vec<Crate> = foreign
         .map(|package| Crate {
@@ -147,6 +164,22 @@ fn linked(metadata: &Value) -> Vec<Crate> {
     crates
 }
 
+fn has_target(package: &Value, kind: &str) -> bool {
+    items(&package["targets"]).iter().any(|target| items(&target["kind"]).contains(&kind.into()))
+}
+
+fn by_id(list: &Value) -> BTreeMap<String, &Value> {
+    items(list).iter().map(|item| (text(&item["id"]), item)).collect()
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
 /// Adds the texts of all licences in `dir` and below: a crate may contain the code of others.
 fn find(dir: &Path, into: &mut Vec<String>) -> std::io::Result<()> {
     let mut names = Vec::new();
@@ -158,11 +191,15 @@ fn find(dir: &Path, into: &mut Vec<String>) -> std::io::Result<()> {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
-    let is_code = |name: &str| Path::new(name).extension().is_some_and(|it| CODE.iter().any(|code| it == *code));
+
+    let is_code =
+        |name: &str| Path::new(name).extension().is_some_and(|suffix| CODE.iter().any(|code| suffix == *code));
     names.retain(|name| NAMES.iter().any(|begin| name.to_uppercase().starts_with(begin)) && !is_code(name));
     // Beside another file, `COPYING` only names the choice, or has the other choice.
-    let others = names.iter().filter(|name| !name.starts_with("COPYING")).count();
-    names.retain(|name| others == 0 || !name.starts_with("COPYING"));
+    if names.iter().any(|name| !name.starts_with("COPYING")) {
+        names.retain(|name| !name.starts_with("COPYING"));
+    }
+
     names.sort_unstable();
     for name in names {
         into.push(String::from_utf8_lossy(&fs::read(dir.join(name))?).into_owned());

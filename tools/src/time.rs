@@ -24,6 +24,7 @@ pub fn parse_ms(text: &str) -> Result<i64, String> {
     if let Ok(time_ms) = text.parse::<i64>() {
         return Ok(time_ms);
     }
+
     let time = text.parse::<Timestamp>().or_else(|_| {
         let civil = text.parse::<DateTime>()?;
         civil.to_zoned(TimeZone::UTC).map(|zoned| zoned.timestamp())

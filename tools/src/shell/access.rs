@@ -62,8 +62,10 @@ fn get_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
     let path = &arguments.words[0];
     let (encoded, stat) = remote.acl(path)?;
     let list = AclList::from_encoded(&encoded).expect("the list was decoded before");
+
     let lines = list.iter().map(|acl| {
-        let [scheme, id] = [acl.scheme, acl.id].map(Option::unwrap_or_default);
+        let scheme = acl.scheme.unwrap_or_default();
+        let id = acl.id.unwrap_or_default();
         format!("'{scheme},'{id}\n: {}", letters(acl.perms))
     });
     let text = with_stat(lines.collect::<Vec<_>>().join("\n"), &stat, arguments.has("s"));
@@ -71,22 +73,28 @@ fn get_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
 }
 
 fn set_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
-    let (path, encoded) = (&arguments.words[0], parse_acl(&arguments.words[1])?);
+    let path = &arguments.words[0];
+    let encoded = parse_acl(&arguments.words[1])?;
     let list = AclList::from_encoded(&encoded).expect("a list just encoded");
     let version = arguments.number("v")?.unwrap_or(-1);
+
     if !arguments.has("R") {
-        return out.changed(path, &remote.set_acl(path, list, version)?, arguments.has("s"));
+        let stat = remote.set_acl(path, list, version)?;
+        return out.changed(path, &stat, arguments.has("s"));
     }
-    let (mut first, mut refused) = (None, 0);
+
+    let mut first_error = None;
+    let mut refused = 0;
     remote.walk(path, false, |path| match remote.set_acl(path, list, version) {
         Err(error @ Error::Refused { .. }) => {
             refused += 1;
-            first.get_or_insert(error);
+            first_error.get_or_insert(error);
             Ok(())
         }
         other => other.map(drop),
     })?;
-    match first {
+
+    match first_error {
         None => Ok(()),
         Some(error) => {
             Err(Error::failed(format!("the ACL of {refused} nodes was not changed. The first error: {error}")))
@@ -96,7 +104,8 @@ fn set_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
 
 /// Splits a list at its commas, except those within the name of a certificate: `x509:CN=bob,O=Example:r`.
 fn entries(text: &str) -> Vec<&str> {
-    let (mut entries, mut start) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut start = 0;
     for end in text.match_indices(',').map(|(index, _)| index).chain([text.len()]) {
         let entry = &text[start..end];
         let is_whole = !entry.starts_with("x509:") || entry.matches(':').count() > 1;
@@ -113,23 +122,27 @@ fn entries(text: &str) -> Vec<&str> {
 /// # Errors
 /// An entry has another form, or an unknown permission.
 pub fn parse_acl(text: &str) -> Result<Vec<u8>, Error> {
-    let entry = |text| {
-        let parts = str::split_once(text, ':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
-        let Some((scheme, (id, letters))) = parts else {
-            return Err(Error::usage(format!("{text} does not have the form scheme:id:perm")));
-        };
-        let perms = letters.chars().try_fold(0, |perms, letter| match letter {
-            'c' => Ok(perms | perms::CREATE),
-            'd' => Ok(perms | perms::DELETE),
-            'r' => Ok(perms | perms::READ),
-            'w' => Ok(perms | perms::WRITE),
-            'a' => Ok(perms | perms::ADMIN),
-            _ => Err(Error::usage(format!("Unknown perm type: {letter} (c, d, r, w and a are known)"))),
-        })?;
-        Ok(Acl { perms, scheme: Some(scheme), id: Some(id) })
-    };
-    let entries = entries(text).into_iter().map(entry).collect::<Result<Vec<_>, _>>()?;
+    let entries = entries(text).into_iter().map(parse_entry).collect::<Result<Vec<_>, _>>()?;
     Ok(encode_acls(entries.into_iter()))
+}
+
+fn parse_entry(text: &str) -> Result<Acl<'_>, Error> {
+    let malformed = || Error::usage(format!("{text} does not have the form scheme:id:perm"));
+    let (scheme, rest) = text.split_once(':').ok_or_else(malformed)?;
+    let (id, letters) = rest.rsplit_once(':').ok_or_else(malformed)?;
+
+    let mut perms = 0;
+    for letter in letters.chars() {
+        perms |= match letter {
+            'c' => perms::CREATE,
+            'd' => perms::DELETE,
+            'r' => perms::READ,
+            'w' => perms::WRITE,
+            'a' => perms::ADMIN,
+            _ => return Err(Error::usage(format!("Unknown perm type: {letter} (c, d, r, w and a are known)"))),
+        };
+    }
+    Ok(Acl { perms, scheme: Some(scheme), id: Some(id) })
 }
 
 #[cfg(test)]

@@ -31,11 +31,11 @@ impl Command {
     /// # Errors
     /// Unknown flags, or too few or too many arguments.
     pub fn arguments(&self, words: &[String]) -> Result<Arguments, Error> {
-        let wrong = |why: &str| Error::usage(format!("{why}; usage: {} {}", self.name, self.usage));
-        let found = Arguments::parse(words, self.flags).map_err(|error| wrong(&error.to_string()))?;
+        let usage_error = |why: &str| Error::usage(format!("{why}; usage: {} {}", self.name, self.usage));
+        let found = Arguments::parse(words, self.flags).map_err(|error| usage_error(&error.to_string()))?;
         match found.words.len() {
-            count if count < *self.words.start() => Err(wrong("an argument is missing")),
-            count if count > *self.words.end() => Err(wrong("too many arguments (quote data with spaces)")),
+            count if count < *self.words.start() => Err(usage_error("an argument is missing")),
+            count if count > *self.words.end() => Err(usage_error("too many arguments (quote data with spaces)")),
             _ => Ok(found),
         }
     }

@@ -99,21 +99,27 @@ fn refusal(f: &mut fmt::Formatter<'_>, code: i32, path: &str) -> fmt::Result {
         Some(ErrorCode::ReconfigInProgress) => {
             "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)"
         }
-        other => {
-            let name = match other {
-                Some(ErrorCode::NoWatcher) => "No such watcher",
-                Some(ErrorCode::ReconfigDisabled) => "Reconfig is disabled",
-                Some(ErrorCode::ThrottledOp) => "Op throttled due to high load",
-                Some(ErrorCode::EphemeralOnLocalSession) => "Ephemeral node on local session",
-                Some(other) => other.name(),
-                None => return write!(f, "KeeperErrorCode = {code} for {path}"),
-            };
-            f.write_str("KeeperErrorCode = ")?;
-            f.write_str(name)?;
-            return if path.is_empty() { Ok(()) } else { write!(f, " for {path}") };
-        }
+        _ => return keeper_error(f, code, path),
     };
     write!(f, "{what}{path}")
+}
+
+/// The generic message of ZooKeeper's client, for codes that have no message of their own in its shell.
+fn keeper_error(f: &mut fmt::Formatter<'_>, code: i32, path: &str) -> fmt::Result {
+    let name = match ErrorCode::from_code(code) {
+        Some(ErrorCode::NoWatcher) => "No such watcher",
+        Some(ErrorCode::ReconfigDisabled) => "Reconfig is disabled",
+        Some(ErrorCode::ThrottledOp) => "Op throttled due to high load",
+        Some(ErrorCode::EphemeralOnLocalSession) => "Ephemeral node on local session",
+        Some(other) => other.name(),
+        None => return write!(f, "KeeperErrorCode = {code} for {path}"),
+    };
+
+    write!(f, "KeeperErrorCode = {name}")?;
+    if !path.is_empty() {
+        write!(f, " for {path}")?;
+    }
+    Ok(())
 }
 
 /// For writes to the output only.

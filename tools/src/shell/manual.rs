@@ -10,9 +10,9 @@ use corral_server::cli::client_options::ABOUT;
 pub fn command() -> Command {
     let option = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
     let flag = |name, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
-    let subcommands = commands().into_iter().map(|it| {
-        let usage = format!("corral-cli {} {}", it.name, it.usage);
-        Command::new(it.name).about(it.about).after_help(usage).disable_help_flag(true)
+    let subcommands = commands().into_iter().map(|command| {
+        let usage = format!("corral-cli {} {}", command.name, command.usage);
+        Command::new(command.name).about(command.about).after_help(usage).disable_help_flag(true)
     });
     Command::new("corral-cli")
         .version(env!("CARGO_PKG_VERSION"))

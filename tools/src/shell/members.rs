@@ -35,6 +35,7 @@ fn config(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
     let (data, stat) = remote.config(arguments.has("w"))?;
     let text = data.map_or("null".into(), |data| String::from_utf8_lossy(&data).into_owned());
     let (version, addresses) = client_addresses(&text);
+
     let shown = if arguments.has("c") { format!("{version} {}", addresses.join(",")) } else { text.clone() };
     let json = json!({ "config": text, "version": version, "clientAddresses": addresses, "stat": stat_json(&stat) });
     out.answer(&json, with_stat(shown, &stat, arguments.has("s")))
@@ -48,22 +49,31 @@ fn client_addresses(config: &str) -> (String, Vec<String>) {
 }
 
 fn reconfigure(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
-    let [file, members, joining, leaving] = ["file", "members", "add", "remove"].map(|name| arguments.value(name));
+    let file = arguments.value("file");
+    let members = arguments.value("members");
+    let joining = arguments.value("add");
+    let leaving = arguments.value("remove");
     let given = [file, members, joining.or(leaving)];
     if given.iter().flatten().count() != 1 {
         return Err(Error::usage("reconfig takes either -file, or -members, or -add and -remove"));
     }
+
     let version = match arguments.value("v") {
         None => -1,
         Some(text) => {
             i64::from_str_radix(text, 16).map_err(|_| Error::usage(format!("-v {text}: not a hexadecimal number")))?
         }
     };
-    let from_file = file.map(read_members).transpose()?;
-    // ZooKeeper's shell does the same.
-    let [members, joining] = [members, joining].map(|text| text.map(str::to_lowercase));
-    let (members, joining) = (from_file.as_deref().or(members.as_deref()), joining.as_deref());
-    let (config, stat) = remote.reconfigure(ReconfigRequest { joining, leaving, members, version })?;
+    // ZooKeeper's shell also converts these arguments to lower case.
+    let joining = joining.map(str::to_lowercase);
+    let members = match file {
+        Some(path) => Some(read_members(path)?),
+        None => members.map(str::to_lowercase),
+    };
+
+    let request = ReconfigRequest { joining: joining.as_deref(), leaving, members: members.as_deref(), version };
+    let (config, stat) = remote.reconfigure(request)?;
+
     let config = String::from_utf8_lossy(&config);
     let text = with_stat(format_args!("Committed new configuration:\n{config}"), &stat, arguments.has("s"));
     out.answer(&json!({ "config": config, "stat": stat_json(&stat) }), text)

@@ -96,6 +96,7 @@ pub fn run(words: impl Iterator<Item = String>) -> u8 {
             return error.exit_code();
         }
     };
+
     let (events, received) = bounded(EVENTS_MAX);
     let mut shell = Shell {
         out: Output::new(options.json),
@@ -107,16 +108,18 @@ pub fn run(words: impl Iterator<Item = String>) -> u8 {
         number: 0,
         code: 0,
     };
+
     if !shell.options.command.is_empty() {
         let command = shell.options.command.clone();
-        let done = shell.execute(&command);
-        shell.conclude("corral-cli: ", done);
+        let result = shell.execute(&command);
+        shell.conclude("corral-cli: ", result);
         shell.close();
         return shell.code;
     }
     if io::stdin().is_terminal() && io::stdout().is_terminal() {
         return terminal::run(shell, received);
     }
+
     let out = shell.out;
     let mut lines = io::stdin().lines();
     // An error of the output ends the shell at its next command.
@@ -143,11 +146,20 @@ impl Shell {
     ) -> u8 {
         let is_on = Arc::clone(&self.prints_watches);
         std::thread::scope(|scope| {
-            scope
-                .spawn(move || events.iter().filter(|_| is_on.load(Ordering::Relaxed)).for_each(|event| print(&event)));
-            while let Some(line) = next(&mut self)
-                && self.execute_line(&line)
-            {}
+            scope.spawn(move || {
+                for event in events {
+                    if is_on.load(Ordering::Relaxed) {
+                        print(&event);
+                    }
+                }
+            });
+
+            while let Some(line) = next(&mut self) {
+                if !self.execute_line(&line) {
+                    break;
+                }
+            }
+
             self.close();
             let code = self.code;
             // Without a sender, the other thread ends after the last event.
@@ -162,6 +174,7 @@ impl Shell {
         if matches!(&words, Ok(words) if words.is_empty()) {
             return true;
         }
+
         if self.history.len() == HISTORY_MAX {
             self.history.pop_front();
         }
@@ -169,17 +182,18 @@ impl Shell {
         if matches!(&words, Ok(words) if words[0] == "quit") {
             return false;
         }
-        let done = words.and_then(|words| self.execute(&words));
+
+        let result = words.and_then(|words| self.execute(&words));
         self.number += 1;
-        let is_output_lost = matches!(done, Err(Error::Other(Failure::Output(_))));
-        self.conclude("", done);
+        let is_output_lost = matches!(result, Err(Error::Other(Failure::Output(_))));
+        self.conclude("", result);
         !is_output_lost
     }
 
     /// Prints an error and remembers the exit code.
-    fn conclude(&mut self, prefix: &str, done: Result<(), Error>) {
-        self.code = done.as_ref().map_or_else(Error::exit_code, |()| 0);
-        if let Err(error) = done
+    fn conclude(&mut self, prefix: &str, result: Result<(), Error>) {
+        self.code = result.as_ref().map_or_else(Error::exit_code, |()| 0);
+        if let Err(error) = result
             && !matches!(&error, Error::Other(failure) if failure.is_quiet())
         {
             self.out.error(prefix, &error);
@@ -193,11 +207,14 @@ impl Shell {
             let remote = self.remote()?;
             return run(&remote, &arguments, &self.out);
         }
+
         let word = arguments.words.first().map(String::as_str);
         match command.name {
             "close" => {
                 // The closed session stays, so that other commands do not start a new one.
-                self.remote.iter().for_each(|remote| remote.session.close());
+                if let Some(remote) = &self.remote {
+                    remote.session.close();
+                }
                 Ok(())
             }
             "connect" => self.connect(word.map(str::to_owned)),
@@ -225,6 +242,7 @@ impl Shell {
         let server = server.unwrap_or_else(|| self.options.server.clone());
         let target = self.options.target(&server)?;
         let root = target.root.clone();
+
         self.close();
         let session = LiveSession::start(target, self.events.clone())
             .map_err(|error| Error::failed(format!("cannot start a session: {error}")))?;
@@ -247,17 +265,19 @@ impl Shell {
 
     fn print_history(&self) -> Result<(), Error> {
         let lines = self.history.iter().zip(self.oldest()..);
-        lines.skip(self.history.len().saturating_sub(HISTORY_SHOWN)).try_for_each(|(line, number)| {
-            self.out.answer(&json!({ "number": number, "command": line }), format_args!("{number} - {line}"))
-        })
+        for (line, number) in lines.skip(self.history.len().saturating_sub(HISTORY_SHOWN)) {
+            self.out.answer(&json!({ "number": number, "command": line }), format_args!("{number} - {line}"))?;
+        }
+        Ok(())
     }
 
     fn redo(&mut self, number: &str) -> Result<(), Error> {
         let number: usize = number.parse().map_err(|_| Error::usage(format!("redo {number}: not a number")))?;
-        let line = number.checked_sub(self.oldest()).and_then(|at| self.history.get(at));
-        let Some(line) = line.filter(|_| number < self.number).cloned() else {
+        if !(self.oldest()..self.number).contains(&number) {
             return Err(Error::usage("Command index out of range"));
-        };
+        }
+
+        let line = self.history[number - self.oldest()].clone();
         let words = words::split(&line)?;
         if let Some(newest) = self.history.back_mut() {
             *newest = line;
@@ -284,6 +304,7 @@ impl Shell {
             Some(name) => vec![find(name)?],
             None => commands(),
         };
+
         let json = |command: &Command| json!({ "name": command.name, "usage": command.usage, "about": command.about });
         let text = match commands[..] {
             [command] => format!("{} {}\n{}", command.name, command.usage, command.about),

@@ -101,10 +101,12 @@ pub const COMMANDS: &[Command] = &[
 ];
 
 fn ls(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
-    let (path, watch) = (&arguments.words[0], arguments.has("w"));
+    let path = &arguments.words[0];
+    let watch = arguments.has("w");
     if arguments.has("R") {
         return remote.walk(path, watch, |path| out.answer(&json!({ "path": path }), path));
     }
+
     let (names, stat) = remote.children(path, watch)?;
     let text = with_stat(format_args!("[{}]", names.join(", ")), &stat, arguments.has("s"));
     out.answer(&json!({ "path": path, "children": names, "stat": stat_json(&stat) }), text)
@@ -113,6 +115,7 @@ fn ls(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error>
 fn get(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
     let path = &arguments.words[0];
     let (data, stat) = remote.data(path, arguments.has("w"))?;
+
     if out.json {
         let mut answer = json!({ "path": path, "stat": stat_json(&stat) });
         let data = serde_json::to_value(Data::new(data.as_deref(), true)).expect("lengths and strings are JSON");
@@ -121,13 +124,17 @@ fn get(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error
         }
         return out.answer(&answer, "");
     }
+
     match data {
         None => out.bytes(b"null")?,
         Some(data) if arguments.has("b") => out.bytes(STANDARD.encode(data).as_bytes())?,
         Some(data) if arguments.has("x") => out.bytes(dump(&data).as_bytes())?,
         Some(data) => out.bytes(&data)?,
     }
-    if arguments.has("s") { out.answer(&Value::Null, StatLines(&stat)) } else { Ok(()) }
+    if arguments.has("s") {
+        out.answer(&Value::Null, StatLines(&stat))?;
+    }
+    Ok(())
 }
 
 /// Sixteen bytes in a line: offset, bytes, and the characters of ASCII.
@@ -149,8 +156,11 @@ fn stat(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Erro
 }
 
 fn create(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
-    let [is_sequential, is_ephemeral, is_container] = ["s", "e", "c"].map(|flag| arguments.has(flag));
+    let is_sequential = arguments.has("s");
+    let is_ephemeral = arguments.has("e");
+    let is_container = arguments.has("c");
     let ttl_ms = arguments.number::<i64>("t")?;
+
     if u8::from(is_ephemeral) + u8::from(is_container) + u8::from(ttl_ms.is_some()) > 1 {
         return Err(Error::usage("-e, -c and -t are mutually exclusive"));
     }
@@ -160,6 +170,7 @@ fn create(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
     if ttl_ms.is_some_and(|ttl_ms| SessionId::ttl(ttl_ms).is_none()) {
         return Err(Error::usage("-t: the time to live must be between 1 and 1099511627775 ms"));
     }
+
     // See `CreateMode::from_flags`.
     let flags = match (ttl_ms, is_container) {
         (Some(_), _) => 5 + i32::from(is_sequential),
@@ -169,16 +180,20 @@ fn create(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
     let data = arguments.words.get(1).map(String::as_bytes);
     let encoded = arguments.words.get(2).map(|text| parse_acl(text)).transpose()?;
     let acl = encoded.as_deref().map_or(AclList::OPEN, |acl| AclList::from_encoded(acl).expect("a list just encoded"));
+
     let path = remote.create(&arguments.words[0], data, acl, flags, ttl_ms)?;
     out.answer(&json!({ "path": path }), format_args!("Created {path}"))
 }
 
 fn set(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
-    let (path, data) = (&arguments.words[0], &arguments.words[1]);
-    let data = match arguments.has("b") {
-        true => STANDARD.decode(data).map_err(|error| Error::usage(format!("the data is not base64: {error}")))?,
-        false => data.as_bytes().to_vec(),
+    let path = &arguments.words[0];
+    let text = &arguments.words[1];
+    let data = if arguments.has("b") {
+        STANDARD.decode(text).map_err(|error| Error::usage(format!("the data is not base64: {error}")))?
+    } else {
+        text.as_bytes().to_vec()
     };
+
     let stat = remote.set(path, &data, arguments.number("v")?.unwrap_or(-1))?;
     out.changed(path, &stat, arguments.has("s"))
 }

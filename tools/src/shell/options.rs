@@ -46,6 +46,7 @@ impl Options {
             json: false,
             command: Vec::new(),
         };
+
         let mut file = None;
         while let Some(word) = words.next() {
             let Some(name) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
@@ -56,14 +57,15 @@ impl Options {
                 options.command = std::iter::once(word).chain(words).collect();
                 break;
             };
+
             let mut value = || words.next().ok_or_else(|| Error::usage(format!("{word} needs a value (see -help)")));
             match name {
                 "server" => options.server = value()?,
                 "timeout" => {
                     let text = value()?;
                     let ms = text.parse().ok().filter(|ms| (1..=i32::MAX as u64).contains(ms));
-                    let wrong = || Error::usage(format!("-timeout {text}: not a number of milliseconds"));
-                    options.timeout = Duration::from_millis(ms.ok_or_else(wrong)?);
+                    let invalid = || Error::usage(format!("-timeout {text}: not a number of milliseconds"));
+                    options.timeout = Duration::from_millis(ms.ok_or_else(invalid)?);
                 }
                 "r" => options.read_only = true,
                 "waitforconnection" => options.waits = true,
@@ -74,6 +76,7 @@ impl Options {
                 _ => return Err(Error::usage(format!("unknown option {word} (see -help)"))),
             }
         }
+
         options.security = client_security(file.as_deref()).map_err(Error::usage)?;
         Ok(options)
     }
@@ -88,11 +91,13 @@ impl Options {
         if !root.is_empty() && !is_valid(root) {
             return Err(Error::usage(format!("{server}: {root} is not a valid path")));
         }
+
         let hosts: Vec<String> =
             hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(with_port).collect();
         if hosts.is_empty() {
             return Err(Error::usage(format!("{server:?}: there is no host; write HOST:PORT,…")));
         }
+
         let Options { timeout, read_only, ref security, .. } = *self;
         Ok(Target { hosts, security: security.clone(), timeout, read_only, root: root.to_owned() })
     }
@@ -121,8 +126,8 @@ mod tests {
         let options = parse("localhost:2181/app -timeout 500 ls /a:b").unwrap();
         assert_eq!((options.server.as_str(), options.timeout.as_millis()), ("localhost:2181/app", 500));
         assert_eq!(options.command, ["ls", "/a:b"]);
-        for wrong in ["-server", "-timeout x", "-timeout 0", "-serve a", "-client-configuration /nothing"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+        for invalid in ["-server", "-timeout x", "-timeout 0", "-serve a", "-client-configuration /nothing"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 

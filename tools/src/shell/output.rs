@@ -5,7 +5,7 @@
 
 use super::error::Error;
 use super::session::event::Event;
-use crate::notation::is_obeyed;
+use crate::notation::is_terminal_control;
 use crate::time;
 use anstyle::{AnsiColor, Style};
 use corral_proto::Stat;
@@ -34,9 +34,10 @@ impl Output {
     /// # Errors
     /// The output cannot be written.
     pub fn answer(&self, json: &Value, text: impl fmt::Display) -> Result<(), Error> {
-        match self.json {
-            true => writeln!(io::stdout(), "{json}")?,
-            false => self.bytes(text.to_string().as_bytes())?,
+        if self.json {
+            writeln!(io::stdout(), "{json}")?;
+        } else {
+            self.bytes(text.to_string().as_bytes())?;
         }
         Ok(())
     }
@@ -46,10 +47,10 @@ impl Output {
     /// # Errors
     /// The output cannot be written.
     pub fn changed(&self, path: &str, stat: &Stat, is_wanted: bool) -> Result<(), Error> {
-        match self.json || is_wanted {
-            true => self.answer(&json!({ "path": path, "stat": stat_json(stat) }), StatLines(stat)),
-            false => Ok(()),
+        if self.json || is_wanted {
+            self.answer(&json!({ "path": path, "stat": stat_json(stat) }), StatLines(stat))?;
         }
+        Ok(())
     }
 
     /// Prints bytes and a line break.
@@ -75,6 +76,7 @@ impl Output {
         if self.json {
             return format!("{}\n", event.json());
         }
+
         let text = visible(event.to_string().as_bytes());
         let has_colors = anstream::AutoStream::choice(&io::stdout()) != anstream::ColorChoice::Never;
         let style = if has_colors { AnsiColor::Cyan.on_default() } else { Style::new() };
@@ -84,9 +86,12 @@ impl Output {
     /// Prints an error on stderr. In text, `prefix` is in front of it.
     pub fn error(&self, prefix: &str, error: &Error) {
         if self.json {
-            return eprintln!("{}", json!({ "error": error.name(), "message": error.to_string() }));
+            eprintln!("{}", json!({ "error": error.name(), "message": error.to_string() }));
+            return;
         }
-        let (style, text) = (AnsiColor::Red.on_default(), visible(error.to_string().as_bytes()));
+
+        let style = AnsiColor::Red.on_default();
+        let text = visible(error.to_string().as_bytes());
         anstream::eprintln!("{prefix}{style}{text}{style:#}");
     }
 }
@@ -96,9 +101,10 @@ fn visible(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            match is_obeyed(c) && c != '\n' && c != '\t' {
-                true => text.extend(c.escape_default()),
-                false => text.push(c),
+            if is_terminal_control(c) && c != '\n' && c != '\t' {
+                text.extend(c.escape_default());
+            } else {
+                text.push(c);
             }
         }
         for byte in chunk.invalid() {

@@ -71,6 +71,7 @@ fn set_quota(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(),
     if value < 0 || (value == 0 && flag.eq_ignore_ascii_case("n")) {
         return Err(Error::usage(format!("-{flag} {value}: the limit is too small")));
     }
+
     if path.starts_with(ROOT) {
         return Err(Error::usage(format!("cannot set a quota under the path: {ROOT}")));
     }
@@ -78,28 +79,38 @@ fn set_quota(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(),
         return Err(Error::failed(format!("{path} does not exist.")));
     }
     refuse_nested(remote, path)?;
+
     let node = quota_node(remote, path)?;
-    let (limits, stats) = (child(&node, LIMITS), child(&node, STATS));
-    let mut quota = QuotaNumbers::ANY;
-    if remote.stat(&limits, false)?.is_some() {
-        quota = numbers(remote, &node, LIMITS)?;
-        *limit(&mut quota, flag) = value;
+    let quota = store_limit(remote, &node, flag, value)?;
+    let usage = numbers(remote, &node, STATS)?;
+    warn_if_exceeded("count", usage.count, &[quota.count, quota.count_hard], out)?;
+    warn_if_exceeded("bytes", usage.bytes, &[quota.bytes, quota.bytes_hard], out)
+}
+
+/// Sets one limit of the quota in `node`, which is created if necessary. Returns all its limits.
+fn store_limit(remote: &Remote, node: &str, flag: &str, value: i64) -> Result<QuotaNumbers, Error> {
+    let limits = child(node, LIMITS);
+    let exists = remote.stat(&limits, false)?.is_some();
+    let mut quota = if exists { numbers(remote, node, LIMITS)? } else { QuotaNumbers::ANY };
+    *limit(&mut quota, flag) = value;
+
+    if exists {
         remote.set(&limits, quota.to_string().as_bytes(), -1)?;
     } else {
-        *limit(&mut quota, flag) = value;
-        let parents = node.match_indices('/').skip(1).map(|(end, _)| &node[..end]);
-        parents.chain([node.as_str()]).try_for_each(|parent| ensure(remote, parent, None))?;
-        ensure(remote, &limits, Some(&quota.to_string()))?;
-        ensure(remote, &stats, Some("count=0,bytes=0"))?;
-    }
-    let now = numbers(remote, &node, STATS)?;
-    for (what, current, limits) in
-        [("count", now.count, [quota.count, quota.count_hard]), ("bytes", now.bytes, [quota.bytes, quota.bytes_hard])]
-    {
-        if limits.iter().any(|limit| *limit > -1 && *limit < current) {
-            let warning = format!("[Warning]: the {what} quota you create is less than the existing {what}:{current}");
-            out.answer(&json!({ "warning": warning }), &warning)?;
+        for (end, _) in node.match_indices('/').skip(1) {
+            ensure(remote, &node[..end], None)?;
         }
+        ensure(remote, node, None)?;
+        ensure(remote, &limits, Some(&quota.to_string()))?;
+        ensure(remote, &child(node, STATS), Some("count=0,bytes=0"))?;
+    }
+    Ok(quota)
+}
+
+fn warn_if_exceeded(what: &str, current: i64, limits: &[i64], out: &Output) -> Result<(), Error> {
+    if limits.iter().any(|limit| *limit > -1 && *limit < current) {
+        let warning = format!("[Warning]: the {what} quota you create is less than the existing {what}:{current}");
+        out.answer(&json!({ "warning": warning }), &warning)?;
     }
     Ok(())
 }
@@ -123,6 +134,7 @@ fn refuse_nested(remote: &Remote, path: &str) -> Result<(), Error> {
             return Err(Error::failed(format!("{path} has a parent {} which has a quota", &path[..end])));
         }
     }
+
     let node = quota_node(remote, path)?;
     let below = remote.walk(&node, false, |found| {
         match found.strip_suffix(LIMITS).map(|parent| parent.trim_end_matches('/')) {
@@ -133,7 +145,10 @@ fn refuse_nested(remote: &Remote, path: &str) -> Result<(), Error> {
             _ => Ok(()),
         }
     });
-    below.or_else(|error| if error.is(ErrorCode::NoNode) { Ok(()) } else { Err(error) })
+    match below {
+        Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
+        other => other,
+    }
 }
 
 fn list_quota(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error> {
@@ -143,16 +158,17 @@ fn list_quota(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<()
         Err(error) if error.is(ErrorCode::NoNode) => Err(Error::failed(format!("quota for {path} does not exist."))),
         other => other,
     };
-    let (limits, now) = (read(LIMITS)?, read(STATS)?);
+    let limits = read(LIMITS)?;
+    let QuotaNumbers { count, bytes, .. } = read(STATS)?;
+
     let json = json!({
         "path": path,
         "limits": {
             "count": limits.count, "bytes": limits.bytes,
             "countHardLimit": limits.count_hard, "byteHardLimit": limits.bytes_hard,
         },
-        "stats": { "count": now.count, "bytes": now.bytes },
+        "stats": { "count": count, "bytes": bytes },
     });
-    let (count, bytes) = (now.count, now.bytes);
     let text = format!("Output quota for {path} {limits}\nOutput stat for {path} count={count},bytes={bytes}");
     out.answer(&json, text)
 }
@@ -166,12 +182,18 @@ fn delete_quota(remote: &Remote, arguments: &Arguments, _: &Output) -> Result<()
         }
         other => other?,
     };
+
     let given: Vec<&str> = FLAGS.into_iter().filter(|flag| arguments.has(flag)).collect();
     if !given.is_empty() {
-        given.iter().for_each(|flag| *limit(&mut quota, flag) = -1);
+        for flag in given {
+            *limit(&mut quota, flag) = -1;
+        }
         return remote.set(&child(&node, LIMITS), quota.to_string().as_bytes(), -1).map(drop);
     }
-    [LIMITS, STATS].iter().try_for_each(|name| remote.delete(&child(&node, name), -1))?;
+
+    remote.delete(&child(&node, LIMITS), -1)?;
+    remote.delete(&child(&node, STATS), -1)?;
+
     // Other quotas may need the nodes above.
     while node != ROOT && remote.children(&node, false)?.0.is_empty() {
         remote.delete(&node, -1)?;

@@ -36,7 +36,7 @@ impl Remote {
     }
 
     /// The path that the server knows.
-    fn full(&self, path: &str) -> Result<String, Error> {
+    fn server_path(&self, path: &str) -> Result<String, Error> {
         check(path)?;
         let is_root = path == "/" && !self.root.is_empty();
         Ok(format!("{}{}", self.root, if is_root { "" } else { path }))
@@ -47,26 +47,27 @@ impl Remote {
         !self.root.is_empty()
     }
 
-    fn ask(&self, path: &str, request: impl FnOnce(&str) -> Request<'_>) -> Result<Reply, Error> {
-        self.session.request(&request(&self.full(path)?), path)
+    fn request(&self, path: &str, request: impl FnOnce(&str) -> Request<'_>) -> Result<Reply, Error> {
+        self.session.request(&request(&self.server_path(path)?), path)
     }
 
     /// Remembers a watch that the server has accepted.
-    fn watched(&self, path: &str, kind: Kind) -> Result<(), Error> {
-        let full = self.full(path)?;
-        self.session.watches(|watches| watches.add(kind, &full));
+    fn record_watch(&self, path: &str, kind: Kind) -> Result<(), Error> {
+        let server_path = self.server_path(path)?;
+        self.session.watches(|watches| watches.add(kind, &server_path));
         Ok(())
     }
 
     /// The metadata of a node. `None` if there is no such node.
     pub fn stat(&self, path: &str, watch: bool) -> Result<Option<Stat>, Error> {
-        let reply = match self.ask(path, |path| Request::Exists(PathWatch { path, watch })) {
+        let reply = match self.request(path, |path| Request::Exists(PathWatch { path, watch })) {
             Err(error) if error.is(ErrorCode::NoNode) => None,
             other => Some(other?),
         };
         if watch {
-            self.watched(path, if reply.is_some() { Kind::Data } else { Kind::Exist })?;
+            self.record_watch(path, if reply.is_some() { Kind::Data } else { Kind::Exist })?;
         }
+
         let Some(reply) = reply else { return Ok(None) };
         let Response::Stat(stat) = reply.decode()? else { mismatch() };
         Ok(Some(stat))
@@ -74,9 +75,9 @@ impl Remote {
 
     /// The data of a node.
     pub fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let reply = self.ask(path, |path| Request::GetData(PathWatch { path, watch }))?;
+        let reply = self.request(path, |path| Request::GetData(PathWatch { path, watch }))?;
         if watch {
-            self.watched(path, Kind::Data)?;
+            self.record_watch(path, Kind::Data)?;
         }
         let Response::Data(data, stat) = reply.decode()? else { mismatch() };
         Ok((data.map(<[u8]>::to_vec), stat))
@@ -84,10 +85,11 @@ impl Remote {
 
     /// The names of the children of a node, sorted.
     pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
-        let reply = self.ask(path, |path| Request::GetChildren2(PathWatch { path, watch }))?;
+        let reply = self.request(path, |path| Request::GetChildren2(PathWatch { path, watch }))?;
         if watch {
-            self.watched(path, Kind::Child)?;
+            self.record_watch(path, Kind::Child)?;
         }
+
         let Response::ChildrenStat(names, stat) = reply.decode()? else { mismatch() };
         let mut names: Vec<String> = names.iter().map(str::to_owned).collect();
         names.sort_unstable();
@@ -98,16 +100,19 @@ impl Remote {
     pub fn walk(&self, path: &str, watch: bool, mut visit: impl FnMut(&str) -> Result<(), Error>) -> Result<(), Error> {
         self.data(path, watch)?;
         visit(path)?;
-        let mut ahead = vec![path.to_owned()];
-        while let Some(node) = ahead.pop() {
+
+        let mut pending = vec![path.to_owned()];
+        while let Some(node) = pending.pop() {
             let names = match self.children(&node, watch) {
                 // It was deleted in the meantime.
                 Err(error) if error.is(ErrorCode::NoNode) => continue,
                 other => other?.0,
             };
             let paths: Vec<String> = names.iter().map(|name| child(&node, name)).collect();
-            paths.iter().try_for_each(|path| visit(path))?;
-            ahead.extend(paths.into_iter().rev());
+            for path in &paths {
+                visit(path)?;
+            }
+            pending.extend(paths.into_iter().rev());
         }
         Ok(())
     }
@@ -121,12 +126,13 @@ impl Remote {
         flags: i32,
         ttl_ms: Option<i64>,
     ) -> Result<String, Error> {
-        let node = CreateRequest { path: &self.full(path)?, data, acl, flags };
+        let node = CreateRequest { path: &self.server_path(path)?, data, acl, flags };
         let request = match (ttl_ms, flags) {
             (Some(ttl_ms), _) => Request::CreateTtl(node, ttl_ms),
             (None, 4) => Request::CreateContainer(node),
             (None, _) => Request::Create(node),
         };
+
         let reply = self.session.request(&request, path)?;
         let (Response::Path(path) | Response::PathStat(path, _)) = reply.decode()? else { mismatch() };
         Ok(without_root(&self.root, path).to_owned())
@@ -134,7 +140,7 @@ impl Remote {
 
     /// Replaces the data of a node. Version -1 means any version, here and below.
     pub fn set(&self, path: &str, data: &[u8], version: i32) -> Result<Stat, Error> {
-        let request = SetDataRequest { path: &self.full(path)?, data: Some(data), version };
+        let request = SetDataRequest { path: &self.server_path(path)?, data: Some(data), version };
         let reply = self.session.request(&Request::SetData(request), path)?;
         let Response::Stat(stat) = reply.decode()? else { mismatch() };
         Ok(stat)
@@ -142,7 +148,7 @@ impl Remote {
 
     /// Deletes a node.
     pub fn delete(&self, path: &str, version: i32) -> Result<(), Error> {
-        self.ask(path, |path| Request::Delete(PathVersion { path, version })).map(drop)
+        self.request(path, |path| Request::Delete(PathVersion { path, version })).map(drop)
     }
 
     /// The bytes that a node adds to the request of [`Remote::delete_together`].
@@ -158,12 +164,14 @@ impl Remote {
         if let [path] = paths {
             return self.delete(path, -1);
         }
+
         let mut encoded = Vec::new();
         for path in paths {
-            MultiOp::Delete(PathVersion { path: &self.full(path)?, version: -1 }).encode_into(&mut encoded);
+            MultiOp::Delete(PathVersion { path: &self.server_path(path)?, version: -1 }).encode_into(&mut encoded);
         }
         let request = Request::Multi(MultiRequest::from_encoded(paths.len(), &encoded));
         let reply = self.session.request(&request, "")?;
+
         let Response::Multi(results) = reply.decode()? else { mismatch() };
         // The first operation with a code is the one that failed.
         for (result, path) in results.iter().zip(paths) {
@@ -176,14 +184,14 @@ impl Remote {
 
     /// The encoded access control list of a node.
     pub fn acl(&self, path: &str) -> Result<(Vec<u8>, Stat), Error> {
-        let reply = self.session.request(&Request::GetAcl(&self.full(path)?), path)?;
+        let reply = self.session.request(&Request::GetAcl(&self.server_path(path)?), path)?;
         let Response::Acl(acl, stat) = reply.decode()? else { mismatch() };
         Ok((acl.encoded().to_vec(), stat))
     }
 
     /// Replaces the access control list of a node.
     pub fn set_acl(&self, path: &str, acl: AclList<'_>, version: i32) -> Result<Stat, Error> {
-        let request = SetAclRequest { path: &self.full(path)?, acl, version };
+        let request = SetAclRequest { path: &self.server_path(path)?, acl, version };
         let reply = self.session.request(&Request::SetAcl(request), path)?;
         let Response::Stat(stat) = reply.decode()? else { mismatch() };
         Ok(stat)
@@ -198,36 +206,36 @@ impl Remote {
 
     /// Sets a watch that stays.
     pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Result<(), Error> {
-        self.ask(path, |path| Request::AddWatch(path, mode))?;
-        self.watched(path, if mode == AddWatchMode::Recursive { Kind::Recursive } else { Kind::Persistent })
+        self.request(path, |path| Request::AddWatch(path, mode))?;
+        self.record_watch(path, if mode == AddWatchMode::Recursive { Kind::Recursive } else { Kind::Persistent })
     }
 
     /// Removes the watches of this session on a node. Returns ZooKeeper's names for the events about it. With
     /// `force` it also removes them if no server answers.
     pub fn remove_watches(&self, path: &str, which: WatcherType, force: bool) -> Result<BTreeSet<&'static str>, Error> {
-        match self.ask(path, |path| Request::RemoveWatches(path, which)) {
+        match self.request(path, |path| Request::RemoveWatches(path, which)) {
             Err(Error::Unavailable(_)) if force => {}
             other => drop(other?),
         }
-        let full = self.full(path)?;
-        Ok(self.session.watches(|watches| watches.remove(&full, which)))
+        let server_path = self.server_path(path)?;
+        Ok(self.session.watches(|watches| watches.remove(&server_path, which)))
     }
 
     /// Waits until the server has all transactions that the leader had committed.
     pub fn sync(&self, path: &str) -> Result<(), Error> {
-        self.ask(path, |path| Request::Sync(Some(path))).map(drop)
+        self.request(path, |path| Request::Sync(Some(path))).map(drop)
     }
 
     /// The number of nodes below a node.
     pub fn count(&self, path: &str) -> Result<i32, Error> {
-        let reply = self.session.request(&Request::GetAllChildrenNumber(&self.full(path)?), path)?;
+        let reply = self.session.request(&Request::GetAllChildrenNumber(&self.server_path(path)?), path)?;
         let Response::Number(count) = reply.decode()? else { mismatch() };
         Ok(count)
     }
 
     /// The ephemeral nodes of this session whose paths start with `path`.
     pub fn ephemerals(&self, path: &str) -> Result<Vec<String>, Error> {
-        let reply = self.ask(path, |path| Request::GetEphemerals(Some(path)))?;
+        let reply = self.request(path, |path| Request::GetEphemerals(Some(path)))?;
         let Response::Children(paths) = reply.decode()? else { mismatch() };
         Ok(paths.iter().map(|path| without_root(&self.root, path).to_owned()).collect())
     }
@@ -266,6 +274,7 @@ fn check(path: &str) -> Result<(), Error> {
     if names.ends_with('/') {
         return Err(Error::usage("Path must not end with / character"));
     }
+
     let mut at = 1;
     for name in names.split('/') {
         let fault = match name {

@@ -41,8 +41,10 @@ struct Batch<'a> {
 /// Deletes the node at `top` and all nodes below it, at most `nodes_max` in one transaction.
 pub(super) fn delete(remote: &Remote, top: &str, nodes_max: usize) -> Result<(), Error> {
     let mut batch = Batch { remote, nodes_max, paths: Vec::new(), presumed: Vec::new(), bytes: 0 };
-    let mut levels = vec![Level { path_len: top.len(), names: remote.children(top, false)?.0, leaves: Some(0) }];
+    let (names, _) = remote.children(top, false)?;
+    let mut levels = vec![Level { path_len: top.len(), names, leaves: Some(0) }];
     let mut path = top.to_owned();
+
     while let Some(level) = levels.last_mut() {
         path.truncate(level.path_len);
         let Some(name) = level.names.pop() else {
@@ -50,11 +52,12 @@ pub(super) fn delete(remote: &Remote, top: &str, nodes_max: usize) -> Result<(),
             levels.pop();
             continue;
         };
+
         path = child(&path, &name);
         if level.leaves == Some(LEAF_SAMPLE) {
             batch.push(&path, true)?;
         } else if let Some((names, _)) = unless_gone(remote.children(&path, false))? {
-            level.leaves = level.leaves.filter(|_| names.is_empty()).map(|leaves| leaves + 1);
+            level.leaves = if names.is_empty() { level.leaves.map(|leaves| leaves + 1) } else { None };
             levels.push(Level { path_len: path.len(), names, leaves: Some(0) });
         }
     }
@@ -67,6 +70,7 @@ impl Batch<'_> {
         if !self.paths.is_empty() && (self.paths.len() == self.nodes_max || self.bytes + bytes > BATCH_BYTES) {
             self.flush()?;
         }
+
         self.paths.push(path.to_owned());
         self.presumed.push(is_presumed);
         self.bytes += bytes;
@@ -74,17 +78,21 @@ impl Batch<'_> {
     }
 
     fn flush(&mut self) -> Result<(), Error> {
-        let (paths, presumed) = (std::mem::take(&mut self.paths), std::mem::take(&mut self.presumed));
+        let paths = std::mem::take(&mut self.paths);
+        let presumed = std::mem::take(&mut self.presumed);
         self.bytes = 0;
+
         match self.remote.delete_together(&paths) {
             Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::NotEmpty) => {}
             other => return other,
         }
+
         for (path, is_presumed) in paths.iter().zip(presumed) {
-            unless_gone(match self.remote.delete(path, -1) {
+            let deleted = match self.remote.delete(path, -1) {
                 Err(error) if is_presumed && error.is(ErrorCode::NotEmpty) => delete(self.remote, path, self.nodes_max),
                 other => other,
-            })?;
+            };
+            unless_gone(deleted)?;
         }
         Ok(())
     }

@@ -23,22 +23,24 @@ const HISTORY_FILE: &str = ".corral_cli_history";
 /// Reads and executes lines until the user ends the shell. Returns the exit code.
 pub(super) fn run(mut shell: Shell, events: Receiver<Event>) -> u8 {
     let config = Config::builder().completion_type(CompletionType::List).build();
-    let editor = Editor::<Assistant, FileHistory>::with_config(config);
-    let (mut editor, mut printer) = match editor.and_then(|mut editor| {
+    let opened = Editor::<Assistant, FileHistory>::with_config(config).and_then(|mut editor| {
         let printer = editor.create_external_printer()?;
         Ok((editor, printer))
-    }) {
+    });
+    let (mut editor, mut printer) = match opened {
         Ok(both) => both,
         Err(error) => {
             eprintln!("corral-cli: cannot use this terminal: {error} (commands can also come from a pipe)");
             return 1;
         }
     };
+
     let file = std::env::home_dir().map(|home| home.join(HISTORY_FILE));
     if let Some(file) = &file {
         // Before the first time there is no file.
         let _ = editor.load_history(file);
     }
+
     let connected = shell.connect(None);
     if let Some((session, address)) = shell.remote.as_ref().and_then(|remote| remote.session.connection()) {
         println!(
@@ -47,6 +49,7 @@ pub(super) fn run(mut shell: Shell, events: Receiver<Event>) -> u8 {
         );
     }
     shell.conclude("", connected);
+
     let out = shell.out;
     let print = move |event: &Event| _ = printer.print(out.event_text(event));
     shell.run_lines(events, print, |shell| next_line(&mut editor, shell, file.as_ref()))
@@ -55,10 +58,13 @@ pub(super) fn run(mut shell: Shell, events: Receiver<Event>) -> u8 {
 /// Reads the next line. `None` if the user ends the input.
 fn next_line(editor: &mut Editor<Assistant, FileHistory>, shell: &Shell, file: Option<&PathBuf>) -> Option<String> {
     editor.set_helper(Some(Assistant { remote: shell.remote.clone() }));
+
     let status = shell.remote.as_ref().map_or(Status::Closed, |remote| remote.session.status());
     let color = if status == Status::Connected { AnsiColor::Green } else { AnsiColor::Yellow }.on_default();
     let prompt = |on: &str, off: &str| format!("[zk: {}({on}{status}{off}) {}] ", shell.options.server, shell.number);
-    let (raw, styled) = (prompt("", ""), prompt(&color.to_string(), &format!("{color:#}")));
+    let raw = prompt("", "");
+    let styled = prompt(&color.to_string(), &format!("{color:#}"));
+
     let line = loop {
         match editor.readline(&(raw.as_str(), styled.as_str())) {
             Err(ReadlineError::Interrupted) => {}
@@ -70,10 +76,15 @@ fn next_line(editor: &mut Editor<Assistant, FileHistory>, shell: &Shell, file: O
             Ok(line) => break line,
         }
     };
+
     // Passwords do not belong into a file.
-    if !line.trim_start().starts_with("addauth") && editor.add_history_entry(&line).is_ok_and(|is_new| is_new) {
+    if line.trim_start().starts_with("addauth") {
+        return Some(line);
+    }
+    let is_new = editor.add_history_entry(&line).unwrap_or(false);
+    if is_new && let Some(file) = file {
         // The shell is useful without this file.
-        let _ = file.map(|file| editor.append_history(file));
+        let _ = editor.append_history(file);
     }
     Some(line)
 }
@@ -90,6 +101,7 @@ impl Completer for Assistant {
         let before = &line[..pos];
         let start = before.rfind([' ', '"', '\'']).map_or(0, |space| space + 1);
         let word = &before[start..];
+
         let pair = |text: String| Pair { display: text.clone(), replacement: text };
         let found = if before[..start].trim().is_empty() {
             commands().iter().map(|command| pair(format!("{} ", command.name))).collect()
@@ -107,8 +119,12 @@ impl Completer for Assistant {
 impl Assistant {
     /// The nodes next to the path that begins with `word`.
     fn nodes(&self, word: &str) -> Vec<Pair> {
-        let remote = self.remote.as_ref().filter(|remote| remote.session.status() == Status::Connected);
-        let Some((remote, slash)) = remote.zip(word.rfind('/')) else { return Vec::new() };
+        let Some(remote) = &self.remote else { return Vec::new() };
+        if remote.session.status() != Status::Connected {
+            return Vec::new();
+        }
+        let Some(slash) = word.rfind('/') else { return Vec::new() };
+
         let parent = if slash == 0 { "/" } else { &word[..slash] };
         let names = remote.children(parent, false).map_or(Vec::new(), |(names, _)| names);
         let pair = |name: String| Pair { replacement: child(parent, &name), display: name };

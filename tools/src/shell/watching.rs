@@ -46,6 +46,7 @@ fn remove_watches(remote: &Remote, arguments: &Arguments, out: &Output) -> Resul
         ("r", WatcherType::Recursive),
     ];
     let which = types.iter().find(|(flag, _)| arguments.has(flag)).map_or(WatcherType::Any, |(_, which)| *which);
+
     let path = &arguments.words[0];
     for kind in remote.remove_watches(path, which, arguments.has("l"))? {
         out.event(&Event::Watch { kind: kind.to_owned(), path: path.clone(), zxid: -1 })?;

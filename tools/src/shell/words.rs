@@ -56,6 +56,7 @@ impl Arguments {
                     continue;
                 }
             };
+
             let mut rest = name;
             while !rest.is_empty() {
                 let Some(flag) = known.iter().find(|flag| matches(flag, rest)) else {
@@ -64,12 +65,13 @@ impl Arguments {
                 };
                 let name = flag.trim_end_matches(':');
                 rest = &rest[name.len()..];
-                let value = match flag.ends_with(':') {
-                    false => String::new(),
-                    true if rest.is_empty() => {
-                        words.next().cloned().ok_or_else(|| Error::usage(format!("option -{name} needs a value")))?
-                    }
-                    true => std::mem::take(&mut rest).trim_start_matches('=').to_owned(),
+
+                let value = if !flag.ends_with(':') {
+                    String::new()
+                } else if rest.is_empty() {
+                    words.next().cloned().ok_or_else(|| Error::usage(format!("option -{name} needs a value")))?
+                } else {
+                    std::mem::take(&mut rest).trim_start_matches('=').to_owned()
                 };
                 found.flags.push((name, value));
             }

@@ -17,7 +17,7 @@ struct Failed {
 
 impl Failed {
     /// The violated guarantee: the words before the first colon.
-    fn promise(&self) -> &str {
+    fn invariant(&self) -> &str {
         self.why.split(':').next().unwrap_or_default()
     }
 }
@@ -29,15 +29,23 @@ pub(super) fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure
     let Some(mut failed) = attempt(options, &kept)? else {
         return Err(Failure::Usage(format!("seed {} does not fail", options.seed)));
     };
-    let promise = failed.promise().to_owned();
-    let fails = |faults: &[usize]| {
-        let again = attempt(options, faults)?.filter(|again| again.promise() == promise);
-        Ok::<bool, Failure>(again.map(|again| failed = again).is_some())
+
+    let invariant = failed.invariant().to_owned();
+    let fails = |faults: &[usize]| -> Result<bool, Failure> {
+        match attempt(options, faults)? {
+            Some(again) if again.invariant() == invariant => {
+                failed = again;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
     };
     let kept = fewer(kept, fails)?;
+
     let output = command(options, &kept)?.arg("--trace").output();
     let output = output.map_err(|error| Failure::Failed(format!("cannot run a simulation: {error}")))?;
     out.write_all(&output.stdout)?;
+
     Err(Failure::Failed(format!(
         "{} of {} faults are enough: {} (step {}); reproduce it with: corral-tool sim {} --faults {} --trace",
         kept.len(),
@@ -59,14 +67,18 @@ fn fewer<E>(mut kept: Vec<usize>, mut fails: impl FnMut(&[usize]) -> Result<bool
             let mut rest = kept.clone();
             rest.drain(from..(from + size).min(kept.len()));
             if fails(&rest)? {
-                (kept, shrunk) = (rest, true);
+                kept = rest;
+                shrunk = true;
                 break;
             }
         }
-        match (shrunk, size) {
-            (true, _) => parts = (parts - 1).max(2),
-            (false, 1) => break,
-            (false, _) => parts = (parts * 2).min(kept.len()),
+
+        if shrunk {
+            parts = (parts - 1).max(2);
+        } else if size == 1 {
+            break;
+        } else {
+            parts = (parts * 2).min(kept.len());
         }
     }
     Ok(kept)
@@ -78,6 +90,7 @@ fn attempt(options: &Options, faults: &[usize]) -> Result<Option<Failed>, Failur
     if output.status.success() {
         return Ok(None);
     }
+
     let stderr = String::from_utf8_lossy(&output.stderr);
     let report = stderr.lines().find_map(|line| {
         let (step, why) = line.split_once(FAILS)?.1.trim().split_once(": ")?;
@@ -89,6 +102,7 @@ fn attempt(options: &Options, faults: &[usize]) -> Result<Option<Failed>, Failur
 fn command(options: &Options, faults: &[usize]) -> Result<Command, Failure> {
     let program = std::env::current_exe();
     let program = program.map_err(|error| Failure::Failed(format!("cannot find the path of this program: {error}")))?;
+
     let mut command = Command::new(program);
     command.arg("sim").args(options.arguments(options.seed).split(' '));
     command.arg("--faults").arg(list(faults));
@@ -122,6 +136,6 @@ mod tests {
     #[test]
     fn a_failure_is_identified_by_the_violated_guarantee() {
         let why = "R1: /own-0-1 is 20 after 22 was acknowledged (client.rs:7)".to_owned();
-        assert_eq!(Failed { step: 9, why }.promise(), "R1");
+        assert_eq!(Failed { step: 9, why }.invariant(), "R1");
     }
 }

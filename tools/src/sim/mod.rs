@@ -92,6 +92,7 @@ impl Options {
             clients: self.clients.map_or(drawn.clients, |clients| clients as usize),
             ..drawn
         };
+
         let plan = Plan::new(seed, size);
         let plan = if self.production_timeouts { plan.with_production_timeouts() } else { plan };
         match &self.faults {
@@ -111,7 +112,7 @@ impl Options {
 }
 
 /// Number of journal lines that the report of a failure shows without `--trace`.
-const LAST: usize = 40;
+const JOURNAL_TAIL_LINES: usize = 40;
 
 /// Runs the seeds. A seed that fails ends the process.
 pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
@@ -121,11 +122,13 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
     if options.minimize {
         return minimize::run(options, out);
     }
+
     let scratch = Scratch::new()
         .map_err(|error| Failure::Failed(format!("cannot create a directory for the simulated disks: {error}")))?;
     let style = ProgressStyle::with_template("{bar:30} {pos} of {len} runs, {eta} left").expect("a valid template");
     let bar = ProgressBar::new(0).with_style(style);
     report_panics(options, bar.clone());
+
     let cases = if options.enumerate { enumeration::cases(options.seed, scratch.path()) } else { Vec::new() };
     let numbers = match options.case {
         Some(case) if case >= cases.len() as u64 => {
@@ -135,18 +138,22 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
         None if options.enumerate => 0..cases.len() as u64,
         None => options.seed..options.seed.saturating_add(options.seeds),
     };
-    let run_one = |number: u64, writes: bool| {
+    let run_one = |number: u64, keeps_journal: bool| {
         CURRENT.set(Some(number));
-        match options.enumerate {
-            true => cases[number as usize].run(scratch.path(), writes),
-            false => simulate(options.plan(number), scratch.path(), writes),
+        if options.enumerate {
+            cases[number as usize].run(scratch.path(), keeps_journal)
+        } else {
+            simulate(options.plan(number), scratch.path(), keeps_journal)
         }
     };
+
     let noun = if options.enumerate { "case" } else { "seed" };
     let coverage = if numbers.end - numbers.start == 1 {
         let counts = run_one(numbers.start, true);
         if options.trace {
-            journal::take().iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            for line in journal::take() {
+                writeln!(out, "{line}")?;
+            }
         }
         writeln!(out, "{noun} {}: {}", numbers.start, format_counts(&counts))?;
         Coverage::take()
@@ -159,20 +166,30 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
             counts
         });
         bar.finish_and_clear();
+
         writeln!(out, "{noun}s {} to {}: {}", numbers.start, numbers.end.saturating_sub(1), format_counts(&counts))?;
-        let unreached = coverage.unreached();
-        match unreached.is_empty() {
-            // The cases are not meant to reach every probe.
-            _ if options.enumerate => {}
-            true => writeln!(out, "all {} probes were reached", coverage.hits().count())?,
-            false => writeln!(out, "probes that no seed has reached: {}", unreached.join(", "))?,
+        // The cases are not meant to reach every probe.
+        if !options.enumerate {
+            print_unreached(&coverage, out)?;
         }
         coverage
     };
+
     if options.probes {
-        coverage.hits().try_for_each(|(name, hits)| writeln!(out, "{hits:>10} {name}"))?;
+        for (name, hits) in coverage.hits() {
+            writeln!(out, "{hits:>10} {name}")?;
+        }
     }
     Ok(())
+}
+
+fn print_unreached(coverage: &Coverage, out: &mut impl Write) -> std::io::Result<()> {
+    let unreached = coverage.unreached();
+    if unreached.is_empty() {
+        writeln!(out, "all {} probes were reached", coverage.hits().count())
+    } else {
+        writeln!(out, "probes that no seed has reached: {}", unreached.join(", "))
+    }
 }
 
 fn format_counts(counts: &Counts) -> String {
@@ -186,22 +203,25 @@ fn format_counts(counts: &Counts) -> String {
         aimed_crashes,
         truncations,
         snapshots,
-        log_ranges: stretches,
+        log_ranges,
         lost_histories,
         corrupted_files,
         repairs,
         faults,
         ..
     } = counts;
-    let (time, silence) = (counts.time.as_secs_f64(), counts.longest_commit_gap.as_secs_f64());
-    let (leader, back) = (counts.longest_election.as_secs_f64(), counts.longest_time_until_all_serve.as_secs_f64());
+    let time = counts.time.as_secs_f64();
+    let commit_gap = counts.longest_commit_gap.as_secs_f64();
+    let election = counts.longest_election.as_secs_f64();
+    let recovery = counts.longest_time_until_all_serve.as_secs_f64();
+
     format!(
         "{steps} steps, {time:.1} s of simulated time, {commits} commits in {epochs} epochs (longest gap \
-         {silence:.1} s), {changes} reconfigurations, {answers} replies; \
+         {commit_gap:.1} s), {changes} reconfigurations, {answers} replies; \
          {faults} faults, {process_crashes} crashes, {aimed_crashes} aimed crashes, \
          {lost_histories} histories lost, {corrupted_files} files corrupted while in use ({repairs} repaired), \
-         {truncations} truncations, {snapshots} snapshots and {stretches} logs sent; after the last fault a leader \
-         within {leader:.2} s, all members within {back:.2} s; nothing violated"
+         {truncations} truncations, {snapshots} snapshots and {log_ranges} logs sent; after the last fault a leader \
+         within {election:.2} s, all members within {recovery:.2} s; nothing violated"
     )
 }
 
@@ -221,33 +241,41 @@ fn report_panics(options: &Options, bar: ProgressBar) {
     std::panic::set_hook(Box::new(move |panic| {
         // The first panic ends the process while it holds this lock. Later panics of other threads are not
         // reported.
-        let _one = reporting.lock();
+        let _guard = reporting.lock();
         bar.finish_and_clear();
-        let message = panic.payload_as_str().unwrap_or("a panic without a message");
-        let location =
-            panic.location().map_or(String::new(), |location| format!(" ({}:{})", location.file(), location.line()));
-        let lines = journal::take();
-        let from = if options.trace { 0 } else { lines.len().saturating_sub(LAST) };
-        lines[from..].iter().for_each(|line| println!("{line}"));
-        let (run, arguments) = match CURRENT.get() {
-            Some(case) if options.enumerate => {
-                let arguments = format!("--enumerate --seed {} --case {case} --trace", options.seed);
-                (format!("case {case}"), options.case.is_none().then_some(arguments))
-            }
-            Some(seed) => {
-                (format!("seed {seed}"), (options.seeds > 1).then(|| options.arguments(seed) + " --minimize"))
-            }
-            None => ("a run without a crash".to_owned(), None),
-        };
-        eprintln!("corral-tool: {run} {FAILS} {}: {message}{location}", journal::current_step());
-        if let Some(arguments) = arguments {
-            eprintln!("corral-tool: reproduce it with: corral-tool sim {arguments}");
-        }
+        print_failure(&options, panic);
+
         if let Some(dir) = SCRATCH.get() {
             let _ = fs::remove_dir_all(dir);
         }
         std::process::exit(1);
     }));
+}
+
+/// Prints the journal of the current thread's run, the panic, and how to reproduce it.
+fn print_failure(options: &Options, panic: &std::panic::PanicHookInfo<'_>) {
+    let lines = journal::take();
+    let from = if options.trace { 0 } else { lines.len().saturating_sub(JOURNAL_TAIL_LINES) };
+    for line in &lines[from..] {
+        println!("{line}");
+    }
+
+    let message = panic.payload_as_str().unwrap_or("a panic without a message");
+    let location =
+        panic.location().map_or(String::new(), |location| format!(" ({}:{})", location.file(), location.line()));
+    let (run, arguments) = match CURRENT.get() {
+        Some(case) if options.enumerate => {
+            let arguments = format!("--enumerate --seed {} --case {case} --trace", options.seed);
+            (format!("case {case}"), options.case.is_none().then_some(arguments))
+        }
+        Some(seed) => (format!("seed {seed}"), (options.seeds > 1).then(|| options.arguments(seed) + " --minimize")),
+        None => ("a run without a crash".to_owned(), None),
+    };
+
+    eprintln!("corral-tool: {run} {FAILS} {}: {message}{location}", journal::current_step());
+    if let Some(arguments) = arguments {
+        eprintln!("corral-tool: reproduce it with: corral-tool sim {arguments}");
+    }
 }
 
 /// The directory of the disks, which the panic hook deletes.
@@ -271,22 +299,23 @@ impl Scratch {
 
     fn new_in(parent: &Path) -> std::io::Result<Scratch> {
         const NAME: &str = "corral-simulation-";
-        for entry in
-            fs::read_dir(parent)?.flatten().filter(|entry| entry.file_name().as_bytes().starts_with(NAME.as_bytes()))
-        {
-            if File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
+        for entry in fs::read_dir(parent)?.flatten() {
+            let is_scratch = entry.file_name().as_bytes().starts_with(NAME.as_bytes());
+            if is_scratch && File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
                 let _ = fs::remove_dir_all(entry.path());
             }
         }
+
         for number in 0u64.. {
             let path = parent.join(format!("{NAME}{number}"));
             match fs::create_dir(&path) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
                 made => made?,
             }
+
             // Another process may delete it before it is locked.
-            let locked = File::open(&path).and_then(|dir| dir.lock().map(|()| dir));
-            if let Ok(dir) = locked
+            if let Ok(dir) = File::open(&path)
+                && dir.lock().is_ok()
                 && path.exists()
             {
                 let _ = SCRATCH.set(path.clone());

@@ -30,8 +30,12 @@ impl Table {
 
     /// A table of text, in which all columns are aligned left.
     pub fn of_text(rows: &[impl AsRef<[String]>]) -> Table {
-        let rows = Vec::from_iter(rows.iter().map(|row| Vec::from_iter(row.as_ref().iter().map(|it| printable(it)))));
-        Table { left: (0..rows.iter().map(Vec::len).max().unwrap_or(0)).collect(), rows, ..Table::new() }
+        let mut table = Table::new();
+        for row in rows {
+            table.rows.push(row.as_ref().iter().map(|cell| printable(cell)).collect());
+        }
+        table.left = (0..table.column_count()).collect();
+        table
     }
 
     /// Aligns exactly these columns left. The first one is 0.
@@ -59,7 +63,13 @@ impl Table {
     pub fn fit(&mut self, width: usize) {
         let others: usize = self.widths().iter().skip(1).map(|width| width + self.gap).sum();
         let available = width.saturating_sub(others);
-        self.rows.iter_mut().filter_map(|row| row.first_mut()).for_each(|cell| *cell = elided(cell, available));
+        for cell in self.rows.iter_mut().filter_map(|row| row.first_mut()) {
+            *cell = elided(cell, available);
+        }
+    }
+
+    fn column_count(&self) -> usize {
+        self.rows.iter().map(Vec::len).max().unwrap_or(0)
     }
 
     fn widths(&self) -> Vec<usize> {
@@ -67,13 +77,15 @@ impl Table {
             let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
             cells.chain(self.min_widths.get(column).copied()).max().unwrap_or(0)
         };
-        (0..self.rows.iter().map(Vec::len).max().unwrap_or(0)).map(width).collect()
+        (0..self.column_count()).map(width).collect()
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (widths, gap) = (self.widths(), " ".repeat(self.gap));
+        let widths = self.widths();
+        let gap = " ".repeat(self.gap);
+
         for row in &self.rows {
             let padded = |(column, cell): (usize, &String)| {
                 let padding = " ".repeat(widths[column] - cell.chars().count());
@@ -89,18 +101,29 @@ impl fmt::Display for Table {
 
 /// The text with its control characters escaped.
 pub fn printable(text: &str) -> String {
-    text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() }).collect()
+    let mut escaped = String::new();
+    for c in text.chars() {
+        if c.is_control() {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 /// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more of the end
 /// is kept.
 pub fn elided(text: &str, width: usize) -> String {
     const DOTS: &str = "...";
-    let (length, kept) = (text.chars().count(), width.saturating_sub(DOTS.len()));
+    let length = text.chars().count();
     if length <= width.max(DOTS.len()) {
         return text.to_owned();
     }
-    let (start, end) = (text.chars().take(kept / 3), text.chars().skip(length - (kept - kept / 3)));
+
+    let kept = width.saturating_sub(DOTS.len());
+    let start = text.chars().take(kept / 3);
+    let end = text.chars().skip(length - (kept - kept / 3));
     start.chain(DOTS.chars()).chain(end).collect()
 }
 

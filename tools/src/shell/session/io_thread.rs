@@ -27,7 +27,7 @@ pub(super) struct IoThread {
     /// What the next connection needs to continue the session.
     session: Session,
     events: Sender<Event>,
-    /// Number of events that found no room.
+    /// Number of events that were dropped because the channel was full.
     lost: u64,
 }
 
@@ -47,6 +47,7 @@ impl IoThread {
             let was_connected = failure.is_none();
             failures.extend(failure);
             let is_round = failures.len() == hosts.len();
+
             let mut state = self.shared.state.lock();
             if state.status == Status::Closed {
                 return;
@@ -57,6 +58,7 @@ impl IoThread {
                 self.shared.changed.notify_all();
             }
             drop(state);
+
             if was_connected || is_round {
                 failures.clear();
                 self.pause(started + RETRY_DELAY);
@@ -82,10 +84,11 @@ impl IoThread {
             Ok(endpoints) => endpoints,
             Err(error) => return Some(error.to_string()),
         };
+
         let mut failure = None;
         for endpoint in endpoints {
             let error = self.serve(endpoint);
-            if self.hang_up(&error) {
+            if self.disconnect(&error) {
                 return None;
             }
             failure = Some(error.to_string());
@@ -94,7 +97,7 @@ impl IoThread {
     }
 
     /// Drops the connection. Returns true if it has served the session, or if the session is over.
-    fn hang_up(&mut self, error: &ClientError) -> bool {
+    fn disconnect(&mut self, error: &ClientError) -> bool {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state.lock();
         let connection = state.connection.take();
@@ -103,6 +106,7 @@ impl IoThread {
             self.session = connection.session();
         }
         let connection = connection.filter(Connection::is_ready);
+
         if state.pending.take().is_some() {
             state.reply = Some(Err(error.to_string()));
         }
@@ -113,6 +117,7 @@ impl IoThread {
             state.status = Status::Connecting;
             self.emit(Event::Session("Disconnected"));
         }
+
         shared.changed.notify_all();
         connection.is_some() || state.status == Status::Closed
     }
@@ -125,25 +130,28 @@ impl IoThread {
             Err(error) => return error,
         };
         self.shared.state.lock().connection = Some(connection);
+
         let mut ready = Events::with_capacity(8);
         let mut scratch = vec![0; READ_SIZE];
-        let (mut last_received, mut pinged) = (Instant::now(), Instant::now());
+        let mut last_received = Instant::now();
+        let mut last_ping = Instant::now();
         let mut limits = Limits::of_handshake(&self.target);
         loop {
             let now = Instant::now();
-            let deadline = (last_received + limits.silence).min(pinged + limits.ping_every);
-            match self.poll.poll(&mut ready, Some(deadline.saturating_duration_since(now))) {
-                Err(source) if source.kind() != ErrorKind::Interrupted => {
-                    return ClientError::Broken { address, source };
-                }
-                _ => {}
+            let deadline = (last_received + limits.read_timeout).min(last_ping + limits.ping_interval);
+            if let Err(source) = self.poll.poll(&mut ready, Some(deadline.saturating_duration_since(now)))
+                && source.kind() != ErrorKind::Interrupted
+            {
+                return ClientError::Broken { address, source };
             }
+
             let shared = Arc::clone(&self.shared);
             let mut state = shared.state.lock();
             // The last request tells the server to end the session.
             if state.status == Status::Closed && state.pending.is_none() {
                 return ClientError::Closed { address };
             }
+
             let now = Instant::now();
             for event in ready.iter().filter(|event| event.token() == SOCKET) {
                 let was_ready = state.status == Status::Connected;
@@ -159,13 +167,14 @@ impl IoThread {
                     limits = Limits::of_session(state.connection.as_ref().map_or(self.session, Connection::session));
                 }
             }
+
             let Some(connection) = &mut state.connection else { return ClientError::Closed { address } };
-            if now >= last_received + limits.silence {
+            if now >= last_received + limits.read_timeout {
                 return ClientError::TimedOut { address };
             }
-            if now >= pinged + limits.ping_every {
+            if now >= last_ping + limits.ping_interval {
                 connection.ping();
-                pinged = now;
+                last_ping = now;
             }
             if let Err(error) = connection.flush() {
                 return error;
@@ -180,6 +189,7 @@ impl IoThread {
         else {
             unreachable!("only this thread takes the connection away");
         };
+
         let size = connection.receive(scratch, |header, body| {
             if header.xid == Xid::NOTIFICATION {
                 if let Ok(event) = WatcherEvent::decode(&mut Decoder::new(body)) {
@@ -196,12 +206,14 @@ impl IoThread {
                 self.emit(Event::Session("AuthFailed"));
             }
         })?;
+
         if *status == Status::Connecting && connection.is_ready() {
             for (scheme, auth) in &*credentials {
                 connection.send(&Request::Auth { scheme: Some(scheme), auth: Some(auth) });
             }
             let seen = connection.session().last_zxid_seen;
             watches.set_again(seen, |request| _ = connection.send(&Request::SetWatches2(request)));
+
             *status = Status::Connected;
             // A server that answers at once is no news.
             if self.session.id != SessionId::NONE || *rounds > 0 {
@@ -224,19 +236,19 @@ impl IoThread {
 /// When to send a ping, and when to give up a connection.
 struct Limits {
     /// The longest time without a byte from the server.
-    silence: Duration,
-    ping_every: Duration,
+    read_timeout: Duration,
+    ping_interval: Duration,
 }
 
 impl Limits {
     /// All hosts can be tried within the session timeout.
     fn of_handshake(target: &Target) -> Limits {
-        Limits { silence: target.timeout / target.hosts.len() as u32, ping_every: target.timeout }
+        Limits { read_timeout: target.timeout / target.hosts.len() as u32, ping_interval: target.timeout }
     }
 
     /// A third of the session timeout remains to find another server.
     fn of_session(session: Session) -> Limits {
         let timeout = Duration::from_millis(session.timeout_ms.max(0) as u64);
-        Limits { silence: timeout * 2 / 3, ping_every: timeout / 3 }
+        Limits { read_timeout: timeout * 2 / 3, ping_interval: timeout / 3 }
     }
 }

@@ -149,6 +149,7 @@ impl LiveSession {
             failures: String::new(),
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new(), waker });
+
         let io_thread = IoThread::new(Arc::clone(&shared), poll, target, events);
         let thread = std::thread::Builder::new().name("session".to_owned()).spawn(|| io_thread.run())?;
         Ok(LiveSession { shared, thread: Some(thread) })
@@ -167,7 +168,10 @@ impl LiveSession {
     /// The session and the address of its server, while it has one.
     pub fn connection(&self) -> Option<(Session, SocketAddr)> {
         let state = self.shared.state.lock();
-        let connection = state.connection.as_ref().filter(|_| state.status == Status::Connected)?;
+        if state.status != Status::Connected {
+            return None;
+        }
+        let connection = state.connection.as_ref()?;
         Some((connection.session(), connection.address()))
     }
 
@@ -192,6 +196,7 @@ impl LiveSession {
                 None => self.shared.changed.wait(&mut state),
             }
         };
+
         match reply {
             Ok((0, body)) => Ok(Reply { op: request.op(), body }),
             Ok((code, _)) => Err(Error::Refused { code, path: path.to_owned() }),
@@ -214,12 +219,18 @@ impl LiveSession {
         let mut state = self.shared.state.lock();
         let was_connected = state.status == Status::Connected;
         state.status = Status::Closed;
+
         if was_connected {
             self.send(&mut state, &Request::CloseSession);
             let deadline = Instant::now() + CLOSE_TIMEOUT;
-            while state.pending.is_some() && !self.shared.changed.wait_until(&mut state, deadline).timed_out() {}
+            while state.pending.is_some() {
+                if self.shared.changed.wait_until(&mut state, deadline).timed_out() {
+                    break;
+                }
+            }
             state.pending = None;
         }
+
         drop(state);
         self.wake();
     }
@@ -239,6 +250,7 @@ impl LiveSession {
         let deadline = limit.map(|limit| Instant::now() + limit);
         let mut state = self.shared.state.lock();
         let round = state.rounds;
+
         loop {
             match state.status {
                 Status::Connected => return Ok(state),
@@ -247,7 +259,8 @@ impl LiveSession {
                 }
                 Status::Connecting => {}
             }
-            let is_late = match deadline {
+
+            let timed_out = match deadline {
                 None if state.rounds > round => true,
                 None => {
                     self.shared.changed.wait(&mut state);
@@ -255,7 +268,7 @@ impl LiveSession {
                 }
                 Some(deadline) => self.shared.changed.wait_until(&mut state, deadline).timed_out(),
             };
-            if is_late && state.status == Status::Connecting {
+            if timed_out && state.status == Status::Connecting {
                 let why = if state.failures.is_empty() { "no server has answered yet" } else { &state.failures };
                 return Err(Error::Unavailable(why.to_owned()));
             }

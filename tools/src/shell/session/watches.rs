@@ -39,7 +39,9 @@ impl Watches {
             EventType::NodeChildrenChanged => &[Kind::Child],
             EventType::NodeDeleted => &[Kind::Data, Kind::Exist, Kind::Child],
         };
-        used.iter().for_each(|kind| _ = self.0.remove(&(*kind, path.to_owned())));
+        for kind in used {
+            self.0.remove(&(*kind, path.to_owned()));
+        }
     }
 
     /// Removes the watches of this type, and returns ZooKeeper's names for the events about it.
@@ -51,13 +53,18 @@ impl Watches {
             WatcherType::Recursive => &[Kind::Recursive],
             WatcherType::Any => &[Kind::Data, Kind::Exist, Kind::Child, Kind::Persistent, Kind::Recursive],
         };
-        let removed = kinds.iter().filter(|kind| self.0.remove(&(**kind, path.to_owned())));
-        let name = |kind: &Kind| match kind {
-            Kind::Child => "ChildWatchRemoved",
-            Kind::Data | Kind::Exist => "DataWatchRemoved",
-            Kind::Persistent | Kind::Recursive => "PersistentWatchRemoved",
-        };
-        removed.map(name).collect()
+
+        let mut events = BTreeSet::new();
+        for kind in kinds {
+            if self.0.remove(&(*kind, path.to_owned())) {
+                events.insert(match kind {
+                    Kind::Child => "ChildWatchRemoved",
+                    Kind::Data | Kind::Exist => "DataWatchRemoved",
+                    Kind::Persistent | Kind::Recursive => "PersistentWatchRemoved",
+                });
+            }
+        }
+        events
     }
 
     /// Passes requests that set all watches again to `send`. The server compares them with `seen`, the newest zxid
@@ -75,6 +82,7 @@ impl Watches {
                 put_string(encoded, path);
                 bytes += path.len();
             }
+
             let [data, exist, child, persistent, recursive] =
                 lists.each_ref().map(|(count, encoded)| StrList::from_encoded(*count, encoded));
             send(SetWatchesRequest { relative_zxid: seen, data, exist, child, persistent, recursive });
