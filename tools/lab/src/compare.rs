@@ -8,7 +8,7 @@
 use crate::Failure;
 use crate::count::{self, Cost};
 use crate::page;
-use crate::real::{self, Figures, OUTSTANDING};
+use crate::real::{self, Metrics, OUTSTANDING};
 use crate::run::{members, write_file};
 use crate::scenario::{Name, with_protocol};
 use clap::ValueEnum;
@@ -45,7 +45,7 @@ struct Row {
     #[serde(flatten)]
     cost: Cost,
     #[serde(flatten)]
-    figures: Option<Figures>,
+    metrics: Option<Metrics>,
 }
 
 /// Runs the command.
@@ -53,19 +53,25 @@ struct Row {
 /// # Errors
 /// See [`Failure`].
 pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(), Failure> {
-    if let Some(dir) = options.dir.as_ref().filter(|dir| !dir.is_dir()) {
+    if let Some(dir) = &options.dir
+        && !dir.is_dir()
+    {
         return Err(Failure::Usage(format!("{} is not a directory: name one on the disk to measure", dir.display())));
     }
+
     let mut rows: Vec<Row> = Name::value_variants().iter().map(|name| counted(*name, options.members)).collect();
     if let Some(dir) = &options.dir {
         let mut rounds = vec![Vec::new(); rows.len()];
         for _ in 0..ROUNDS {
-            for (name, figures) in Name::value_variants().iter().zip(&mut rounds) {
-                figures.push(measured(*name, dir, options)?);
+            for (name, metrics) in Name::value_variants().iter().zip(&mut rounds) {
+                metrics.push(measured(*name, dir, options)?);
             }
         }
-        rows.iter_mut().zip(rounds).for_each(|(row, figures)| row.figures = Some(median(&figures)));
+        for (row, metrics) in rows.iter_mut().zip(rounds) {
+            row.metrics = Some(median(&metrics));
+        }
     }
+
     let table = table(&rows, options.dir.is_some());
     let about = match &options.dir {
         Some(dir) => format!(
@@ -76,10 +82,12 @@ pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(),
         ),
         None => "Name a directory to measure on its disk.".to_owned(),
     };
-    match options.json {
-        true => writeln!(out, "{}", serde_json::to_string(&rows).expect("rows are JSON"))?,
-        false => write!(out, "{}\n{about}\n", Table::of_text(&table))?,
+    if options.json {
+        writeln!(out, "{}", serde_json::to_string(&rows).expect("rows are JSON"))?;
+    } else {
+        write!(out, "{}\n{about}\n", Table::of_text(&table))?;
     }
+
     if let Some(file) = &options.html {
         let title = format!("Cost of one decision with {} members", options.members);
         write_file(file, &page::document(&title, &html! { h1 { (title) } (page::table(&table)) p { (about) } }))?;
@@ -92,25 +100,26 @@ fn title(name: Name) -> String {
 }
 
 fn counted(name: Name, members: u8) -> Row {
-    Row { protocol: title(name), cost: with_protocol!(name, P => count::count::<P>(members)), figures: None }
+    Row { protocol: title(name), cost: with_protocol!(name, P => count::count::<P>(members)), metrics: None }
 }
 
-fn measured(name: Name, dir: &Path, options: &CompareOptions) -> Result<Figures, Failure> {
+fn measured(name: Name, dir: &Path, options: &CompareOptions) -> Result<Metrics, Failure> {
     let logs = tempfile::Builder::new().prefix("corral-lab-").tempdir_in(dir);
     let logs = logs.map_err(|error| Failure::Failed(format!("cannot write to {}: {error}", dir.display())))?;
+
     let time = Duration::from_millis(options.time);
-    let figures = with_protocol!(name, P => real::measure::<P>(logs.path(), options.members, time));
-    figures.map_err(|why| Failure::Failed(format!("{}: {why}", title(name))))
+    let metrics = with_protocol!(name, P => real::measure::<P>(logs.path(), options.members, time));
+    metrics.map_err(|why| Failure::Failed(format!("{}: {why}", title(name))))
 }
 
-/// The median of each figure.
-fn median(rounds: &[Figures]) -> Figures {
-    let median = |figure: fn(&Figures) -> f64| {
-        let mut all: Vec<f64> = rounds.iter().map(figure).collect();
+/// The median of each metric.
+fn median(rounds: &[Metrics]) -> Metrics {
+    let median = |metric: fn(&Metrics) -> f64| {
+        let mut all: Vec<f64> = rounds.iter().map(metric).collect();
         all.sort_by(f64::total_cmp);
         all[all.len() / 2]
     };
-    Figures {
+    Metrics {
         p50_us: median(|round| round.p50_us),
         p99_us: median(|round| round.p99_us),
         writes_per_second: median(|round| round.writes_per_second),
@@ -122,7 +131,9 @@ fn table(rows: &[Row], is_measured: bool) -> Vec<Vec<String>> {
     if is_measured {
         head.extend(["p50", "p99", "writes/s"]);
     }
-    let cells = rows.iter().map(|Row { protocol, cost, figures }| {
+
+    let mut table = vec![head.into_iter().map(str::to_owned).collect()];
+    for Row { protocol, cost, metrics } in rows {
         let mut cells = vec![
             protocol.clone(),
             cost.messages.to_string(),
@@ -130,10 +141,10 @@ fn table(rows: &[Row], is_measured: bool) -> Vec<Vec<String>> {
             cost.delays.to_string(),
             cost.flushes.to_string(),
         ];
-        if let Some(Figures { p50_us, p99_us, writes_per_second }) = figures {
+        if let Some(Metrics { p50_us, p99_us, writes_per_second }) = metrics {
             cells.extend([format!("{p50_us:.0} µs"), format!("{p99_us:.0} µs"), format!("{writes_per_second:.0}")]);
         }
-        cells
-    });
-    std::iter::once(head.into_iter().map(str::to_owned).collect()).chain(cells).collect()
+        table.push(cells);
+    }
+    table
 }

@@ -32,26 +32,30 @@ const TICK: u64 = 100 * DELAY;
 pub fn count<P: Subject>(members: u8) -> Cost {
     let settings = Settings { members, delay: DELAY, flush: 1, tick: TICK, ..Settings::default() };
     let mut run = Simulation::<P>::new(settings);
-    assert!(run.run_until(1000 * TICK, |run| !run.leaders().is_empty()), "a leader is elected");
+    let is_elected = run.run_until(1000 * TICK, |run| !run.leaders().is_empty());
+    assert!(is_elected, "a leader is elected");
     let leader = run.leaders()[0];
     // All have heard of the leader, and the next tick is far away.
     run.run_for(10 * TICK + TICK / 2 - run.now() % TICK);
-    let asked = run.now();
-    run.ask(leader, x(1));
-    assert!(run.run_until(TICK / 4, |run| run.history.answer_for(x(1)).is_some()), "the write is committed");
+
+    let requested = run.now();
+    run.request(leader, x(1));
+    let is_committed = run.run_until(TICK / 4, |run| run.history.answer_for(x(1)).is_some());
+    assert!(is_committed, "the write is committed");
     let answered = run.now();
-    assert!(
-        run.run_until(TICK / 4, |run| run.history.knowing(x(1)) == usize::from(members)),
-        "all members learn of it"
-    );
+
+    let is_learned = run.run_until(TICK / 4, |run| run.history.knowing(x(1)) == usize::from(members));
+    assert!(is_learned, "all members learn of it");
+
     let until = |end: u64| {
-        let is_counted = |event: &&Event| matches!(event, Event::Message { sent, .. } if (asked..end).contains(sent));
+        let is_counted =
+            |event: &&Event| matches!(event, Event::Message { sent, .. } if (requested..end).contains(sent));
         run.events.iter().filter(is_counted).count()
     };
     Cost {
         messages: until(answered),
         messages_until_all_know: until(run.now()),
-        delays: (answered - asked) / DELAY,
-        flushes: (answered - asked) % DELAY,
+        delays: (answered - requested) / DELAY,
+        flushes: (answered - requested) % DELAY,
     }
 }

@@ -26,12 +26,14 @@ pub fn shown(events: &[Event]) -> (Vec<&Event>, usize) {
 pub fn draw(events: &[Event], members: u8) -> String {
     let (shown, hidden) = shown(events);
     let mut is_up = vec![true; usize::from(members)];
+
     let mut text = format!("{:>TIME$}  ", "ms");
     for id in 1..=members {
         let _ = write!(text, "{id:<LANE$}");
     }
     text.truncate(text.trim_end().len());
     text.push('\n');
+
     for event in shown {
         if let Event::Local { member, change: Some(up), .. } = event {
             is_up[usize::from(member.0) - 1] = *up;
@@ -39,6 +41,7 @@ pub fn draw(events: &[Event], members: u8) -> String {
         let (lanes, what) = line(event, &is_up);
         let _ = writeln!(text, "{:>TIME$}  {lanes}  {what}", event.at());
     }
+
     if hidden > 0 {
         let _ = writeln!(text, "{:TIME$}  ({hidden} heartbeats and repeated messages are not shown)", "");
     }
@@ -55,17 +58,20 @@ fn line(event: &Event, is_up: &[bool]) -> (String, String) {
     for (lane, is_up) in is_up.iter().enumerate() {
         cells[lane * LANE] = if *is_up { '│' } else { ' ' };
     }
+
     let what = match event {
         Event::Local { member, text, change, .. } => {
             cells[column(*member)] = if *change == Some(false) { '╳' } else { '●' };
             format!("{member} {text}")
         }
         Event::Message { from, to, text, arrived, .. } => {
-            let (start, end) = (column(*from), column(*to));
+            let start = column(*from);
+            let end = column(*to);
             let is_right = start < end;
             for cell in &mut cells[start.min(end) + 1..start.max(end)] {
                 *cell = if *cell == '│' { '┼' } else { '─' };
             }
+
             cells[start] = if is_right { '├' } else { '┤' };
             let head = if is_right { end - 1 } else { end + 1 };
             cells[head] = match (arrived, is_right) {

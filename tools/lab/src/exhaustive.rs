@@ -116,17 +116,17 @@ where
         let config = MemberConfig { me: id, members: MEMBERS, life: node.lives, timeout_ticks: 1 };
         let (member, outputs) = Instance::start(config, &node.log);
         (node.member, node.lives) = (Some(member), node.lives + 1);
-        self.carry_out(id, outputs);
+        self.execute(id, outputs);
     }
 
     fn input(&mut self, id: Id, input: Input<P::Message>) {
         if let Some(member) = &mut self.node(id).member {
             let outputs = member.step(input);
-            self.carry_out(id, outputs);
+            self.execute(id, outputs);
         }
     }
 
-    fn carry_out(&mut self, id: Id, outputs: Vec<OutputOf<P>>) {
+    fn execute(&mut self, id: Id, outputs: Vec<OutputOf<P>>) {
         for output in outputs {
             match output {
                 Output::Send { to, message } => _ = self.network.insert((id, to, message)),
@@ -145,7 +145,7 @@ where
             let is_heartbeat =
                 |output: &OutputOf<P>| matches!(output, Output::Send { message, .. } if P::is_heartbeat(message));
             let acts = !outputs.iter().all(is_heartbeat);
-            self.carry_out(id, outputs);
+            self.execute(id, outputs);
             if acts {
                 return;
             }
@@ -244,7 +244,7 @@ where
             Step::Request => {
                 let (to, write) = self.requests[state.requests];
                 state.requests += 1;
-                state.history.ask(write);
+                state.history.request(write);
                 state.input(Id(to), Input::Request(write));
             }
             Step::Deliver { from, to, message, stays } => {

@@ -235,15 +235,36 @@ impl<M, R> Outbox<M, R> {
         self.send_after(self.appended, to, message);
     }
 
+    /// Sends a message to each of `recipients` now.
+    pub fn broadcast(&mut self, recipients: impl Iterator<Item = Id>, message: M)
+    where
+        M: Clone,
+    {
+        for to in recipients {
+            self.send(to, message.clone());
+        }
+    }
+
+    /// Sends a message to each of `recipients` as soon as everything that was appended so far is durable.
+    pub fn broadcast_durably(&mut self, recipients: impl Iterator<Item = Id>, message: M)
+    where
+        M: Clone,
+    {
+        for to in recipients {
+            self.send_durably(to, message.clone());
+        }
+    }
+
     /// Sends a message as soon as so many records are durable.
     pub fn send_after(&mut self, records: u64, to: Id, message: M) {
         self.after(records, Output::Send { to, message });
     }
 
     fn after(&mut self, records: u64, output: Output<M, R>) {
-        match self.durable >= records {
-            true => self.outputs.push(output),
-            false => self.waiting.push_back((records, output)),
+        if self.durable >= records {
+            self.outputs.push(output);
+        } else {
+            self.waiting.push_back((records, output));
         }
     }
 

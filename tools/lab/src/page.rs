@@ -70,8 +70,10 @@ pub fn diagram(events: &[Event], members: u8) -> Markup {
     let down = |row: usize| 40 + row * ROW;
     // The row at which a message was sent: the last event until then.
     let sent_at = |time: u64, row: usize| shown[..row].partition_point(|event| event.at() <= time).saturating_sub(1);
-    let (height, text) = (down(shown.len()) + 10, across(Id(members)) + 24);
+    let height = down(shown.len()) + 10;
+    let text = across(Id(members)) + 24;
     let width = text + 480;
+
     html! {
         div.scroll { svg width=(width) height=(height) viewBox={ "0 0 " (width) " " (height) } role="img" aria-label="Space-time diagram" {
             text.time x=(LEFT - 22) y="18" { "ms" }

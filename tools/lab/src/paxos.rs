@@ -61,9 +61,10 @@ impl fmt::Display for Message {
             Message::Prepare(ballot, _) => write!(f, "PREPARE {ballot}"),
             Message::Promise(ballot, accepted) => {
                 write!(f, "PROMISE {ballot}")?;
-                accepted.iter().try_for_each(|(slot, (ballot, value))| {
-                    write!(f, ", accepted {} in slot {slot} with {ballot}", Shown(*value))
-                })
+                for (slot, (ballot, value)) in accepted {
+                    write!(f, ", accepted {} in slot {slot} with {ballot}", Shown(*value))?;
+                }
+                Ok(())
             }
             Message::Accept(ballot, slot, value) => write!(f, "ACCEPT {ballot}: {} in slot {slot}", Shown(*value)),
             Message::Accepted(ballot, slot) => write!(f, "ACCEPTED {ballot}: slot {slot}"),
@@ -152,7 +153,8 @@ impl Protocol for Paxos {
     type Record = Record;
 
     fn start(config: MemberConfig, log: &[Record], _: &mut Out) -> Paxos {
-        let (mut promised, mut accepted) = (Ballot::default(), Accepted::new());
+        let mut promised = Ballot::default();
+        let mut accepted = Accepted::new();
         for record in log {
             match record {
                 Record::Promised(ballot) => promised = *ballot,
@@ -162,6 +164,7 @@ impl Protocol for Paxos {
                 }
             }
         }
+
         Paxos {
             config,
             proposer: Proposer::Idle,
@@ -200,20 +203,7 @@ impl Protocol for Paxos {
                 }
             }
             Message::Accept(ballot, slot, value) => self.accept(from, ballot, slot, value, out),
-            Message::Accepted(ballot, slot) => {
-                if let Proposer::Leading(open) = &mut self.proposer
-                    && ballot == self.ballot
-                    && let Some((value, acceptors)) = open.get_mut(&slot)
-                {
-                    acceptors.insert(from);
-                    if self.config.is_majority(acceptors.len()) {
-                        // Section 2.3: the proposer is the distinguished learner and tells the others.
-                        let value = *value;
-                        open.remove(&slot);
-                        self.config.all().for_each(|id| out.send(id, Message::Chosen(slot, value)));
-                    }
-                }
-            }
+            Message::Accepted(ballot, slot) => self.on_accepted(from, ballot, slot, out),
             // Section 2.2: a proposer that is told of a larger ballot abandons its own. It tries again with a ballot
             // above that one, as long as it takes itself for the leader.
             Message::Overtaken(ballot) => {
@@ -224,19 +214,23 @@ impl Protocol for Paxos {
             Message::Chosen(slot, value) => self.learn(slot, value, out),
             Message::Alive(next) => {
                 self.silence.insert(from, 0);
-                let missing = self.chosen.range(next..).take(CATCH_UP);
-                missing.for_each(|(slot, value)| out.send(from, Message::Chosen(*slot, *value)));
+                for (slot, value) in self.chosen.range(next..).take(CATCH_UP) {
+                    out.send(from, Message::Chosen(*slot, *value));
+                }
             }
         }
     }
 
     /// Section 3: one member is the leader. It is the one with the smallest number that was heard of lately.
     fn tick(&mut self, out: &mut Out) {
-        self.silence.values_mut().for_each(|ticks| *ticks += 1);
+        for ticks in self.silence.values_mut() {
+            *ticks += 1;
+        }
         self.ticks += 1;
         if self.ticks.is_multiple_of(self.config.heartbeat()) {
-            self.config.others().for_each(|id| out.send(id, Message::Alive(self.open)));
+            out.broadcast(self.config.others(), Message::Alive(self.open));
         }
+
         let is_leader = self.distinguished() == Some(self.config.me);
         match &self.proposer {
             Proposer::Idle if is_leader && self.ticks > self.config.timeout_ticks => self.prepare(self.promised, out),
@@ -244,15 +238,17 @@ impl Protocol for Paxos {
             _ if !is_leader => {
                 self.proposer = Proposer::Idle;
                 let leader = self.distinguished();
-                self.queue.drain(..).for_each(|write| out.reply(write, Answer::NotLeader(leader)));
+                for write in self.queue.drain(..) {
+                    out.reply(write, Answer::NotLeader(leader));
+                }
             }
             // Messages were lost. The same ballot can be tried again.
             Proposer::Preparing(_) if self.ticks.is_multiple_of(self.config.timeout_ticks) => {
-                self.config.all().for_each(|id| out.send(id, Message::Prepare(self.ballot, self.open)));
+                out.broadcast(self.config.all(), Message::Prepare(self.ballot, self.open));
             }
             Proposer::Leading(open) if self.ticks.is_multiple_of(self.config.timeout_ticks) => {
                 for (slot, (value, _)) in open {
-                    self.config.all().for_each(|id| out.send(id, Message::Accept(self.ballot, *slot, *value)));
+                    out.broadcast(self.config.all(), Message::Accept(self.ballot, *slot, *value));
                 }
             }
             _ => {}
@@ -292,14 +288,16 @@ impl Paxos {
         self.proposer = Proposer::Preparing(BTreeMap::new());
         self.promised = self.ballot;
         out.append(Record::Promised(self.ballot));
-        self.config.all().for_each(|id| out.send_durably(id, Message::Prepare(self.ballot, self.open)));
+        out.broadcast_durably(self.config.all(), Message::Prepare(self.ballot, self.open));
     }
 
     /// Phase 1b.
     fn promise(&mut self, from: Id, ballot: Ballot, first: u64, out: &mut Out) {
         if ballot < self.promised {
-            return out.send(from, Message::Overtaken(self.promised));
+            out.send(from, Message::Overtaken(self.promised));
+            return;
         }
+
         if ballot > self.promised {
             if self.promised.proposer != ballot.proposer && self.promised != Ballot::default() {
                 out.send(Id(self.promised.proposer), Message::Overtaken(ballot));
@@ -307,6 +305,7 @@ impl Paxos {
             self.promised = ballot;
             out.append(Record::Promised(ballot));
         }
+
         let accepted = self.accepted.range(first..).map(|(slot, value)| (*slot, *value)).collect();
         out.send_durably(from, Message::Promise(ballot, accepted));
     }
@@ -317,6 +316,7 @@ impl Paxos {
         if !self.config.is_majority(promises.len()) {
             return;
         }
+
         let mut newest = Accepted::new();
         for (slot, (ballot, value)) in promises.values().flatten() {
             let known = newest.entry(*slot).or_insert((*ballot, *value));
@@ -325,6 +325,7 @@ impl Paxos {
         if mutation::is_on(Mutation::AcceptedValuesAreIgnored) {
             newest.clear();
         }
+
         // Section 2.2, P2c, for each slot that may have a value. A slot without one gets this proposer's own earlier
         // proposal, or nothing, which lets the log go on (section 3).
         let last = newest.keys().chain(self.proposed.keys()).max().map_or(0, |last| *last);
@@ -337,6 +338,7 @@ impl Paxos {
             };
             self.propose(slot, value, out);
         }
+
         self.propose_queued(out);
     }
 
@@ -355,20 +357,38 @@ impl Paxos {
     fn propose(&mut self, slot: u64, value: Option<Write>, out: &mut Out) {
         if let Proposer::Leading(open) = &mut self.proposer {
             open.insert(slot, (value, BTreeSet::new()));
-            self.config.all().for_each(|id| out.send(id, Message::Accept(self.ballot, slot, value)));
+            out.broadcast(self.config.all(), Message::Accept(self.ballot, slot, value));
         }
     }
 
     /// Phase 2b. Section 2.2, P1a: an acceptor accepts a proposal unless it has promised a larger ballot.
     fn accept(&mut self, from: Id, ballot: Ballot, slot: u64, value: Option<Write>, out: &mut Out) {
         if ballot < self.promised && !mutation::is_on(Mutation::PromisesAreBroken) {
-            return out.send(from, Message::Overtaken(self.promised));
+            out.send(from, Message::Overtaken(self.promised));
+            return;
         }
+
         self.promised = ballot;
         if self.accepted.insert(slot, (ballot, value)) != Some((ballot, value)) {
             out.append(Record::Accepted(ballot, slot, value));
         }
         out.send_durably(from, Message::Accepted(ballot, slot));
+    }
+
+    /// Section 2.3: the proposer is the distinguished learner, and tells the others when a majority has accepted.
+    fn on_accepted(&mut self, from: Id, ballot: Ballot, slot: u64, out: &mut Out) {
+        if ballot != self.ballot {
+            return;
+        }
+        let Proposer::Leading(open) = &mut self.proposer else { return };
+        let Some((value, acceptors)) = open.get_mut(&slot) else { return };
+
+        acceptors.insert(from);
+        if self.config.is_majority(acceptors.len()) {
+            let value = *value;
+            open.remove(&slot);
+            out.broadcast(self.config.all(), Message::Chosen(slot, value));
+        }
     }
 
     /// Section 2.3. Values are reported in the order of their slots.

@@ -16,15 +16,27 @@ use crate::mutation::{self, Mutation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// An entry of the replicated log: the term of the leader that appended it, and the write. A new leader begins its
-/// term with an entry without a write.
-pub type Entry = (u32, Option<Write>);
+/// An entry of the replicated log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Entry {
+    /// The term of the leader that appended it.
+    term: u32,
+    /// A new leader begins its term with an entry without a write.
+    write: Option<Write>,
+}
+
+/// Identifies an entry. Of two logs, the one whose last entry has the greater id is more up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EntryId {
+    term: u32,
+    index: u64,
+}
 
 /// A message of Raft. The first field is always the sender's term.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// A candidate asks for a vote, with the term and the index of its last entry.
-    RequestVote(u32, (u32, u64)),
+    RequestVote(u32, EntryId),
     /// The vote.
     Vote(u32, bool),
     /// The leader sends an entry.
@@ -32,7 +44,7 @@ pub enum Message {
         /// The leader's term.
         term: u32,
         /// Index and term of the entry before it.
-        after: (u64, u32),
+        after: EntryId,
         /// The entry. None in a heartbeat.
         entry: Option<Entry>,
         /// Everything up to this index is committed.
@@ -45,13 +57,13 @@ pub enum Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Message::RequestVote(term, (last, index)) => {
-                write!(f, "REQUEST VOTE term {term}, last entry {index} of term {last}")
+            Message::RequestVote(term, last) => {
+                write!(f, "REQUEST VOTE term {term}, last entry {} of term {}", last.index, last.term)
             }
             Message::Vote(term, granted) => write!(f, "VOTE {} term {term}", if *granted { "yes" } else { "no" }),
             Message::Append { term, entry: None, commit, .. } => write!(f, "LEADS term {term}, committed {commit}"),
             Message::Append { term, after, entry: Some(entry), commit } => {
-                write!(f, "APPEND term {term}, entry {}: {}, committed {commit}", after.0 + 1, Shown(*entry))
+                write!(f, "APPEND term {term}, entry {}: {entry}, committed {commit}", after.index + 1)
             }
             Message::Appended(_, true, index) => write!(f, "OK up to {index}"),
             Message::Appended(term, false, 0) => write!(f, "REFUSED, term {term} has begun"),
@@ -60,13 +72,11 @@ impl fmt::Display for Message {
     }
 }
 
-struct Shown(Entry);
-
-impl fmt::Display for Shown {
+impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            (term, Some(write)) => write!(f, "{write} of term {term}"),
-            (term, None) => write!(f, "start of term {term}"),
+        match self.write {
+            Some(write) => write!(f, "{write} of term {}", self.term),
+            None => write!(f, "start of term {}", self.term),
         }
     }
 }
@@ -85,7 +95,7 @@ impl fmt::Display for Record {
         match self {
             Record::Term(term, None) => write!(f, "term {term}"),
             Record::Term(term, Some(id)) => write!(f, "term {term}, vote for {id}"),
-            Record::Entry(index, entry) => write!(f, "entry {index}: {}", Shown(*entry)),
+            Record::Entry(index, entry) => write!(f, "entry {index}: {entry}"),
         }
     }
 }
@@ -133,9 +143,13 @@ impl Protocol for Raft {
             clients: BTreeMap::new(),
             ticks: 0,
         };
+
         for record in log {
             match record {
-                Record::Term(term, vote) => (raft.term, raft.voted_for) = (*term, *vote),
+                Record::Term(term, vote) => {
+                    raft.term = *term;
+                    raft.voted_for = *vote;
+                }
                 Record::Entry(index, entry) => raft.put(*index, *entry),
             }
         }
@@ -159,11 +173,15 @@ impl Protocol for Raft {
         | Message::Vote(term, _)
         | Message::Append { term, .. }
         | Message::Appended(term, ..)) = message;
+
         // Section 5.1: the later term wins, whatever this member was.
         if term > self.term {
-            (self.term, self.voted_for, self.role) = (term, None, Role::Follower(None));
+            self.term = term;
+            self.voted_for = None;
+            self.role = Role::Follower(None);
             out.append(Record::Term(term, None));
         }
+
         match message {
             Message::RequestVote(_, last) => self.vote(from, term, last, out),
             Message::Vote(_, granted) => {
@@ -177,21 +195,20 @@ impl Protocol for Raft {
                     }
                 }
             }
-            Message::Append { after, entry, commit, .. } => self.follow(from, term, after, entry, commit, out),
-            Message::Appended(_, has, index) => self.count(from, term, has, index, out),
+            Message::Append { after, entry, commit, .. } => self.on_append(from, term, after, entry, commit, out),
+            Message::Appended(_, success, index) => self.on_appended(from, term, success, index, out),
         }
     }
 
     fn tick(&mut self, out: &mut Out) {
         self.ticks += 1;
-        match self.role {
-            Role::Leader { .. } if self.ticks >= self.config.heartbeat() => {
+        if self.leads() {
+            if self.ticks >= self.config.heartbeat() {
                 self.ticks = 0;
-                self.config.others().for_each(|id| self.send(id, out));
+                self.replicate(out);
             }
-            Role::Leader { .. } => {}
-            _ if self.ticks > self.timeout() => self.stand(out),
-            _ => {}
+        } else if self.ticks > self.timeout() {
+            self.campaign(out);
         }
     }
 
@@ -203,13 +220,14 @@ impl Protocol for Raft {
 impl Raft {
     /// Returns true if the log has this write, committed or not.
     pub fn has(&self, write: Write) -> bool {
-        self.log.iter().any(|(_, logged)| *logged == Some(write))
+        self.log.iter().any(|entry| entry.write == Some(write))
     }
 
     /// Returns true if `message` has an entry that has overtaken the one before it.
     #[cfg(test)]
     pub(crate) fn is_early(&self, message: &Message) -> bool {
-        matches!(message, Message::Append { term, after, entry: Some(_), .. } if *term >= self.term && after.0 > self.last())
+        let Message::Append { term, after, entry: Some(_), .. } = message else { return false };
+        *term >= self.term && after.index > self.last()
     }
 
     fn last(&self) -> u64 {
@@ -217,7 +235,11 @@ impl Raft {
     }
 
     fn term_at(&self, index: u64) -> u32 {
-        index.checked_sub(1).map_or(0, |before| self.log[before as usize].0)
+        index.checked_sub(1).map_or(0, |before| self.log[before as usize].term)
+    }
+
+    fn id_at(&self, index: u64) -> EntryId {
+        EntryId { term: self.term_at(index), index }
     }
 
     fn put(&mut self, index: u64, entry: Entry) {
@@ -233,19 +255,22 @@ impl Raft {
     }
 
     /// Section 5.2: stands for election in a new term.
-    fn stand(&mut self, out: &mut Out) {
+    fn campaign(&mut self, out: &mut Out) {
         self.term += 1;
-        (self.voted_for, self.role, self.ticks) = (Some(self.config.me), Role::Candidate(BTreeSet::new()), 0);
+        self.voted_for = Some(self.config.me);
+        self.role = Role::Candidate(BTreeSet::new());
+        self.ticks = 0;
+
         out.append(Record::Term(self.term, self.voted_for));
-        let last = (self.term_at(self.last()), self.last());
-        self.config.all().for_each(|id| out.send_durably(id, Message::RequestVote(self.term, last)));
+        out.broadcast_durably(self.config.all(), Message::RequestVote(self.term, self.id_at(self.last())));
     }
 
     /// Section 5.4.1: a candidate whose log is older would lack committed entries.
-    fn vote(&mut self, candidate: Id, term: u32, last: (u32, u64), out: &mut Out) {
+    fn vote(&mut self, candidate: Id, term: u32, last: EntryId, out: &mut Out) {
         let is_free = self.voted_for.is_none_or(|id| id == candidate);
-        let is_new = last >= (self.term_at(self.last()), self.last()) || mutation::is_on(Mutation::ShorterLogsWin);
-        let granted = term == self.term && is_free && is_new;
+        let is_up_to_date = last >= self.id_at(self.last()) || mutation::is_on(Mutation::ShorterLogsWin);
+        let granted = term == self.term && is_free && is_up_to_date;
+
         if granted {
             self.ticks = 0;
             if self.voted_for.is_none() {
@@ -265,60 +290,75 @@ impl Raft {
 
     /// The leader's own copy counts when it is durable, like all others.
     fn append(&mut self, write: Option<Write>, out: &mut Out) {
-        let entry = (self.term, write);
+        let entry = Entry { term: self.term, write };
         self.log.push(entry);
         out.append(Record::Entry(self.last(), entry));
         out.send_durably(self.config.me, Message::Appended(self.term, true, self.last()));
-        self.config.others().for_each(|id| self.send(id, out));
+        self.replicate(out);
+    }
+
+    fn replicate(&mut self, out: &mut Out) {
+        for follower in self.config.others() {
+            self.send(follower, out);
+        }
     }
 
     /// Sends a follower all entries that it lacks, or a heartbeat if it has all. It does not wait for answers. (The
     /// paper's leader may put several entries into one message. One in each is easier to follow.)
     fn send(&mut self, to: Id, out: &mut Out) {
-        let (term, last, commit) = (self.term, self.last(), self.committed);
+        let last = self.last();
         let Role::Leader { next, .. } = &mut self.role else { return };
         let first = next.insert(to, last + 1).expect("a leader knows all members");
+
         for index in first..=last.max(first) {
-            let after = (index - 1, self.term_at(index - 1));
+            let after = self.id_at(index - 1);
             let entry = self.log.get(index as usize - 1).copied();
-            out.send(to, Message::Append { term, after, entry, commit });
+            out.send(to, Message::Append { term: self.term, after, entry, commit: self.committed });
         }
     }
 
     /// Section 5.3, the follower.
-    fn follow(&mut self, from: Id, term: u32, after: (u64, u32), entry: Option<Entry>, commit: u64, out: &mut Out) {
+    fn on_append(&mut self, from: Id, term: u32, after: EntryId, entry: Option<Entry>, commit: u64, out: &mut Out) {
         if term < self.term {
-            return out.send_durably(from, Message::Appended(self.term, false, 0));
+            out.send_durably(from, Message::Appended(self.term, false, 0));
+            return;
         }
-        (self.role, self.ticks) = (Role::Follower(Some(from)), 0);
-        if after.0 > self.last() || self.term_at(after.0) != after.1 {
-            return out.send_durably(from, Message::Appended(term, false, after.0.min(self.last() + 1)));
+
+        self.role = Role::Follower(Some(from));
+        self.ticks = 0;
+        if after.index > self.last() || self.term_at(after.index) != after.term {
+            out.send_durably(from, Message::Appended(term, false, after.index.min(self.last() + 1)));
+            return;
         }
-        let matched = after.0 + u64::from(entry.is_some());
+
+        let matched = after.index + u64::from(entry.is_some());
         // Only an entry that conflicts is replaced, with all after it: a message may be older than the log.
         if let Some(entry) = entry
-            && (matched > self.last() || self.term_at(matched) != entry.0)
+            && (matched > self.last() || self.term_at(matched) != entry.term)
         {
             self.put(matched, entry);
             out.append(Record::Entry(matched, entry));
         }
+
         out.send_durably(from, Message::Appended(term, true, matched));
         self.commit(commit.min(matched), out);
     }
 
     /// Sections 5.3 and 5.4.2, the leader.
-    fn count(&mut self, from: Id, term: u32, has: bool, index: u64, out: &mut Out) {
+    fn on_appended(&mut self, from: Id, term: u32, success: bool, index: u64, out: &mut Out) {
         let Role::Leader { next, matched } = &mut self.role else { return };
         if term != self.term {
             return;
         }
-        if !has {
+        if !success {
             // The next heartbeat sends the rest. An answer to each refusal would multiply the messages.
             next.entry(from).and_modify(|next| *next = index.clamp(1, *next));
             return;
         }
+
         let known = matched.entry(from).or_default();
         *known = index.max(*known);
+
         let mut all: Vec<u64> = matched.values().copied().collect();
         all.sort_unstable();
         // More than half of the members have this entry.
@@ -327,19 +367,19 @@ impl Raft {
             && (self.term_at(on_majority) == self.term || mutation::is_on(Mutation::EarlierTermsAreCounted))
         {
             self.commit(on_majority, out);
-            self.config.others().for_each(|id| self.send(id, out));
+            self.replicate(out);
         }
     }
 
     fn commit(&mut self, upto: u64, out: &mut Out) {
         while self.committed < upto {
-            let (_, write) = self.log[self.committed as usize];
+            let write = self.log[self.committed as usize].write;
             self.committed += 1;
             out.commit(self.committed, write);
-            if let Some(asked) = self.clients.remove(&self.committed) {
+            if let Some(requested) = self.clients.remove(&self.committed) {
                 // Another leader may have replaced the entry.
-                let is_own = write == Some(asked);
-                out.reply(asked, if is_own { Answer::Committed } else { Answer::Aborted });
+                let is_own = write == Some(requested);
+                out.reply(requested, if is_own { Answer::Committed } else { Answer::Aborted });
             }
         }
     }

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(20);
 const TIMEOUT_TICKS: u32 = 50;
 /// Longer than any election and any flush on a disk that works.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The requests in flight when throughput is measured.
 pub const OUTSTANDING: usize = 64;
 /// More registers than requests in flight, so that no transaction waits for another one's lock.
@@ -37,7 +37,7 @@ const RECORD: usize = 100;
 /// What one client sees.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Figures {
+pub struct Metrics {
     /// Median latency with one request in flight, in µs.
     pub p50_us: f64,
     /// The 99th percentile.
@@ -51,7 +51,7 @@ enum InboxMessage<M> {
     Stop,
 }
 
-enum News {
+enum ClientEvent {
     LogIsOpen,
     Answer(Write, Answer),
     Failed(String),
@@ -61,47 +61,49 @@ enum News {
 ///
 /// # Errors
 /// When a log cannot be written, or when the members do not answer.
-pub fn measure<P>(dir: &Path, members: u8, time: Duration) -> Result<Figures, String>
+pub fn measure<P>(dir: &Path, members: u8, time: Duration) -> Result<Metrics, String>
 where
     P: Protocol + Send,
     P::Message: Send,
 {
     thread::scope(|scope| {
-        let (news, client) = channel();
+        let (events, client) = channel();
         let (inboxes, receivers): (Vec<_>, Vec<_>) =
             (0..members).map(|_| channel::<InboxMessage<P::Message>>()).unzip();
+
         let mut logs = Vec::new();
         for (inbox, id) in inboxes.iter().cloned().zip(1..) {
             let (records, appended) = channel::<String>();
-            let (dir, news) = (dir.join(format!("member-{id}")), news.clone());
+            let dir = dir.join(format!("member-{id}"));
+            let events = events.clone();
             scope.spawn(move || {
                 let durable = |records| _ = inbox.send(InboxMessage::Input(Input::Durable(records)));
-                if let Err(why) = write_log(&dir, &appended, &news, durable) {
-                    let _ = news.send(News::Failed(why));
+                if let Err(why) = write_log(&dir, &appended, &events, durable) {
+                    let _ = events.send(ClientEvent::Failed(why));
                 }
             });
             logs.push(records);
         }
+
+        // Each log reports that it is open, or that it has failed.
         for _ in 0..members {
-            match client.recv() {
-                Ok(News::Failed(why)) => return Err(why),
-                _ => continue,
+            if let Ok(ClientEvent::Failed(why)) = client.recv() {
+                return Err(why);
             }
         }
+
         for ((inbox, records), id) in receivers.into_iter().zip(logs).zip(1..) {
             let config = MemberConfig { me: Id(id), members, life: 0, timeout_ticks: TIMEOUT_TICKS };
-            let (peers, news) = (inboxes.clone(), news.clone());
-            scope.spawn(move || run_member::<P>(config, &inbox, &peers, &records, &news));
+            let peers = inboxes.clone();
+            let events = events.clone();
+            scope.spawn(move || run_member::<P>(config, &inbox, &peers, &records, &events));
         }
-        let mut load = Load { inboxes: &inboxes, news: &client, to: 0, next: 1, sent: BTreeMap::new() };
-        let measured = load.run(1, Duration::ZERO).and_then(|_| {
-            let latency = load.run(1, time)?.0.summary();
-            let (committed, seconds) = load.run(OUTSTANDING, time)?;
-            let us = |ns: u64| ns as f64 / 1000.0;
-            let writes_per_second = committed.count() as f64 / seconds;
-            Ok(Figures { p50_us: us(latency.p50), p99_us: us(latency.p99), writes_per_second })
-        });
-        inboxes.iter().for_each(|inbox| _ = inbox.send(InboxMessage::Stop));
+
+        let mut load = Load { inboxes: &inboxes, events: &client, to: 0, next: 1, sent: BTreeMap::new() };
+        let measured = load.measure(time);
+        for inbox in &inboxes {
+            let _ = inbox.send(InboxMessage::Stop);
+        }
         measured
     })
 }
@@ -111,10 +113,10 @@ fn run_member<P: Protocol>(
     inbox: &Receiver<InboxMessage<P::Message>>,
     peers: &[Sender<InboxMessage<P::Message>>],
     records: &Sender<String>,
-    client: &Sender<News>,
+    client: &Sender<ClientEvent>,
 ) {
     // A receiver is gone only when the measurement is over.
-    let carry_out = |outputs: Vec<OutputOf<P>>| {
+    let execute = |outputs: Vec<OutputOf<P>>| {
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
@@ -123,12 +125,14 @@ fn run_member<P: Protocol>(
                 }
                 Output::Append(record) => _ = records.send(record.to_string()),
                 Output::Commit { .. } => {}
-                Output::Reply { write, answer } => _ = client.send(News::Answer(write, answer)),
+                Output::Reply { write, answer } => _ = client.send(ClientEvent::Answer(write, answer)),
             }
         }
     };
+
     let (mut member, outputs) = Instance::<P>::start(config, &[]);
-    carry_out(outputs);
+    execute(outputs);
+
     let mut tick = Instant::now() + TICK;
     loop {
         let input = match inbox.recv_timeout(tick.saturating_duration_since(Instant::now())) {
@@ -139,16 +143,22 @@ fn run_member<P: Protocol>(
             }
             Ok(InboxMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
         };
-        carry_out(member.step(input));
+        execute(member.step(input));
     }
 }
 
 /// Writes records until the sender is gone, and reports how many are durable.
-fn write_log(dir: &Path, records: &Receiver<String>, news: &Sender<News>, durable: impl Fn(u64)) -> Result<(), String> {
+fn write_log(
+    dir: &Path,
+    records: &Receiver<String>,
+    events: &Sender<ClientEvent>,
+    durable: impl Fn(u64),
+) -> Result<(), String> {
     let text = |error: corral_engine::StorageError| error.to_string();
     fs::create_dir(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
     let mode = WriteMode::choose(dir, None, None, None)?;
     let recovered = recover(dir, |_| ()).map_err(text)?;
+
     let options = LogOptions {
         files: corral_engine::disk::files::real(),
         dir: dir.to_owned(),
@@ -161,16 +171,12 @@ fn write_log(dir: &Path, records: &Receiver<String>, news: &Sender<News>, durabl
     let (wake, ready) = channel();
     let mut log =
         Log::open(&options, device, &recovered, Arc::new(move || wake.send(()).unwrap_or(()))).map_err(text)?;
-    let append = |log: &mut Log<Device>, zxid: u64, record: &str| {
-        let header = TxnHeader { session: SessionId(0), cxid: Xid(0), zxid: Zxid(zxid as i64), time_ms: 0 };
-        let data = format!("{record:<RECORD$}");
-        let txn = Txn::SetData { path: "/lab", data: Some(data.as_bytes()), version: 0 };
-        log.group.append(&TxnEntry { header, txn, digest: None }, Duration::ZERO);
-    };
+
     // The first record takes the first segment.
     append(&mut log, 1, "start");
     log.flush_blocking(&ready).map_err(text)?;
-    let _ = news.send(News::LogIsOpen);
+    let _ = events.send(ClientEvent::LogIsOpen);
+
     let mut appended = 0;
     while let Ok(first) = records.recv() {
         for record in std::iter::once(first).chain(records.try_iter()) {
@@ -183,10 +189,17 @@ fn write_log(dir: &Path, records: &Receiver<String>, news: &Sender<News>, durabl
     Ok(())
 }
 
+fn append(log: &mut Log<Device>, zxid: u64, record: &str) {
+    let header = TxnHeader { session: SessionId(0), cxid: Xid(0), zxid: Zxid(zxid as i64), time_ms: 0 };
+    let data = format!("{record:<RECORD$}");
+    let txn = Txn::SetData { path: "/lab", data: Some(data.as_bytes()), version: 0 };
+    log.group.append(&TxnEntry { header, txn, digest: None }, Duration::ZERO);
+}
+
 /// A client that keeps a number of requests in flight.
 struct Load<'a, M> {
     inboxes: &'a [Sender<InboxMessage<M>>],
-    news: &'a Receiver<News>,
+    events: &'a Receiver<ClientEvent>,
     /// The member that leads, as far as the client knows.
     to: usize,
     next: u32,
@@ -194,36 +207,54 @@ struct Load<'a, M> {
 }
 
 impl<M> Load<'_, M> {
+    /// Measures latency and then throughput, each for `time`.
+    fn measure(&mut self, time: Duration) -> Result<Metrics, String> {
+        // The first write waits for the election.
+        self.run(1, Duration::ZERO)?;
+
+        let (latencies, _) = self.run(1, time)?;
+        let latency = latencies.summary();
+        let (committed, seconds) = self.run(OUTSTANDING, time)?;
+
+        let us = |ns: u64| ns as f64 / 1000.0;
+        let writes_per_second = committed.count() as f64 / seconds;
+        Ok(Metrics { p50_us: us(latency.p50), p99_us: us(latency.p99), writes_per_second })
+    }
+
     /// Runs for `time`, and at least until one write is committed. Returns the latencies and the seconds.
     fn run(&mut self, outstanding: usize, time: Duration) -> Result<(Histogram, f64), String> {
-        let (begin, mut latencies) = (Instant::now(), Histogram::default());
-        (0..outstanding).for_each(|_| self.ask());
+        let begin = Instant::now();
+        let mut latencies = Histogram::default();
+        for _ in 0..outstanding {
+            self.request();
+        }
+
         while !self.sent.is_empty() {
-            match self.news.recv_timeout(ANSWER_MAX) {
-                Ok(News::Answer(write, Answer::NotLeader(leader))) => {
+            match self.events.recv_timeout(REPLY_TIMEOUT) {
+                Ok(ClientEvent::Answer(write, Answer::NotLeader(leader))) => {
                     // The election may still go on.
                     thread::sleep(TICK / 4);
                     self.to = leader.map_or((self.to + 1) % self.inboxes.len(), |id| usize::from(id.0) - 1);
                     self.send(write);
                 }
-                Ok(News::Answer(write, answer)) => {
+                Ok(ClientEvent::Answer(write, answer)) => {
                     let Some(sent) = self.sent.remove(&write.value) else { continue };
                     if answer == Answer::Committed {
                         latencies.time(sent.elapsed());
                     }
                     if begin.elapsed() < time || latencies.count() == 0 {
-                        self.ask();
+                        self.request();
                     }
                 }
-                Ok(News::LogIsOpen) => {}
-                Ok(News::Failed(why)) => return Err(why),
-                Err(_) => return Err(format!("no reply within {} s", ANSWER_MAX.as_secs())),
+                Ok(ClientEvent::LogIsOpen) => {}
+                Ok(ClientEvent::Failed(why)) => return Err(why),
+                Err(_) => return Err(format!("no reply within {} s", REPLY_TIMEOUT.as_secs())),
             }
         }
         Ok((latencies, begin.elapsed().as_secs_f64()))
     }
 
-    fn ask(&mut self) {
+    fn request(&mut self) {
         let value = self.next;
         self.next += 1;
         self.sent.insert(value, Instant::now());

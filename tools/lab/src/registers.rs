@@ -34,11 +34,14 @@ impl Registers {
     /// Ends a transaction. If it is aborted, the old value comes back.
     pub fn end(&mut self, write: Write, undo: Undo, commit: bool) {
         self.locks.remove(&write.key);
-        match undo {
-            _ if commit => {}
-            Undo(Some(before)) => _ = self.values.insert(write.key, before),
-            Undo(None) => _ = self.values.remove(&write.key),
+        if commit {
+            return;
         }
+
+        match undo {
+            Undo(Some(before)) => self.values.insert(write.key, before),
+            Undo(None) => self.values.remove(&write.key),
+        };
     }
 
     /// The locked registers.

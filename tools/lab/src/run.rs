@@ -6,7 +6,7 @@ use crate::Failure;
 use crate::member::{Answer, Write};
 use crate::safety::SafetyProperty;
 use crate::scenario::{Name, Subject, with_protocol};
-use crate::simulation::{Settings, Simulation};
+use crate::simulation::{RequestTimes, Settings, Simulation};
 use crate::{diagram, page};
 use clap::ValueEnum;
 use corral_table::Table;
@@ -61,14 +61,18 @@ fn play<P: Subject>(options: &RunOptions, out: &mut dyn std::io::Write) -> Resul
         let names = names.join(", ");
         return Err(Failure::Usage(format!("{name} has no scenario '{}'; it has {names}", options.scenario)));
     };
+
     let settings = Settings { members: options.members, seed: options.seed, ..Settings::default() };
     let mut simulation = Simulation::<P>::new(settings);
     (scenario.play)(&mut simulation, options.at);
     simulation.end();
-    let (title, verdict) = (format!("{name}, {}", scenario.name), verdict(&simulation));
+
+    let title = format!("{name}, {}", scenario.name);
+    let verdict = verdict(&simulation);
     let events = &simulation.events[simulation.prologue..];
     writeln!(out, "{title}: {}\n", scenario.about)?;
     write!(out, "{}\n{}", diagram::draw(events, options.members), Table::of_text(&verdict))?;
+
     if let Some(file) = &options.html {
         let body = html! {
             h1 { (title) }
@@ -93,26 +97,26 @@ fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
         let kept = run.history.broken(property).map_or("holds".to_owned(), |how| format!("violated: {how}"));
         rows.push(vec![property.to_string(), promised.to_owned(), kept]);
     }
+
     let answers: Vec<String> = run.requests.iter().map(|(write, times)| answer(run, *write, *times)).collect();
     rows.push(vec!["progress".to_owned(), P::LIVENESS.to_owned(), answers.join("; ")]);
+
     let locks = run.locks.iter().map(|locked| match locked.upto {
         Some(upto) => format!("{} for {} ms", locked.member, upto - locked.from),
         None => format!("{} (still held)", locked.member),
     });
     let locks: Vec<String> = locks.collect();
     if !locks.is_empty() {
-        rows.push(
-            ["locks", "until the decision", &format!("at member {}", locks.join(", "))].map(str::to_owned).to_vec(),
-        );
+        rows.push(vec!["locks".to_owned(), "until the decision".to_owned(), format!("at member {}", locks.join(", "))]);
     }
     rows
 }
 
-fn answer<P: Subject>(run: &Simulation<P>, write: Write, (asked, answered): (u64, Option<u64>)) -> String {
-    match (run.history.answer_for(write), answered) {
+fn answer<P: Subject>(run: &Simulation<P>, write: Write, times: RequestTimes) -> String {
+    match (run.history.answer_for(write), times.answered) {
         (Some(answer), Some(answered)) => {
             let what = if answer == Answer::Committed { "committed" } else { "aborted" };
-            format!("{write} {what} after {} ms", answered - asked)
+            format!("{write} {what} after {} ms", answered - times.requested)
         }
         _ => format!("{write} got no reply"),
     }

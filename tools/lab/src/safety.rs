@@ -36,7 +36,7 @@ impl fmt::Display for SafetyProperty {
 /// Everything that was asked, decided and answered, and the safety properties that this broke.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
-    asked: BTreeSet<Write>,
+    requested: BTreeSet<Write>,
     /// The first decision about each slot, and who made it.
     decided: BTreeMap<u64, (Decision, Id)>,
     /// The slot of each committed write, and the members that know it.
@@ -47,8 +47,8 @@ pub struct History {
 
 impl History {
     /// A client asks for a write.
-    pub fn ask(&mut self, write: Write) {
-        self.asked.insert(write);
+    pub fn request(&mut self, write: Write) {
+        self.requested.insert(write);
     }
 
     /// A member reports a decision.
@@ -57,10 +57,12 @@ impl History {
         if first != decision {
             self.fail(SafetyProperty::Agreement, || format!("{who} {first}, {by} {decision}"));
         }
+
         let Decision::Commit(write) = decision else { return };
-        if !self.asked.contains(&write) {
+        if !self.requested.contains(&write) {
             self.fail(SafetyProperty::Validity, || format!("{by} commits {write}, which no client requested"));
         }
+
         let (known, members) = self.slots.entry(write).or_insert((slot, BTreeSet::new()));
         members.insert(by);
         if *known != slot {

@@ -193,7 +193,7 @@ fn first_leader<P: Protocol>(run: &mut Simulation<P>) -> Id {
 /// Commits a write at the leader. Returns the leader.
 fn write_one<P: Protocol>(run: &mut Simulation<P>) -> Id {
     let leader = first_leader(run);
-    run.ask(leader, x(1));
+    run.request(leader, x(1));
     run.run_until_answered(x(1));
     run.run_for(30);
     leader
@@ -213,11 +213,13 @@ fn partition<P: Protocol>() -> Scenario<P> {
         about: "One member is cut off for a second, some time after the request (--at).",
         play: |run, at| {
             let leader = first_leader(run);
-            run.ask(leader, x(1));
+            run.request(leader, x(1));
             run.run_for(at);
+
             let cut_off = run.members().filter(|id| *id != leader).last().unwrap_or(leader);
             run.isolate(&[cut_off]);
             run.run_for(1000);
+
             run.heal();
             run.run_for(500);
         },
@@ -232,7 +234,8 @@ fn slow_disk<P: Protocol>() -> Scenario<P> {
             let leader = first_leader(run);
             let slow = run.members().filter(|id| *id != leader).last().unwrap_or(leader);
             run.slow_disk(slow, 20);
-            run.ask(leader, x(1));
+
+            run.request(leader, x(1));
             run.run_until_answered(x(1));
             run.run_for(150);
         },
@@ -247,12 +250,15 @@ fn leader_isolated<P: Protocol>() -> Scenario<P> {
         play: |run, _| {
             let old = write_one(run);
             run.skip_prologue();
+
             run.isolate(&[old]);
-            run.ask(old, x(2));
+            run.request(old, x(2));
+
             run.run_until(10_000, |run| run.leaders().iter().any(|id| *id != old));
             let new = run.leaders().into_iter().find(|id| *id != old).unwrap_or(old);
-            run.ask(new, x(3));
+            run.request(new, x(3));
             run.run_until_answered(x(3));
+
             run.heal();
             run.run_for(1500);
         },
@@ -267,14 +273,19 @@ fn longer_log<P: Protocol>() -> Scenario<P> {
         play: |run, _| {
             let old = write_one(run);
             run.skip_prologue();
+
             run.isolate(&[old]);
-            (2..=4).for_each(|value| run.ask(old, x(value)));
+            for value in 2..=4 {
+                run.request(old, x(value));
+            }
             run.run_for(30);
             run.crash(old);
+
             run.run_until(10_000, |run| !run.leaders().is_empty());
             let new = run.leaders().first().copied().unwrap_or(old);
-            run.ask(new, x(5));
+            run.request(new, x(5));
             run.run_until_answered(x(5));
+
             run.heal();
             run.restart(old);
             run.run_for(600);
@@ -283,10 +294,12 @@ fn longer_log<P: Protocol>() -> Scenario<P> {
 }
 
 fn coordinator_dies<P: Protocol>(run: &mut Simulation<P>, after: &str) {
-    run.ask(Id(1), x(1));
+    run.request(Id(1), x(1));
     run.run_until_sent(after);
+
     run.crash(Id(1));
     run.run_for(1000);
+
     run.restart(Id(1));
     run.run_for(300);
 }
@@ -295,9 +308,11 @@ fn duelling_proposers(run: &mut Simulation<Paxos>) {
     run.cut(Id(1), Id(2));
     run.slow_disk(Id(3), 2);
     run.run_until(1000, |run| [1, 2].iter().all(|id| run.protocol(Id(*id)).is_some_and(Paxos::proposes)));
-    run.ask(Id(1), x(1));
-    run.ask(Id(2), x(2));
+
+    run.request(Id(1), x(1));
+    run.request(Id(2), x(2));
     run.run_for(70);
+
     run.heal();
     run.run_until_answered(x(1));
     run.run_until_answered(x(2));
@@ -308,20 +323,24 @@ fn duelling_proposers(run: &mut Simulation<Paxos>) {
 pub(crate) fn earlier_term(run: &mut Simulation<Raft>) {
     let old = write_one(run);
     run.skip_prologue();
+
     // (a) An entry that only the old leader has.
     run.isolate(&[old]);
-    run.ask(old, x(2));
+    run.request(old, x(2));
     run.run_until(10_000, |run| run.leaders().iter().any(|id| *id != old));
+
     // (b) A rival leads a later term. Its first entry reaches nobody.
     let rival = run.leaders().into_iter().find(|id| *id != old).unwrap_or(old);
     let third = run.members().find(|id| ![old, rival].contains(id)).unwrap_or(old);
     run.heal();
     run.isolate(&[rival]);
+
     // (c) The old leader leads again. The third member gets the old entry, and nothing after it.
     let has = |run: &Simulation<Raft>, id| run.protocol(id).is_some_and(|raft| raft.has(x(2)));
     run.run_until(10_000, |run| has(run, third));
     run.silence(old, third);
     run.run_for(60);
+
     // (d) The rival comes back, and leads with the vote of the third member.
     run.heal();
     run.isolate(&[old]);

@@ -42,13 +42,13 @@ impl Default for Settings {
 
 /// The random faults of the network, each as a probability.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// A message is lost.
     pub loss: f64,
     /// A message arrives twice.
     pub duplication: f64,
     /// A message takes up to ten times as long, so that later ones overtake it.
-    pub detour: f64,
+    pub reordering: f64,
 }
 
 /// One event of a run.
@@ -123,6 +123,15 @@ pub struct Locked {
     pub upto: Option<u64>,
 }
 
+/// When a request was made, and when it was first answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestTimes {
+    /// The time of the request.
+    pub requested: u64,
+    /// The time of the reply, if there was one.
+    pub answered: Option<u64>,
+}
+
 /// A running simulation.
 pub struct Simulation<P: Protocol> {
     settings: Settings,
@@ -132,7 +141,7 @@ pub struct Simulation<P: Protocol> {
     nodes: Vec<Node<P>>,
     random: SmallRng,
     /// The faults of the network.
-    pub weather: Weather,
+    pub network_faults: NetworkFaults,
     /// Members in different groups cannot reach each other.
     groups: BTreeMap<Id, u8>,
     /// Single links that are cut.
@@ -146,7 +155,7 @@ pub struct Simulation<P: Protocol> {
     /// When members held locks.
     pub locks: Vec<Locked>,
     /// When each request was made, and when it was answered.
-    pub requests: BTreeMap<Write, (u64, Option<u64>)>,
+    pub requests: BTreeMap<Write, RequestTimes>,
     /// The last message on each way.
     last_message: BTreeMap<(Id, Id), String>,
 }
@@ -173,7 +182,7 @@ impl<P: Protocol> Simulation<P> {
             numbers: 0,
             nodes: (0..settings.members).map(|_| node()).collect(),
             random: SmallRng::seed_from_u64(settings.seed),
-            weather: Weather::default(),
+            network_faults: NetworkFaults::default(),
             groups: BTreeMap::new(),
             cuts: BTreeSet::new(),
             history: History::default(),
@@ -183,7 +192,10 @@ impl<P: Protocol> Simulation<P> {
             requests: BTreeMap::new(),
             last_message: BTreeMap::new(),
         };
-        (1..=settings.members).for_each(|id| simulation.start(Id(id)));
+
+        for id in simulation.members() {
+            simulation.start(id);
+        }
         simulation
     }
 
@@ -215,67 +227,70 @@ impl<P: Protocol> Simulation<P> {
     // What a scenario does.
 
     /// A client asks a member for a write. If the member does not lead, the client asks the leader.
-    pub fn ask(&mut self, to: Id, write: Write) {
-        self.history.ask(write);
-        self.requests.insert(write, (self.now, None));
+    pub fn request(&mut self, to: Id, write: Write) {
+        self.history.request(write);
+        self.requests.insert(write, RequestTimes { requested: self.now, answered: None });
         self.schedule(0, Due::Request { to, write, tries: 0 });
     }
 
     /// The member stops. What was not durable is lost, except for a random part.
     pub fn crash(&mut self, id: Id) {
-        self.note(id, "crashes", Some(false));
-        self.node(id).locked_since = None;
-        let survives = match self.settings.seed {
-            0 => 0,
-            _ => {
-                let node = self.node(id);
-                let open = node.log.len() - node.durable;
-                self.draw(open as u64 + 1) as usize
-            }
-        };
+        self.trace_local(id, "crashes", Some(false));
+
+        let node = self.node(id);
+        let unflushed = node.log.len() - node.durable;
+        let survives = if self.settings.seed == 0 { 0 } else { self.draw(unflushed as u64 + 1) as usize };
+
         let node = self.node(id);
         node.log.truncate(node.durable + survives);
-        (node.member, node.durable, node.is_flushing) = (None, node.log.len(), false);
+        node.member = None;
+        node.durable = node.log.len();
+        node.is_flushing = false;
+        node.locked_since = None;
     }
 
     /// The member starts again with its log.
     pub fn restart(&mut self, id: Id) {
-        self.note(id, "restarts", Some(true));
+        self.trace_local(id, "restarts", Some(true));
         self.start(id);
     }
 
     /// These members can reach only each other.
     pub fn isolate(&mut self, members: &[Id]) {
-        members.iter().for_each(|id| _ = self.groups.insert(*id, 1));
-        members.iter().for_each(|id| self.note(*id, "is cut off", None));
+        for &id in members {
+            self.groups.insert(id, 1);
+            self.trace_local(id, "is cut off", None);
+        }
     }
 
     /// These two members cannot reach each other.
     pub fn cut(&mut self, one: Id, other: Id) {
         self.cuts.extend([(one, other), (other, one)]);
-        self.note(one, &format!("cannot reach {other}"), None);
+        self.trace_local(one, &format!("cannot reach {other}"), None);
     }
 
     /// Messages of one member no longer reach the other.
     pub fn silence(&mut self, from: Id, to: Id) {
         self.cuts.insert((from, to));
-        self.note(from, &format!("can no longer send to {to}"), None);
+        self.trace_local(from, &format!("can no longer send to {to}"), None);
     }
 
     /// All members can reach each other again.
     pub fn heal(&mut self) {
-        for id in self.members().filter(|id| self.groups.contains_key(id)).collect::<Vec<_>>() {
-            self.note(id, "is connected again", None);
+        for id in self.members() {
+            if self.groups.contains_key(&id) {
+                self.trace_local(id, "is connected again", None);
+            }
         }
         for (from, to) in std::mem::take(&mut self.cuts) {
-            self.note(from, &format!("can reach {to} again"), None);
+            self.trace_local(from, &format!("can reach {to} again"), None);
         }
         self.groups.clear();
     }
 
     /// The flushes of a member take so many times as long.
     pub fn slow_disk(&mut self, id: Id, slowness: u64) {
-        self.note(id, &format!("has a disk {slowness} times as slow"), None);
+        self.trace_local(id, &format!("has a disk {slowness} times as slow"), None);
         self.node(id).slowness = slowness;
     }
 
@@ -315,61 +330,82 @@ impl<P: Protocol> Simulation<P> {
     fn step(&mut self) {
         let Some(((at, _), due)) = self.due.pop_first() else { return };
         self.now = at;
+
         match due {
             Due::Arrival { from, to, message, event } => {
                 let arrives = self.reaches(from, to) && self.protocol(to).is_some();
                 if let Some(Event::Message { ended, arrived, .. }) = event.map(|event| &mut self.events[event]) {
-                    (*ended, *arrived) = (at, arrives);
+                    *ended = at;
+                    *arrived = arrives;
                 }
                 if arrives {
                     self.input(to, Input::Message { from, message });
                 }
             }
-            Due::Flushed { member, life, upto } if self.node(member).life == life => {
-                let trace = self.settings.trace;
-                let node = self.node(member);
-                if node.member.is_none() {
-                    return;
+            Due::Flushed { member, life, upto } => {
+                if self.is_running(member, life) {
+                    self.on_flushed(member, upto);
                 }
-                let flushed = trace.then(|| node.log[node.durable..upto].iter().map(P::Record::to_string));
-                let flushed = flushed.map(|records| records.collect::<Vec<_>>().join("; "));
-                (node.durable, node.is_flushing) = (upto, false);
-                flushed.into_iter().for_each(|text| self.note(member, &format!("on disk: {text}"), None));
-                self.input(member, Input::Durable(upto as u64));
-                self.flush(member);
             }
-            Due::Tick { member, life } if self.node(member).life == life => {
-                if self.protocol(member).is_some() {
+            Due::Tick { member, life } => {
+                if self.is_running(member, life) {
                     self.schedule(self.settings.tick, Due::Tick { member, life });
                     self.input(member, Input::Tick);
                 }
             }
-            Due::Flushed { .. } | Due::Tick { .. } => {}
-            Due::Request { to, write, tries } if self.protocol(to).is_none() => self.ask_again(to, write, tries),
-            Due::Request { to, write, tries } => {
-                if tries == 0 {
-                    self.note(to, &format!("a client asks for {write}"), None);
-                }
-                let outputs = self.node(to).member.as_mut().expect("it is up").step(Input::Request(write));
-                // The member may not lead. Then it has done nothing.
-                let refusal = outputs.iter().find_map(|output| match output {
-                    Output::Reply { write: refused, answer: Answer::NotLeader(leader) } if *refused == write => {
-                        Some(leader.unwrap_or(to))
-                    }
-                    _ => None,
-                });
-                match refusal {
-                    Some(leader) if leader != to => {
-                        self.schedule(self.settings.tick, Due::Request { to: leader, write, tries: tries + 1 });
-                    }
-                    Some(_) => self.ask_again(to, write, tries),
-                    None => self.carry_out(to, outputs),
-                }
-            }
+            Due::Request { to, write, tries } => self.on_request(to, write, tries),
         }
     }
 
-    fn ask_again(&mut self, to: Id, write: Write, tries: u32) {
+    /// Returns true if the member has not crashed since it began this `life`.
+    fn is_running(&self, id: Id, life: u32) -> bool {
+        let node = &self.nodes[usize::from(id.0) - 1];
+        node.life == life && node.member.is_some()
+    }
+
+    fn on_flushed(&mut self, id: Id, upto: usize) {
+        if self.settings.trace {
+            let node = self.node(id);
+            let records: Vec<String> = node.log[node.durable..upto].iter().map(P::Record::to_string).collect();
+            self.trace_local(id, &format!("on disk: {}", records.join("; ")), None);
+        }
+
+        let node = self.node(id);
+        node.durable = upto;
+        node.is_flushing = false;
+
+        self.input(id, Input::Durable(upto as u64));
+        self.flush(id);
+    }
+
+    fn on_request(&mut self, to: Id, write: Write, tries: u32) {
+        if self.protocol(to).is_none() {
+            self.retry_request(to, write, tries);
+            return;
+        }
+
+        if tries == 0 {
+            self.trace_local(to, &format!("a client asks for {write}"), None);
+        }
+        let outputs = self.node(to).member.as_mut().expect("it is up").step(Input::Request(write));
+
+        // The member may not lead. Then it has done nothing.
+        let refusal = outputs.iter().find_map(|output| match output {
+            Output::Reply { write: refused, answer: Answer::NotLeader(leader) } if *refused == write => {
+                Some(leader.unwrap_or(to))
+            }
+            _ => None,
+        });
+        match refusal {
+            Some(leader) if leader != to => {
+                self.schedule(self.settings.tick, Due::Request { to: leader, write, tries: tries + 1 });
+            }
+            Some(_) => self.retry_request(to, write, tries),
+            None => self.execute(to, outputs),
+        }
+    }
+
+    fn retry_request(&mut self, to: Id, write: Write, tries: u32) {
         if tries < TRIES_MAX {
             let next = Id(to.0 % self.settings.members + 1);
             self.schedule(self.settings.tick, Due::Request { to: next, write, tries: tries + 1 });
@@ -384,36 +420,39 @@ impl<P: Protocol> Simulation<P> {
         node.life += 1;
         let life = node.life;
         node.member = Some(member);
+
         self.schedule(tick, Due::Tick { member: id, life });
-        self.carry_out(id, outputs);
+        self.execute(id, outputs);
     }
 
     fn input(&mut self, id: Id, input: Input<P::Message>) {
         let outputs = self.node(id).member.as_mut().expect("only live members get inputs").step(input);
-        self.carry_out(id, outputs);
+        self.execute(id, outputs);
     }
 
-    fn carry_out(&mut self, id: Id, outputs: Vec<OutputOf<P>>) {
+    fn execute(&mut self, id: Id, outputs: Vec<OutputOf<P>>) {
         for output in outputs {
             match output {
                 Output::Send { to, message } => self.send(id, to, message),
                 Output::Append(record) => self.node(id).log.push(record),
                 Output::Commit { slot, decision } => {
                     if decision != Decision::Nothing {
-                        self.note(id, &decision.to_string(), None);
+                        self.trace_local(id, &decision.to_string(), None);
                     }
                     self.history.decide(id, slot, decision);
                 }
-                Output::Reply { write, answer: Answer::NotLeader(_) } => self.ask_again(id, write, 0),
+                Output::Reply { write, answer: Answer::NotLeader(_) } => self.retry_request(id, write, 0),
                 Output::Reply { write, answer } => {
-                    self.note(id, &format!("tells the client: {write} {answer:?}").to_lowercase(), None);
+                    self.trace_local(id, &format!("tells the client: {write} {answer:?}").to_lowercase(), None);
                     self.history.answer(write, answer);
-                    let now = self.now;
-                    self.requests.entry(write).and_modify(|(_, answered)| *answered = answered.or(Some(now)));
+                    if let Some(times) = self.requests.get_mut(&write) {
+                        times.answered.get_or_insert(self.now);
+                    }
                 }
             }
         }
         self.flush(id);
+
         let is_locked = self.protocol(id).is_some_and(|protocol| !protocol.locked().is_empty());
         match self.node(id).locked_since {
             None if is_locked => self.node(id).locked_since = Some(self.now),
@@ -424,8 +463,9 @@ impl<P: Protocol> Simulation<P> {
 
     /// Ends the time during which a member holds locks.
     fn unlock(&mut self, member: Id, upto: Option<u64>) {
-        let since = self.node(member).locked_since.take();
-        self.locks.extend(since.map(|from| Locked { member, from, upto }));
+        if let Some(from) = self.node(member).locked_since.take() {
+            self.locks.push(Locked { member, from, upto });
+        }
     }
 
     /// What happened so far is only the preparation, and is not drawn.
@@ -435,7 +475,9 @@ impl<P: Protocol> Simulation<P> {
 
     /// Ends the run: records the locks that are still held.
     pub fn end(&mut self) {
-        self.members().for_each(|id| self.unlock(id, None));
+        for id in self.members() {
+            self.unlock(id, None);
+        }
     }
 
     fn flush(&mut self, id: Id) {
@@ -443,34 +485,51 @@ impl<P: Protocol> Simulation<P> {
         let node = self.node(id);
         if node.durable < node.log.len() && !node.is_flushing {
             node.is_flushing = true;
-            let (time, life, upto) = (flush * node.slowness, node.life, node.log.len());
-            self.schedule(time, Due::Flushed { member: id, life, upto });
+            let time = flush * node.slowness;
+            let flushed = Due::Flushed { member: id, life: node.life, upto: node.log.len() };
+            self.schedule(time, flushed);
         }
     }
 
     fn send(&mut self, from: Id, to: Id, message: P::Message) {
-        let Weather { loss, duplication, detour } = self.weather;
+        let NetworkFaults { loss, duplication, reordering } = self.network_faults;
         let mut delay = self.vary(self.settings.delay);
         let is_lost = loss > 0.0 && self.random.random_bool(loss);
-        if detour > 0.0 && self.random.random_bool(detour) {
+        if reordering > 0.0 && self.random.random_bool(reordering) {
             delay += self.draw(10 * self.settings.delay);
         }
-        let event = self.settings.trace.then(|| {
-            let text = message.to_string();
-            let is_same = self.last_message.insert((from, to), text.clone()).is_some_and(|last| last == text);
-            let (sent, ended) = (self.now, self.now + delay);
-            let is_routine = is_same || P::is_heartbeat(&message);
-            self.events.push(Event::Message { from, to, text, sent, ended, arrived: false, is_routine });
-            self.events.len() - 1
-        });
+
+        let event = self.trace_message(from, to, &message, delay);
         if is_lost || !self.reaches(from, to) {
             return;
         }
+
         if duplication > 0.0 && self.random.random_bool(duplication) {
             let again = delay + self.draw(10 * self.settings.delay);
             self.schedule(again, Due::Arrival { from, to, message: message.clone(), event: None });
         }
         self.schedule(delay, Due::Arrival { from, to, message, event });
+    }
+
+    /// Records a message that has not arrived yet, if tracing is on. Returns the index of its event.
+    fn trace_message(&mut self, from: Id, to: Id, message: &P::Message, delay: u64) -> Option<usize> {
+        if !self.settings.trace {
+            return None;
+        }
+
+        let text = message.to_string();
+        let previous = self.last_message.insert((from, to), text.clone());
+        let is_routine = previous.as_ref() == Some(&text) || P::is_heartbeat(message);
+        self.events.push(Event::Message {
+            from,
+            to,
+            text,
+            sent: self.now,
+            ended: self.now + delay,
+            arrived: false,
+            is_routine,
+        });
+        Some(self.events.len() - 1)
     }
 
     fn reaches(&self, from: Id, to: Id) -> bool {
@@ -487,7 +546,7 @@ impl<P: Protocol> Simulation<P> {
         self.due.insert((self.now + after, self.numbers), due);
     }
 
-    fn note(&mut self, member: Id, text: &str, change: Option<bool>) {
+    fn trace_local(&mut self, member: Id, text: &str, change: Option<bool>) {
         if self.settings.trace {
             self.events.push(Event::Local { member, at: self.now, text: text.to_owned(), change });
         }

@@ -13,7 +13,7 @@ use crate::paxos::Paxos;
 use crate::raft::Raft;
 use crate::safety::SafetyProperty;
 use crate::scenario::{Subject, earlier_term, x};
-use crate::simulation::{Settings, Simulation, Weather};
+use crate::simulation::{NetworkFaults, RequestTimes, Settings, Simulation};
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
 use crate::zab::Zab;
@@ -76,8 +76,8 @@ fn paxos_proposers_duel_until_there_is_one_leader() {
     });
     let mut run = Simulation::<Paxos>::new(Settings::default());
     (Paxos::scenarios()[1].play)(&mut run, 0);
-    let (asked, answered) = run.requests[&x(1)];
-    assert!(answered.unwrap() - asked >= 70, "with equal delays nothing is decided during the duel");
+    let RequestTimes { requested, answered } = run.requests[&x(1)];
+    assert!(answered.unwrap() - requested >= 70, "with equal delays nothing is decided during the duel");
 }
 
 #[test]
@@ -114,8 +114,8 @@ fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
     fn latency<P: Subject>() -> u64 {
         let mut run = Simulation::<P>::new(Settings::default());
         (P::scenarios().iter().find(|known| known.name == "slow-disk").unwrap().play)(&mut run, 0);
-        let (asked, answered) = run.requests[&x(1)];
-        answered.expect("the write is answered") - asked
+        let RequestTimes { requested, answered } = run.requests[&x(1)];
+        answered.expect("the write is answered") - requested
     }
     assert!(latency::<TwoPhase>() > 100 && latency::<ThreePhase>() > 200);
     assert_eq!([latency::<Paxos>(), latency::<Raft>(), latency::<Zab>()], [25; 3]);
@@ -140,14 +140,14 @@ fn costs_are_those_of_the_literature() {
 }
 
 /// A run with random faults. Then all members are up and connected again.
-fn storm<P: Protocol>(seed: u64, weather: Weather, may_cut: bool) -> Simulation<P> {
+fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -> Simulation<P> {
     let members = [3, 5][seed as usize % 2];
     let mut run = Simulation::<P>::new(Settings { members, seed, trace: false, ..Settings::default() });
-    run.weather = weather;
+    run.network_faults = network_faults;
     for value in 1..=30 {
         let to = Id(run.draw(members.into()) as u8 + 1);
         let key = run.draw(3) as u32;
-        run.ask(to, Write { key, value });
+        run.request(to, Write { key, value });
         let pause = [5, 20, 40, 300][run.draw(4) as usize];
         run.run_for(pause);
         let id = Id(run.draw(members.into()) as u8 + 1);
@@ -159,7 +159,7 @@ fn storm<P: Protocol>(seed: u64, weather: Weather, may_cut: bool) -> Simulation<
             _ => {}
         }
     }
-    run.weather = Weather::default();
+    run.network_faults = NetworkFaults::default();
     run.heal();
     run.members()
         .filter(|id| run.protocol(*id).is_none())
@@ -170,7 +170,7 @@ fn storm<P: Protocol>(seed: u64, weather: Weather, may_cut: bool) -> Simulation<
     run
 }
 
-const STORMY: Weather = Weather { loss: 0.1, duplication: 0.1, detour: 0.1 };
+const STORMY: NetworkFaults = NetworkFaults { loss: 0.1, duplication: 0.1, reordering: 0.1 };
 
 fn seeds() -> std::ops::RangeInclusive<u64> {
     1..=std::env::var("CORRAL_LAB_SEEDS").map_or(200, |text| text.parse().expect("a number"))
@@ -181,7 +181,7 @@ fn first_broken<P: Protocol>(seeds: impl Iterator<Item = u64>) -> Option<(u64, S
     seeds.into_iter().find_map(|seed| {
         let mut run = storm::<P>(seed, STORMY, true);
         let last = Write { key: 9, value: 99 };
-        run.ask(Id(1), last);
+        run.request(Id(1), last);
         let goes_on = run.run_until(10_000, |run| run.history.knowing(last) == run.members().count());
         let how = SafetyProperty::ALL
             .into_iter()
@@ -201,8 +201,10 @@ fn seeds_with_random_faults_keep_all_laws() {
 
 #[test]
 fn seeds_break_three_phase_commit_only_if_the_network_does() {
-    let is_sound = |weather, may_cut| move |seed: u64| storm::<ThreePhase>(seed, weather, may_cut).history.is_sound();
-    assert_eq!(seeds().find(|seed| !is_sound(Weather::default(), false)(*seed)), None);
+    let is_sound = |network_faults, may_cut| {
+        move |seed: u64| storm::<ThreePhase>(seed, network_faults, may_cut).history.is_sound()
+    };
+    assert_eq!(seeds().find(|seed| !is_sound(NetworkFaults::default(), false)(*seed)), None);
     assert!(!seeds().all(is_sound(STORMY, true)), "a partition or a lost message breaks it sooner or later");
 }
 

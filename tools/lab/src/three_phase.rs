@@ -135,16 +135,23 @@ impl Protocol for ThreePhase {
     type Record = Record;
 
     fn start(config: MemberConfig, log: &[Record], _: &mut Out) -> ThreePhase {
-        let (coordinated, in_doubt, decided, clients) = Default::default();
-        let mut member =
-            ThreePhase { config, coordinated, in_doubt, decided, clients, registers: Registers::default() };
+        let mut member = ThreePhase {
+            config,
+            coordinated: BTreeMap::new(),
+            in_doubt: BTreeMap::new(),
+            decided: BTreeMap::new(),
+            clients: BTreeSet::new(),
+            registers: Registers::default(),
+        };
+
         for record in log {
             match record {
                 Record::Prepared(write, undo) => {
                     member.registers.redo(*write);
                     // The first tick makes it ask.
-                    let (doubt, ticks) = (Doubt::Uncertain, u32::MAX / 2);
-                    member.in_doubt.insert(*write, InDoubt { undo: *undo, doubt, was_down: true, ticks });
+                    let in_doubt =
+                        InDoubt { undo: *undo, doubt: Doubt::Uncertain, was_down: true, ticks: u32::MAX / 2 };
+                    member.in_doubt.insert(*write, in_doubt);
                 }
                 Record::PreCommitted(_) => {}
                 Record::Decided(write, commit) => member.end(*write, *commit),
@@ -156,7 +163,7 @@ impl Protocol for ThreePhase {
     fn request(&mut self, write: Write, out: &mut Out) {
         self.clients.insert(write);
         self.enter(write, Phase::Voting(BTreeSet::new()));
-        self.config.all().for_each(|id| out.send(id, Message::Prepare(write)));
+        out.broadcast(self.config.all(), Message::Prepare(write));
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -187,17 +194,21 @@ impl Protocol for ThreePhase {
 
     fn tick(&mut self, out: &mut Out) {
         let MemberConfig { timeout_ticks, me, .. } = self.config;
+
         // Whoever has not answered a coordinator by now is taken for dead.
         for (write, Coordination { phase, ticks }) in self.coordinated.clone() {
             self.coordinated.insert(write, Coordination { phase: phase.clone(), ticks: ticks + 1 });
+            if ticks < timeout_ticks {
+                continue;
+            }
             match phase {
-                _ if ticks < timeout_ticks => {}
                 Phase::Voting(_) => self.decide(write, false, out),
                 Phase::Asking(_) => self.terminate(write, out),
                 Phase::PreCommitting(_) => self.decide(write, true, out),
                 Phase::Deciding => {}
             }
         }
+
         // A participant that hears nothing takes over. Members with larger numbers wait longer, so that one is first.
         for (write, mut in_doubt) in self.in_doubt.clone() {
             in_doubt.ticks += 1;
@@ -207,7 +218,7 @@ impl Protocol for ThreePhase {
                 if !in_doubt.was_down {
                     self.enter(write, Phase::Asking(BTreeMap::new()));
                 }
-                self.config.all().for_each(|id| out.send(id, Message::Ask(write)));
+                out.broadcast(self.config.all(), Message::Ask(write));
             }
             self.in_doubt.insert(write, in_doubt);
         }
@@ -242,13 +253,16 @@ impl ThreePhase {
     fn count(&mut self, from: Id, write: Write, yes: bool, out: &mut Out) {
         let Some(Coordination { phase: Phase::Voting(votes), .. }) = self.coordinated.get_mut(&write) else { return };
         if !yes {
-            return self.decide(write, false, out);
+            self.decide(write, false, out);
+            return;
         }
+
         votes.insert(from);
         if votes.len() == usize::from(self.config.members) {
-            match mutation::is_on(Mutation::PreCommitIsSkipped) {
-                true => self.decide(write, true, out),
-                false => self.start_pre_commit(write, out),
+            if mutation::is_on(Mutation::PreCommitIsSkipped) {
+                self.decide(write, true, out);
+            } else {
+                self.start_pre_commit(write, out);
             }
         }
     }
@@ -256,26 +270,29 @@ impl ThreePhase {
     /// Phase 2, the coordinator.
     fn start_pre_commit(&mut self, write: Write, out: &mut Out) {
         self.enter(write, Phase::PreCommitting(BTreeSet::new()));
-        self.config.all().for_each(|id| out.send(id, Message::PreCommit(write)));
+        out.broadcast(self.config.all(), Message::PreCommit(write));
     }
 
     /// Phase 2, the participant.
     fn pre_commit(&mut self, coordinator: Id, write: Write, out: &mut Out) {
-        if let Some(in_doubt) = self.in_doubt.get_mut(&write).filter(|in_doubt| !in_doubt.was_down) {
-            in_doubt.ticks = 0;
-            if in_doubt.doubt == Doubt::Uncertain {
-                in_doubt.doubt = Doubt::PreCommitted;
-                out.append(Record::PreCommitted(write));
-            }
-            out.send_durably(coordinator, Message::Acknowledge(write));
+        let Some(in_doubt) = self.in_doubt.get_mut(&write) else { return };
+        if in_doubt.was_down {
+            return;
         }
+
+        in_doubt.ticks = 0;
+        if in_doubt.doubt == Doubt::Uncertain {
+            in_doubt.doubt = Doubt::PreCommitted;
+            out.append(Record::PreCommitted(write));
+        }
+        out.send_durably(coordinator, Message::Acknowledge(write));
     }
 
     /// Phase 3. The decision is in the log before anyone is told.
     fn decide(&mut self, write: Write, commit: bool, out: &mut Out) {
         self.enter(write, Phase::Deciding);
         out.append(Record::Decided(write, commit));
-        self.config.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
+        out.broadcast_durably(self.config.all(), Message::Decided(write, commit));
     }
 
     /// The first decision stays. A member that is writing its own decision to its log waits for that.
@@ -284,6 +301,7 @@ impl ThreePhase {
         if is_deciding && from != self.config.me {
             return;
         }
+
         self.coordinated.remove(&write);
         if !self.decided.contains_key(&write) {
             if !is_deciding {
@@ -292,6 +310,7 @@ impl ThreePhase {
             self.end(write, commit);
             out.commit(write.value.into(), if commit { Decision::Commit(write) } else { Decision::Abort(write) });
         }
+
         if self.clients.remove(&write) {
             out.reply(write, if self.decided[&write] { Answer::Committed } else { Answer::Aborted });
         }
@@ -332,9 +351,10 @@ impl ThreePhase {
     /// all have voted yes, first all must know it. If none does, nobody can have committed.
     fn terminate(&mut self, write: Write, out: &mut Out) {
         let Some(Coordination { phase: Phase::Asking(states), .. }) = self.coordinated.get(&write) else { return };
-        match states.values().any(|doubt| *doubt == Doubt::PreCommitted) {
-            true => self.start_pre_commit(write, out),
-            false => self.decide(write, false, out),
+        if states.values().any(|doubt| *doubt == Doubt::PreCommitted) {
+            self.start_pre_commit(write, out);
+        } else {
+            self.decide(write, false, out);
         }
     }
 }

@@ -96,23 +96,32 @@ impl Protocol for TwoPhase {
     /// Section 7.4, recovery: a participant in doubt has to ask. A coordinator that finds no decision in its log has
     /// told nobody to commit, so it aborts.
     fn start(config: MemberConfig, log: &[Record], out: &mut Out) -> TwoPhase {
-        let (voting, in_doubt, decided) = Default::default();
-        let mut member = TwoPhase { config, voting, in_doubt, decided, registers: Registers::default() };
+        let mut member = TwoPhase {
+            config,
+            voting: BTreeMap::new(),
+            in_doubt: BTreeMap::new(),
+            decided: BTreeMap::new(),
+            registers: Registers::default(),
+        };
+
         let mut own = Vec::new();
         for record in log {
             match record {
                 Record::Prepared(write, undo, coordinator) => {
                     member.registers.redo(*write);
                     member.in_doubt.insert(*write, InDoubt { undo: *undo, ticks: config.timeout_ticks });
-                    own.extend((*coordinator == config.me).then_some(*write));
+                    if *coordinator == config.me {
+                        own.push(*write);
+                    }
                 }
                 Record::Decided(write, commit) => member.end(*write, *commit),
             }
         }
+
         own.retain(|write| member.in_doubt.contains_key(write));
         for write in own {
             member.abort(write, out);
-            config.others().for_each(|id| out.send_durably(id, Message::Decided(write, false)));
+            out.broadcast_durably(config.others(), Message::Decided(write, false));
         }
         member
     }
@@ -120,7 +129,7 @@ impl Protocol for TwoPhase {
     /// Phase 1.
     fn request(&mut self, write: Write, out: &mut Out) {
         self.voting.insert(write, Voting::default());
-        self.config.all().for_each(|id| out.send(id, Message::Prepare(write)));
+        out.broadcast(self.config.all(), Message::Prepare(write));
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -134,19 +143,25 @@ impl Protocol for TwoPhase {
 
     fn tick(&mut self, out: &mut Out) {
         let timeout_ticks = self.config.timeout_ticks;
+
         // Without all votes, the coordinator aborts.
-        let mut late = Vec::new();
+        let mut timed_out = Vec::new();
         for (write, voting) in self.voting.iter_mut().filter(|(_, voting)| !voting.is_decided) {
             voting.ticks += 1;
-            late.extend((voting.ticks > timeout_ticks).then_some(*write));
+            if voting.ticks > timeout_ticks {
+                timed_out.push(*write);
+            }
         }
-        late.into_iter().for_each(|write| self.decide(write, false, out));
+        for write in timed_out {
+            self.decide(write, false, out);
+        }
+
         // The cooperative termination protocol of section 7.4: a participant in doubt asks all others.
         for (write, in_doubt) in &mut self.in_doubt {
             in_doubt.ticks += 1;
             if in_doubt.ticks > timeout_ticks {
                 in_doubt.ticks = 0;
-                self.config.others().for_each(|id| out.send(id, Message::Ask(*write)));
+                out.broadcast(self.config.others(), Message::Ask(*write));
             }
         }
     }
@@ -178,6 +193,7 @@ impl TwoPhase {
         if yes {
             voting.yes.insert(from);
         }
+
         let votes = voting.yes.len();
         if votes == usize::from(self.config.members)
             || (mutation::is_on(Mutation::MajoritiesCommit) && self.config.is_majority(votes))
@@ -193,7 +209,7 @@ impl TwoPhase {
     fn decide(&mut self, write: Write, commit: bool, out: &mut Out) {
         self.voting.entry(write).or_default().is_decided = true;
         out.append(Record::Decided(write, commit));
-        self.config.all().for_each(|id| out.send_durably(id, Message::Decided(write, commit)));
+        out.broadcast_durably(self.config.all(), Message::Decided(write, commit));
     }
 
     /// AC2: the first decision stays.
@@ -206,6 +222,7 @@ impl TwoPhase {
             self.end(write, commit);
             out.commit(write.value.into(), if commit { Decision::Commit(write) } else { Decision::Abort(write) });
         }
+
         if own.is_some() {
             out.reply(write, if commit { Answer::Committed } else { Answer::Aborted });
         }
@@ -231,6 +248,7 @@ impl TwoPhase {
         if self.in_doubt.contains_key(&write) || self.voting.contains_key(&write) {
             return;
         }
+
         if !self.decided.contains_key(&write) {
             self.abort(write, out);
         }

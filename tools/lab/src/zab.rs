@@ -107,7 +107,7 @@ impl fmt::Display for Record {
 }
 
 /// The record of a write: a `setData` with the key and the value.
-fn encode((zxid, write): Txn) -> Bytes {
+fn encode(zxid: Zxid, write: Write) -> Bytes {
     let data = [write.key.to_be_bytes(), write.value.to_be_bytes()].concat();
     let header = TxnHeader { session: SessionId(0), cxid: Xid(0), zxid, time_ms: 0 };
     let txn = corral_proto::Txn::SetData { path: "/", data: Some(&data), version: 0 };
@@ -185,12 +185,26 @@ fn upto(log: &[Txn], zxid: Zxid) -> usize {
     log.partition_point(|(known, _)| *known <= zxid)
 }
 
+fn peer_options(config: MemberConfig) -> PeerOptions {
+    let timeout = TICK * config.timeout_ticks;
+    PeerOptions {
+        init_limit: 3,
+        sync_limit: 3,
+        connect_limit: 9,
+        election_timeouts: ElectionTimeouts { finish: timeout / 3, repeat_min: timeout, repeat_max: timeout * 4 },
+        newcomer: BootstrapPolicy::IsNew,
+        ..PeerOptions::new(server(config.me), timeout / 3)
+    }
+}
+
 impl Protocol for Zab {
     type Message = Message;
     type Record = Record;
 
     fn start(config: MemberConfig, records: &[Record], out: &mut Out) -> Zab {
-        let (mut log, mut accepted, mut current) = (Vec::new(), 0, 0);
+        let mut log = Vec::new();
+        let mut accepted = 0;
+        let mut current = 0;
         for record in records {
             match record {
                 Record::Promised(epoch) => accepted = *epoch,
@@ -200,19 +214,16 @@ impl Protocol for Zab {
                 Record::Replaced(txns) => log.clone_from(txns),
             }
         }
-        let timeout = TICK * config.timeout_ticks;
-        let options = PeerOptions {
-            init_limit: 3,
-            sync_limit: 3,
-            connect_limit: 9,
-            election_timeouts: ElectionTimeouts { finish: timeout / 3, repeat_min: timeout, repeat_max: timeout * 4 },
-            newcomer: BootstrapPolicy::IsNew,
-            ..PeerOptions::new(server(config.me), timeout / 3)
-        };
+
+        let options = peer_options(config);
         let membership = Membership::of(&Ensemble::of_equals(config.all().map(server)));
         let epochs = MemberEpochs { accepted, current, last: log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid) };
-        let (mut history, mut actions) = (CommittedLog::new(), Vec::new());
-        log.iter().for_each(|txn| history.push(txn.0, &encode(*txn)));
+        let mut history = CommittedLog::new();
+        for &(zxid, write) in &log {
+            history.push(zxid, &encode(zxid, write));
+        }
+
+        let mut actions = Vec::new();
         let mut zab = Zab {
             config,
             peer: Peer::new(options, membership, epochs, history, Duration::ZERO, &mut actions),
@@ -228,18 +239,20 @@ impl Protocol for Zab {
             newest: BTreeMap::new(),
             opened: 0,
         };
-        zab.carry_out(actions, out);
+        zab.execute(actions, out);
         zab
     }
 
     fn request(&mut self, write: Write, out: &mut Out) {
         if !self.leads() {
             let leader = self.peer.learner().and(self.peer.leader());
-            return out.reply(write, Answer::NotLeader(leader.map(member)));
+            out.reply(write, Answer::NotLeader(leader.map(member)));
+            return;
         }
+
         let zxid = self.peer.assign_zxid(self.now, &mut Vec::new()).expect("no epoch is used up here");
         self.clients.insert(zxid, write);
-        self.carry_out(vec![Action::Append(zxid, encode((zxid, write)))], out);
+        self.execute(vec![Action::Append(zxid, encode(zxid, write))], out);
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -247,7 +260,9 @@ impl Protocol for Zab {
             Message::Vote(vote) => {
                 self.call(out, |peer, now, actions| peer.notified(now, server(from), &vote, actions))
             }
-            Message::Packet(_, 0, _) if self.peer.phase() == Phase::Election => _ = self.backlog.insert(from, message),
+            Message::Packet(_, 0, _) if self.peer.phase() == Phase::Election => {
+                self.backlog.insert(from, message);
+            }
             Message::Packet(link, number, body) => self.packet(from, LinkId(link), number, body, out),
             Message::Closed(link) => {
                 self.backlog.retain(|_, first| !matches!(first, Message::Packet(id, ..) if *id == link));
@@ -264,8 +279,12 @@ impl Protocol for Zab {
     }
 
     fn flushed(&mut self, out: &mut Out) {
-        let flushed = std::iter::from_fn(|| self.unflushed.pop_front_if(|(record, _)| *record <= out.durable()));
-        if let Some((_, zxid)) = flushed.last() {
+        let mut last_durable = None;
+        while let Some((_, zxid)) = self.unflushed.pop_front_if(|(record, _)| *record <= out.durable()) {
+            last_durable = Some(zxid);
+        }
+
+        if let Some(zxid) = last_durable {
             self.call(out, |peer, now, actions| peer.durable(now, Durable::simulated(zxid), actions));
         }
     }
@@ -287,10 +306,15 @@ impl Zab {
             self.links.insert(link, Link::new(from));
             self.call(out, |peer, now, actions| peer.accepted(now, link, actions));
         }
-        let Some(open) = self.links.get_mut(&link) else { return out.send(from, Message::Closed(link.0)) };
+
+        let Some(open) = self.links.get_mut(&link) else {
+            out.send(from, Message::Closed(link.0));
+            return;
+        };
         if number >= open.received {
             open.early.insert(number, body);
         }
+
         while let Some(body) = self.links.get_mut(&link).and_then(Link::next) {
             let packet = match body {
                 Body::Packet(packet) => packet,
@@ -307,15 +331,20 @@ impl Zab {
     fn call(&mut self, out: &mut Out, input: impl FnOnce(&mut Peer, Duration, &mut Vec<Action>)) {
         let mut actions = Vec::new();
         input(&mut self.peer, self.now, &mut actions);
-        self.carry_out(actions, out);
+        self.execute(actions, out);
+
         if self.peer.phase() != Phase::Election {
-            std::mem::take(&mut self.backlog).into_iter().for_each(|(from, first)| self.message(from, first, out));
+            for (from, first) in std::mem::take(&mut self.backlog) {
+                self.message(from, first, out);
+            }
         }
     }
 
-    fn carry_out(&mut self, mut actions: Vec<Action>, out: &mut Out) {
+    fn execute(&mut self, mut actions: Vec<Action>, out: &mut Out) {
         while !actions.is_empty() {
-            std::mem::take(&mut actions).into_iter().for_each(|action| self.act(action, &mut actions, out));
+            for action in std::mem::take(&mut actions) {
+                self.act(action, &mut actions, out);
+            }
         }
     }
 
@@ -372,8 +401,9 @@ impl Zab {
     }
 
     fn close(&mut self, which: impl Fn(LinkId) -> bool, out: &mut Out) {
-        let closed = self.links.extract_if(.., |link, _| which(*link));
-        closed.for_each(|(link, open)| out.send(open.other, Message::Closed(link.0)));
+        for (link, open) in self.links.extract_if(.., |link, _| which(*link)) {
+            out.send(open.other, Message::Closed(link.0));
+        }
     }
 
     /// Appends a record that must be durable before anything else leaves this member.
