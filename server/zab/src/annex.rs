@@ -17,8 +17,17 @@ pub struct VoteAnnex {
     pub credentials: Option<Credentials>,
     /// The observers that the sender's pending configuration makes voters. Nothing else tells them, because they get no proposals.
     pub promoted: Vec<ServerId>,
-    /// The version that the sender's edited configuration replaces, and whether the edit needs all voters.
-    pub(crate) edit: Option<(Zxid, bool)>,
+    /// Present if the sender's configuration is an edit.
+    pub(crate) edit: Option<Edit>,
+}
+
+/// What a vote says about an edited configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Edit {
+    /// The version that the edit replaces.
+    pub(crate) replaces: Zxid,
+    /// Its first leader needs all voters.
+    pub(crate) needs_all: bool,
 }
 
 impl VoteAnnex {
@@ -29,7 +38,8 @@ impl VoteAnnex {
         let ids = value("promoted").unwrap_or_default().split(' ').filter_map(|id| id.parse().ok().map(ServerId));
         let edit = value("edit").and_then(|edit| {
             let (version, needs_all) = edit.split_once(' ')?;
-            Some((Zxid(i64::from_str_radix(version, 16).ok()?), needs_all == "1"))
+            let replaces = Zxid(i64::from_str_radix(version, 16).ok()?);
+            Some(Edit { replaces, needs_all: needs_all == "1" })
         });
 
         let mut credentials = value("credentials").and_then(Credentials::parse);
@@ -42,8 +52,9 @@ impl VoteAnnex {
     /// Takes what votes must say about the sender's membership.
     pub fn set_membership(&mut self, membership: &Membership) {
         self.promoted = membership.voters().filter(|voter| membership.is_observer(*voter)).collect();
-        self.edit = Some((membership.version_floor(), membership.is_edited()))
-            .filter(|(floor, _)| *floor > membership.version());
+
+        let edit = Edit { replaces: membership.version_floor(), needs_all: membership.is_edited() };
+        self.edit = (edit.replaces > membership.version()).then_some(edit);
     }
 }
 
@@ -52,12 +63,15 @@ impl fmt::Display for VoteAnnex {
         if !self.promoted.is_empty() {
             writeln!(f, "promoted={}", self.promoted.iter().map(ServerId::to_string).collect::<Vec<_>>().join(" "))?;
         }
-        if let Some((version, needs_all)) = self.edit {
-            writeln!(f, "edit={:x} {}", version.0, u8::from(needs_all))?;
+        if let Some(Edit { replaces, needs_all }) = self.edit {
+            writeln!(f, "edit={:x} {}", replaces.0, u8::from(needs_all))?;
         }
         if let Some(cluster_id) = self.credentials.as_ref().and_then(Credentials::cluster_id) {
             writeln!(f, "cluster={cluster_id}")?;
         }
-        self.credentials.iter().try_for_each(|credentials| writeln!(f, "credentials={credentials}"))
+        if let Some(credentials) = &self.credentials {
+            writeln!(f, "credentials={credentials}")?;
+        }
+        Ok(())
     }
 }

@@ -51,8 +51,11 @@ impl Candidates {
         if !membership.is_quorum(|voter| !self.is_passed_over(voter)) {
             self.failures.clear();
         }
+
         let passed_over: BTreeSet<_> = membership.voters().filter(|voter| self.is_passed_over(*voter)).collect();
-        (self.answers_by, self.elected_by) = (!passed_over.is_empty()).then_some((answers_by, elected_by)).unzip();
+        let needs_deadlines = !passed_over.is_empty();
+        self.answers_by = needs_deadlines.then_some(answers_by);
+        self.elected_by = needs_deadlines.then_some(elected_by);
         passed_over
     }
 

@@ -28,7 +28,7 @@ pub struct CommittedLog {
     /// The size of the records, and its limit.
     bytes: usize,
     bytes_max: usize,
-    piece: BytesMut,
+    buffer: BytesMut,
 }
 
 impl Default for CommittedLog {
@@ -45,20 +45,25 @@ impl CommittedLog {
 
     /// An empty history. It will keep at least `keep` transactions, unless they exceed `bytes` bytes.
     pub fn keeping(keep: usize, bytes: usize) -> CommittedLog {
-        CommittedLog { keep, entries: VecDeque::new(), bytes: 0, bytes_max: bytes, piece: BytesMut::new() }
+        CommittedLog { keep, entries: VecDeque::new(), bytes: 0, bytes_max: bytes, buffer: BytesMut::new() }
     }
 
     /// Adds the next transaction.
     pub fn push(&mut self, zxid: Zxid, record: &[u8]) {
         assert!(self.newest().is_none_or(|newest| zxid > newest), "transactions are added in the order of their zxids");
-        if self.piece.capacity() < record.len() {
-            self.piece = BytesMut::with_capacity(BUFFER_BYTES.min(self.bytes).max(record.len()));
+
+        if self.buffer.capacity() < record.len() {
+            self.buffer = BytesMut::with_capacity(BUFFER_BYTES.min(self.bytes).max(record.len()));
         }
-        self.piece.extend_from_slice(record);
-        self.entries.push_back((zxid, self.piece.split().freeze()));
+        self.buffer.extend_from_slice(record);
+        self.entries.push_back((zxid, self.buffer.split().freeze()));
         self.bytes += record.len();
-        let drop = if self.entries.len() >= 2 * self.keep { self.keep } else { 0 };
-        self.bytes -= self.entries.drain(..drop).map(|(_, record)| record.len()).sum::<usize>();
+
+        if self.entries.len() >= 2 * self.keep {
+            for (_, evicted) in self.entries.drain(..self.keep) {
+                self.bytes -= evicted.len();
+            }
+        }
         while self.bytes > self.bytes_max
             && let Some((_, record)) = self.entries.pop_front()
         {

@@ -59,38 +59,49 @@ impl Configuration {
         groups: BTreeMap<ServerId, u32>,
         mut weights: BTreeMap<ServerId, u32>,
     ) -> Result<Configuration, ConfigurationError> {
-        let with_role =
-            |is_observer| servers.iter().filter(move |(_, spec)| spec.is_observer == is_observer).map(|(id, _)| *id);
+        let voters = || servers.iter().filter(|(_, spec)| !spec.is_observer).map(|(id, _)| *id);
+        let observers = servers.iter().filter(|(_, spec)| spec.is_observer).map(|(id, _)| *id);
+
         let needs_groups = !groups.is_empty() || !weights.is_empty();
-        if let Some(id) = with_role(false).find(|id| needs_groups && !groups.contains_key(id)) {
+        if needs_groups && let Some(id) = voters().find(|id| !groups.contains_key(id)) {
             return Err(EnsembleError::Ungrouped(id).into());
         }
         if let Some((id, _)) = servers.iter().find(|(_, spec)| spec.has_port_conflict()) {
             return Err(invalid(format!("server.{id} has the same quorum port and election port")));
         }
-        with_role(false).filter(|_| !groups.is_empty()).for_each(|id| _ = weights.entry(id).or_insert(1));
+
+        if !groups.is_empty() {
+            for id in voters() {
+                weights.entry(id).or_insert(1);
+            }
+        }
         let voter =
             |id| (id, Voter { weight: weights.get(&id).copied().unwrap_or(1), group: groups.get(&id).copied() });
-        let ensemble = Arc::new(Ensemble::new(with_role(false).map(voter), with_role(true))?);
+        let ensemble = Arc::new(Ensemble::new(voters().map(voter), observers)?);
         let configuration = Configuration { version: Zxid::ZERO, servers, groups, weights, ensemble };
-        match configuration.to_string().len() {
-            ..=TEXT_MAX => Ok(configuration),
-            len => Err(invalid(format!("the configuration has {len} bytes, and the limit is {TEXT_MAX}"))),
+
+        let len = configuration.to_string().len();
+        if len > TEXT_MAX {
+            return Err(invalid(format!("the configuration has {len} bytes, and the limit is {TEXT_MAX}")));
         }
+        Ok(configuration)
     }
 
     /// A configuration of `ensemble` with made-up addresses, for members that use no real network.
     pub fn without_addresses(ensemble: &Ensemble) -> Configuration {
-        let spec = |id: ServerId| {
+        let mut servers = BTreeMap::new();
+        let mut groups = BTreeMap::new();
+        let mut weights = BTreeMap::new();
+        for id in ensemble.members() {
             let spec = ServerSpec::parse(&format!("host-{id}:2888:3888")).expect("the line is valid");
-            (id, ServerSpec { is_observer: !ensemble.is_voter(id), ..spec })
-        };
-        let grouped = || {
-            ensemble.members().filter_map(|id| Some((id, ensemble.voter(id).filter(|voter| voter.group.is_some())?)))
-        };
-        let groups = grouped().filter_map(|(id, voter)| Some((id, voter.group?))).collect();
-        let weights = grouped().map(|(id, voter)| (id, voter.weight)).collect();
-        Configuration::new(ensemble.members().map(spec).collect(), groups, weights).expect("the ensemble is valid")
+            servers.insert(id, ServerSpec { is_observer: !ensemble.is_voter(id), ..spec });
+            if let Some(Voter { weight, group: Some(group) }) = ensemble.voter(id) {
+                groups.insert(id, group);
+                weights.insert(id, weight);
+            }
+        }
+
+        Configuration::new(servers, groups, weights).expect("the ensemble is valid")
     }
 
     /// Parses the text of a configuration. If a key occurs twice, the last line counts.
@@ -98,14 +109,26 @@ impl Configuration {
     /// # Errors
     /// See [`ConfigurationError`].
     pub fn parse(text: &str) -> Result<Configuration, ConfigurationError> {
-        let (mut servers, mut groups, mut weights) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let settings: BTreeMap<_, _> = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with(['#', '!']))
+            .map(|line| line.split_once('=').unwrap_or((line, "")))
+            .map(|(key, value)| (key.trim(), value.trim()))
+            .collect();
+
+        let mut servers = BTreeMap::new();
+        let mut groups = BTreeMap::new();
+        let mut weights = BTreeMap::new();
         let mut version = Zxid::ZERO;
-        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!']));
-        let settings = lines.map(|line| line.split_once('=').unwrap_or((line, "")));
-        for (key, value) in settings.map(|(key, value)| (key.trim(), value.trim())).collect::<BTreeMap<_, _>>() {
+        for (key, value) in settings {
             match key.split_once('.') {
-                Some(("server", id)) => _ = servers.insert(server_id(id)?, server_spec(value)?),
-                Some(("weight", id)) => _ = weights.insert(server_id(id)?, number(value)?),
+                Some(("server", id)) => {
+                    servers.insert(server_id(id)?, server_spec(value)?);
+                }
+                Some(("weight", id)) => {
+                    weights.insert(server_id(id)?, number(value)?);
+                }
                 Some(("group", group)) => {
                     for id in value.split(':') {
                         if groups.insert(server_id(id)?, number(group)?).is_some() {
@@ -119,6 +142,7 @@ impl Configuration {
                 _ => return Err(invalid(format!("{key:?} is not a key of a configuration"))),
             }
         }
+
         Ok(Configuration::new(servers, groups, weights)?.with_version(version))
     }
 
@@ -135,14 +159,18 @@ impl Configuration {
     /// The same members, with another host for those for which `host` returns one.
     pub fn with_hosts(mut self, host: impl Fn(ServerId, &ServerSpec) -> Option<String>) -> Configuration {
         for (id, spec) in &mut self.servers {
-            host(*id, spec).into_iter().for_each(|host| *spec = spec.clone().with_host(&host));
+            if let Some(host) = host(*id, spec) {
+                *spec = spec.clone().with_host(&host);
+            }
         }
         self
     }
 
     /// The same members without the ports for clients with TLS, which Apache 3.9 cannot parse.
     pub fn without_secure_ports(mut self) -> Configuration {
-        self.servers.values_mut().for_each(|spec| spec.secure_client = None);
+        for spec in self.servers.values_mut() {
+            spec.secure_client = None;
+        }
         self
     }
 
@@ -174,10 +202,14 @@ impl Configuration {
     /// The lines of the text, without the version.
     pub fn lines(&self) -> Vec<String> {
         let mut groups = BTreeMap::<u32, Vec<String>>::new();
-        self.groups.iter().for_each(|(id, group)| groups.entry(*group).or_default().push(id.to_string()));
+        for (id, group) in &self.groups {
+            groups.entry(*group).or_default().push(id.to_string());
+        }
+
         let servers = self.servers.iter().map(|(id, spec)| format!("server.{id}={spec}"));
         let groups = groups.iter().map(|(group, ids)| format!("group.{group}={}", ids.join(":")));
-        servers.chain(groups).chain(self.weights.iter().map(|(id, weight)| format!("weight.{id}={weight}"))).collect()
+        let weights = self.weights.iter().map(|(id, weight)| format!("weight.{id}={weight}"));
+        servers.chain(groups).chain(weights).collect()
     }
 }
 
@@ -205,7 +237,10 @@ pub fn parse_version(text: &str) -> Option<Zxid> {
 /// The text is no such number.
 pub fn server_id(text: &str) -> Result<ServerId, ConfigurationError> {
     let id: i64 = number(text)?;
-    (0..i64::MAX).contains(&id).then_some(ServerId(id)).ok_or_else(|| invalid(format!("{id} is not a server id")))
+    if !(0..i64::MAX).contains(&id) {
+        return Err(invalid(format!("{id} is not a server id")));
+    }
+    Ok(ServerId(id))
 }
 
 pub(crate) fn server_spec(text: &str) -> Result<ServerSpec, ConfigurationError> {

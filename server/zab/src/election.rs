@@ -244,18 +244,21 @@ impl Election {
         voter == self.me || self.seen_voters.contains(&voter) && !self.gone.contains(&voter)
     }
 
-    /// Notes whether the pending configuration of `voter` makes this observer a voter.
+    /// Records whether the pending configuration of `voter` makes this observer a voter.
     pub(crate) fn set_promoted_by(&mut self, voter: ServerId, is_promoted: bool) {
-        match is_promoted && self.membership.is_voter(voter) && !mutation::is_on(Mutation::PromotedObserversDoNotVote) {
-            true => self.promoted_by.insert(voter),
-            false => self.promoted_by.remove(&voter),
-        };
+        if is_promoted && self.membership.is_voter(voter) && !mutation::is_on(Mutation::PromotedObserversDoNotVote) {
+            self.promoted_by.insert(voter);
+        } else {
+            self.promoted_by.remove(&voter);
+        }
     }
 
     /// The voters that a quorum of newcomers waits for. Empty in any other case.
     pub fn missing_voters(&self) -> Vec<ServerId> {
-        let is_missing = |voter: &ServerId| self.is_held_back && self.may_have_more(*voter);
-        self.membership.ensemble().voters().filter(is_missing).collect()
+        if !self.is_held_back {
+            return Vec::new();
+        }
+        self.membership.ensemble().voters().filter(|voter| self.may_have_more(*voter)).collect()
     }
 
     /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False for a
@@ -264,9 +267,13 @@ impl Election {
         self.may_count
     }
 
-    /// Notes whether `voter` would lead only with all voters.
+    /// Records whether `voter` would lead only with all voters.
     pub(crate) fn set_needs_all(&mut self, voter: ServerId, needs_all: bool) {
-        _ = if needs_all { self.need_all.insert(voter) } else { self.need_all.remove(&voter) };
+        if needs_all {
+            self.need_all.insert(voter);
+        } else {
+            self.need_all.remove(&voter);
+        }
     }
 
     /// Returns true if all other voters took part in the last election.
@@ -288,17 +295,15 @@ impl Election {
         // epoch `FIRST_AS_MEMBER` when it first starts in an ensemble, while its transactions have epoch 0.
         let is_first = vote.epoch == 0
             || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
+
+        let ensemble = self.membership.ensemble();
         !is_newcomer
             || is_first
             // No voter that is ahead of that leader would follow it.
             || self.need_all.contains(&vote.leader)
             || self.is_declared_new
             || mutation::is_on(Mutation::WipedMembersCount)
-            || self
-                .membership
-                .ensemble()
-                .voters()
-                .all(|voter| !self.membership.ensemble().may_lead(voter) || self.has_no_more(voter, vote))
+            || ensemble.voters().all(|voter| !ensemble.may_lead(voter) || self.has_no_more(voter, vote))
     }
 
     /// Returns true if `voter` has said that its history is not newer than the one in `vote`.
@@ -340,16 +345,19 @@ impl Election {
     pub(crate) fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
-        self.own = match self.membership.ensemble().is_voter(self.me) {
-            true => Vote { leader: self.me, zxid: last, epoch },
-            false => Vote::NONE,
+        self.own = if self.membership.ensemble().is_voter(self.me) {
+            Vote { leader: self.me, zxid: last, epoch }
+        } else {
+            Vote::NONE
         };
+
         self.settled.clear();
         self.seen_voters.clear();
         self.gone.clear();
         self.need_all.clear();
         self.promoted_by.clear();
         self.begin();
+
         // A sole voter is a quorum, and no notification arrives that would end its election.
         let is_decided = !self.is_lost() && self.agree(&self.ballots, &self.ballot());
         self.finish_at = is_decided.then(|| now + self.timeouts.finish);
@@ -376,6 +384,7 @@ impl Election {
         if !self.membership.ensemble().is_voter(from) || (self.state != PeerState::Looking && is_looking) || is_behind {
             self.answer(now, from, out);
         }
+
         // A joining voter starts with a vote for nobody. Its round counts all the same, because it ignores votes of earlier ones.
         let is_joining = is_looking && !self.membership.ensemble().is_voter(from);
         let names_voter = self.membership.ensemble().is_voter(notification.vote.leader);
@@ -387,22 +396,26 @@ impl Election {
         if self.state != PeerState::Looking || !counts || from == self.me {
             return None;
         }
+
         self.seen_voters.insert(from);
         self.gone.remove(&from);
         if is_looking && !self.membership.ensemble().is_voter(self.me) {
             // The voters tell an observer their result only when it asks.
             self.reset_retransmission(now);
         }
+
         // The voter that ends the election first must not keep all newcomers from counting.
         let follows = notification.state == PeerState::Following && notification.round == self.round;
-        match self.own.epoch == 0 && notification.vote.epoch > 0 && follows && self.has_no_more(from, notification.vote)
-        {
-            true => self.supporters.insert(from, notification.vote),
-            false => self.supporters.remove(&from),
-        };
+        if self.own.epoch == 0 && notification.vote.epoch > 0 && follows && self.has_no_more(from, notification.vote) {
+            self.supporters.insert(from, notification.vote);
+        } else {
+            self.supporters.remove(&from);
+        }
+
         // A member's latest notification supersedes its earlier ones.
         let older = if is_looking { &mut self.settled } else { &mut self.ballots };
         older.remove(&from);
+
         let ballot = ReceivedVote {
             state: notification.state,
             vote: notification.vote,
@@ -436,10 +449,8 @@ impl Election {
     fn wait(&self) -> Duration {
         let mine = self.ballot();
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
-        match self.membership.voters().all(|voter| agrees(voter) || self.gone.contains(&voter)) {
-            true => Duration::ZERO,
-            false => self.timeouts.finish,
-        }
+        let is_unanimous = self.membership.voters().all(|voter| agrees(voter) || self.gone.contains(&voter));
+        if is_unanimous { Duration::ZERO } else { self.timeouts.finish }
     }
 
     /// Handles expired timers. Returns the result if this ends the election.
@@ -447,6 +458,7 @@ impl Election {
         if self.state != PeerState::Looking {
             return None;
         }
+
         let is_over = self.finish_at.take_if(|at| *at <= now).is_some();
         // Members that have a leader by now do not count.
         if is_over && self.agree(&self.ballots, &self.ballot()) {
@@ -456,6 +468,7 @@ impl Election {
             self.is_held_back = true;
             self.reset_retransmission(now);
         }
+
         if self.repeat_at <= now {
             self.repeat = (self.repeat * 2).min(self.timeouts.repeat_max);
             self.broadcast_and_rearm(now, out);
@@ -480,44 +493,51 @@ impl Election {
             self.reset_retransmission(now);
             return;
         }
+
         let before = (self.round, self.vote);
         if ballot.round > self.round {
             self.round = ballot.round;
             self.begin();
         }
-        let ignores = mutation::is_on(Mutation::VotesIgnoreHistories) || mutation::is_on(Mutation::HistoriesAreIgnored);
-        let is_better = match ignores {
-            true => ballot.vote.leader > self.vote.leader,
-            // A voter without weight can never win, but a pending change may need its support for another one.
-            false => ballot.vote > self.vote || !self.membership.ensemble().may_lead(self.vote.leader),
-        };
-        let is_acceptable = self.is_candidate
-            || ballot.vote.leader != self.me
-                && (ballot.vote.epoch, ballot.vote.zxid) >= (self.own.epoch, self.own.zxid);
-        let leader = ballot.vote.leader;
-        if self.membership.ensemble().may_lead(leader)
-            && !self.passed_over.contains(&leader)
-            && is_better
-            && is_acceptable
-        {
+        if self.should_adopt(ballot.vote) {
             self.cast(ballot.vote);
         }
-        if (self.round, self.vote) != before {
+
+        let has_changed = (self.round, self.vote) != before;
+        if has_changed {
             self.broadcast_and_rearm(now, out);
         } else if ballot.vote != self.vote {
             // The sender may have ignored this member's vote because it was not `LOOKING` yet. Resend the vote now, so that the
             // sender does not have to wait for the retransmission timer.
             self.answer(now, from, out);
         }
+
         let is_repeated = self.ballots.insert(from, ballot) == Some(ballot);
         let mine = self.ballot();
         let is_decided = self.agree(&self.ballots, &mine);
         self.finish_at = match self.finish_at {
             // A notification that does not change the vote does not prolong the wait.
-            Some(at) if is_decided && (self.round, self.vote) == before => Some(at.min(now + self.wait())),
+            Some(at) if is_decided && !has_changed => Some(at.min(now + self.wait())),
             None if self.is_held_back && is_repeated => None,
             _ => is_decided.then(|| now + self.wait()),
         };
+    }
+
+    /// Returns true if `vote` is better than the current vote, and this member may support it.
+    fn should_adopt(&self, vote: Vote) -> bool {
+        let ensemble = self.membership.ensemble();
+        let ignores_histories =
+            mutation::is_on(Mutation::VotesIgnoreHistories) || mutation::is_on(Mutation::HistoriesAreIgnored);
+        let is_better = if ignores_histories {
+            vote.leader > self.vote.leader
+        } else {
+            // A voter without weight can never win, but a pending change may need its support for another one.
+            vote > self.vote || !ensemble.may_lead(self.vote.leader)
+        };
+
+        let covers_own_history = (vote.epoch, vote.zxid) >= (self.own.epoch, self.own.zxid);
+        let is_acceptable = self.is_candidate || vote.leader != self.me && covers_own_history;
+        ensemble.may_lead(vote.leader) && !self.passed_over.contains(&vote.leader) && is_better && is_acceptable
     }
 
     /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter may have counted a
@@ -549,19 +569,26 @@ impl Election {
                 return Some(self.end(ballot.vote, ballot.round, out));
             }
         }
+
         self.settled.insert(from, ballot);
         if self.agree(&self.settled, &ballot) && self.leads(&self.settled, &ballot) {
             return Some(self.end(ballot.vote, ballot.round, out));
         }
+
         // A follower reports the epoch of its election until it is synchronized, which can take long. The leader may need this member
         // meanwhile. (Apache's servers wait.)
         let leader = ballot.vote.leader;
-        let leaders =
-            *self.settled.get(&leader).filter(|it| it.state == PeerState::Leading && it.vote.leader == leader)?;
-        let follows = |voter| {
-            self.settled.get(&voter).is_some_and(|it| it.vote.leader == leader && it.vote.epoch <= leaders.vote.epoch)
-        };
-        self.membership.ensemble().is_quorum(follows).then(|| self.end(leaders.vote, leaders.round, out))
+        let of_leader = *self.settled.get(&leader)?;
+        if of_leader.state != PeerState::Leading || of_leader.vote.leader != leader {
+            return None;
+        }
+
+        let names_leader =
+            |other: &ReceivedVote| other.vote.leader == leader && other.vote.epoch <= of_leader.vote.epoch;
+        if !self.membership.ensemble().is_quorum(|voter| self.settled.get(&voter).is_some_and(names_leader)) {
+            return None;
+        }
+        Some(self.end(of_leader.vote, of_leader.round, out))
     }
 
     fn agree(&self, ballots: &BTreeMap<ServerId, ReceivedVote>, with: &ReceivedVote) -> bool {
@@ -575,11 +602,11 @@ impl Election {
     /// Returns true if the named leader itself knows that it leads. Otherwise two followers of a dead leader
     /// could make all others follow it.
     fn leads(&self, ballots: &BTreeMap<ServerId, ReceivedVote>, named: &ReceivedVote) -> bool {
-        match named.vote.leader {
+        if named.vote.leader == self.me {
             // A member that has lost its history cannot lead, whatever the others remember.
-            leader if leader == self.me => named.round == self.round && !self.is_lost() && self.is_candidate,
-            leader => ballots.get(&leader).is_some_and(|ballot| ballot.state == PeerState::Leading),
+            return named.round == self.round && !self.is_lost() && self.is_candidate;
         }
+        ballots.get(&named.vote.leader).is_some_and(|ballot| ballot.state == PeerState::Leading)
     }
 
     fn is_lost(&self) -> bool {
@@ -589,9 +616,12 @@ impl Election {
     fn begin(&mut self) {
         self.supporters.clear();
         self.ballots.clear();
-        (self.finish_at, self.is_held_back) = (None, false);
+        self.finish_at = None;
+        self.is_held_back = false;
+
         let abstains = !self.is_candidate && !self.is_lost() && self.membership.ensemble().is_voter(self.me);
-        self.cast(if abstains { Vote { zxid: Zxid::ZERO, epoch: NO_CANDIDATE, ..self.own } } else { self.own });
+        let vote = if abstains { Vote { zxid: Zxid::ZERO, epoch: NO_CANDIDATE, ..self.own } } else { self.own };
+        self.cast(vote);
     }
 
     fn cast(&mut self, vote: Vote) {
@@ -607,16 +637,22 @@ impl Election {
 
     fn end(&mut self, vote: Vote, round: i64, out: &mut Outbox) -> Elected {
         self.may_count = self.is_safe_with(vote);
-        self.state = match vote.leader {
-            leader if leader == self.me => PeerState::Leading,
-            _ if self.membership.is_observer(self.me) && self.promoted_by.is_empty() => PeerState::Observing,
-            _ => PeerState::Following,
+        self.state = if vote.leader == self.me {
+            PeerState::Leading
+        } else if self.membership.is_observer(self.me) && self.promoted_by.is_empty() {
+            PeerState::Observing
+        } else {
+            PeerState::Following
         };
-        (self.vote, self.round, self.finish_at) = (vote, round.max(self.round), None);
+        self.vote = vote;
+        self.round = round.max(self.round);
+
+        self.finish_at = None;
         self.is_held_back = false;
         self.ballots.clear();
         self.supporters.clear();
         self.settled.clear();
+
         self.broadcast(out);
         Elected { state: self.state, vote }
     }

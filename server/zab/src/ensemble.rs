@@ -55,8 +55,11 @@ impl Ensemble {
         let mut voters: BTreeMap<_, Voter> = voters.into_iter().collect();
         if voters.values().all(|voter| voter.group.is_none()) {
             // A simple majority counts each voter once (Apache's `QuorumMaj`), and every voter may lead.
-            voters.values_mut().for_each(|voter| voter.weight = 1);
+            for voter in voters.values_mut() {
+                voter.weight = 1;
+            }
         }
+
         let observers: BTreeSet<_> = observers.into_iter().collect();
         if let Some(twice) = observers.iter().find(|id| voters.contains_key(id)) {
             return Err(EnsembleError::Twice(*twice));
@@ -64,6 +67,7 @@ impl Ensemble {
         if voters.values().all(|voter| voter.weight == 0) {
             return Err(EnsembleError::NobodyVotes);
         }
+
         let mut groups = BTreeMap::new();
         if voters.values().any(|voter| voter.group.is_some()) {
             for (id, voter) in &voters {
@@ -136,13 +140,18 @@ impl Ensemble {
 
     /// Returns true if the voters for which `has` is true are a quorum.
     pub fn is_quorum(&self, has: impl Fn(ServerId) -> bool) -> bool {
-        let having = self.voters.iter().filter(|(id, _)| has(**id)).map(|(_, voter)| voter);
+        let supporters = self.voters.iter().filter(|(id, _)| has(**id)).map(|(_, voter)| voter);
         if self.groups.is_empty() {
-            return having.count() > self.voters.len() / 2;
+            return supporters.count() > self.voters.len() / 2;
         }
-        let mut won = BTreeMap::<u32, u64>::new();
-        having.for_each(|voter| *won.entry(voter.group.expect("has a group")).or_default() += u64::from(voter.weight));
-        let is_won = |(group, all): &(&u32, &u64)| won.get(*group).is_some_and(|weight| weight * 2 > **all);
+
+        let mut weights = BTreeMap::<u32, u64>::new();
+        for voter in supporters {
+            let group = voter.group.expect("has a group");
+            *weights.entry(group).or_default() += u64::from(voter.weight);
+        }
+
+        let is_won = |(group, total): &(&u32, &u64)| weights.get(*group).is_some_and(|weight| weight * 2 > **total);
         self.groups.iter().filter(is_won).count() > self.groups.len() / 2
     }
 }

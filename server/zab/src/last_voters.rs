@@ -6,7 +6,7 @@
 //!
 //! **Invariant**: of two records, the greater one wins on every member.
 //!
-//! **Not here**: the rule that uses it (`admission::edits`).
+//! **Not here**: the rule that uses it (`fencing::edits`).
 
 use crate::ensemble::{Ensemble, Voter};
 use corral_proto::ServerId;
@@ -22,7 +22,7 @@ pub(crate) const GENERATIONS_PER_EPOCH: u64 = 1 << 16;
 type Entry = (ServerId, Option<(u32, u32)>);
 
 fn entries(ensemble: &Ensemble) -> Vec<Entry> {
-    let entry = |id| (id, ensemble.voter(id).and_then(|it| Some((it.group?, it.weight))));
+    let entry = |id| (id, ensemble.voter(id).and_then(|voter| Some((voter.group?, voter.weight))));
     ensemble.voters().take(VOTERS_MAX).map(entry).collect()
 }
 
@@ -88,6 +88,7 @@ impl LastVoters {
             }
             _ => None,
         };
+
         let mut parts = text.strip_prefix("voters:")?.split(':');
         let generation = u64::from_str_radix(parts.next()?, 16).ok()?;
         let lists = parts.take(LISTS_MAX).map(|list| list.split(',').take(VOTERS_MAX).map(entry).collect());
@@ -101,8 +102,13 @@ impl fmt::Display for LastVoters {
             Some((group, weight)) => format!("{id}/{group}/{weight}"),
             None => id.to_string(),
         };
+
         write!(f, "voters:{:x}", self.generation)?;
-        self.lists.iter().try_for_each(|list| write!(f, ":{}", Vec::from_iter(list.iter().map(entry)).join(",")))
+        for list in &self.lists {
+            let voters: Vec<_> = list.iter().map(entry).collect();
+            write!(f, ":{}", voters.join(","))?;
+        }
+        Ok(())
     }
 }
 

@@ -347,7 +347,12 @@ impl Leadership {
     /// is synchronized.
     pub fn learners(&self) -> impl Iterator<Item = (LinkId, ServerId, bool, bool)> + '_ {
         let known = self.learners.iter().filter(|(_, learner)| learner.stage > Stage::New);
-        known.map(|(link, it)| (*link, it.sid, it.is_observer, it.stage == Stage::Synchronized))
+        known.map(|(link, learner)| (*link, learner.sid, learner.is_observer, learner.stage == Stage::Synchronized))
+    }
+
+    /// The links to the learners for which `selects` is true.
+    fn links_where(&self, selects: impl Fn(&LearnerHandler) -> bool) -> Vec<LinkId> {
+        self.learners.iter().filter(|(_, learner)| selects(learner)).map(|(link, _)| *link).collect()
     }
 
     /// The number of synchronized learners: those that vote, and those that do not.
@@ -366,7 +371,8 @@ impl Leadership {
     /// [`Leadership::has_quorum`] with only the links for which `counts` is true.
     pub(crate) fn has_quorum_on(&self, counts: impl Fn(LinkId) -> bool) -> bool {
         // A deferred voter must not wait for a long synchronization of another. An election lets it take part at once.
-        let has_deferred = self.learners.values().any(|it| it.votes && matches!(it.stage, Stage::Deferred(_)));
+        let has_deferred =
+            self.learners.values().any(|learner| learner.votes && matches!(learner.stage, Stage::Deferred(_)));
         let least = if has_deferred { Stage::Synchronized } else { Stage::Promised };
         let connected = |voter: ServerId| {
             let mut learners = self.learners.iter().filter(|(link, _)| counts(**link)).map(|(_, learner)| learner);
@@ -392,9 +398,11 @@ impl Leadership {
     /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is committed. An observer
     /// master has ordered nothing, and passes what its own leader has committed as `known`.
     pub(crate) fn sync(&mut self, link: LinkId, known: Option<Zxid>, out: &mut Vec<LeaderAction>) {
-        match known.unwrap_or(self.ordered) {
-            upto if upto > self.committed => self.syncs.push_back((upto, link)),
-            _ => out.push(LeaderAction::Send(link, SYNCED)),
+        let upto = known.unwrap_or(self.ordered);
+        if upto > self.committed {
+            self.syncs.push_back((upto, link));
+        } else {
+            out.push(LeaderAction::Send(link, SYNCED));
         }
     }
 
@@ -410,22 +418,19 @@ impl Leadership {
 
     /// Adds a learner that has connected.
     pub(crate) fn connected(&mut self, link: LinkId) {
-        // No server has this id: the decoder of its first packet refuses negative ones.
-        let (sid, is_observer, votes) = (ServerId(-1), true, false);
-        let (stage, have, have_crc) = (Stage::New, Zxid::ZERO, None);
-        let (streams_to, has_begun, gets_snapshot) = (None, false, false);
         let learner = LearnerHandler {
-            sid,
-            is_observer,
-            votes,
+            // No server has this id: the decoder of its first packet refuses negative ones.
+            sid: ServerId(-1),
+            is_observer: true,
+            votes: false,
             has_static_members: false,
             commits_early: false,
-            stage,
-            have,
-            streams_to,
-            have_crc,
-            has_begun,
-            gets_snapshot,
+            stage: Stage::New,
+            have: Zxid::ZERO,
+            streams_to: None,
+            have_crc: None,
+            has_begun: false,
+            gets_snapshot: false,
             history_end: Zxid::ZERO,
         };
         let before = self.learners.insert(link, learner);
@@ -466,117 +471,22 @@ impl Leadership {
     }
 
     fn step(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
-        let is_established = self.is_established();
-        let learner = self.learners.get_mut(&link).expect("looked at just now");
-        match (learner.stage, message.kind) {
+        match (self.learners[&link].stage, message.kind) {
             (Stage::New, PacketKind::FollowerInfo | PacketKind::ObserverInfo) => {
-                let info = LearnerInfo::decode(message.bytes())
-                    .map_err(|why| format!("its first packet cannot be decoded: {why}"))?;
-                if self.phase == Phase::Relaying && message.kind != PacketKind::ObserverInfo {
-                    return Err(format!(
-                        "server {} is no observer, and this server is only an observer master",
-                        info.sid
-                    ));
-                }
-                if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version_floor() {
-                    Probe::NewerConfigurationRefused.hit();
-                    return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
-                }
-                // It would store the pending configuration beside an older one, and could complete the change without the quorum of
-                // the one in between. This leader's next vote tells it that one.
-                let is_undecided = self.membership.pending().is_some() && !is_established;
-                if is_undecided && Zxid(info.config_version) < self.membership.version() {
-                    return Err(format!("server {} lacks the configuration before the pending one", info.sid));
-                }
-                learner.sid = info.sid;
-                learner.is_observer = message.kind == PacketKind::ObserverInfo;
-                learner.votes = !learner.is_observer && self.membership.is_voter(info.sid);
-                learner.stage = Stage::Known;
-                let epoch = message.zxid.epoch();
-                if epoch > EPOCH_MAX {
-                    return Err(format!("server {} has promised the impossible epoch {epoch}", info.sid));
-                }
-                self.forget_older_links(link, info.sid, out);
-                let learner = &self.learners[&link];
-                // Servers outside the configuration do not count.
-                if self.membership.server(info.sid).is_some() {
-                    let promised = self.promised.entry(info.sid).or_insert(0);
-                    *promised = epoch.max(*promised);
-                }
-                match self.phase {
-                    Phase::Discovery => self.discover(out),
-                    // It promised a later epoch to another leader that was never established. It can never
-                    // follow this one. `admission` has checked that its history would not replace this leader's.
-                    _ if Probe::LaterEpochPromised.hit_if(epoch > self.epochs.accepted && learner.votes) => {
-                        out.push(LeaderAction::GiveUp(format!(
-                            "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
-                            info.sid
-                        )))
-                    }
-                    _ => out.push(LeaderAction::Send(link, self.leader_info())),
-                }
+                self.on_learner_info(link, &message, out)?;
             }
             (Stage::Known, PacketKind::AckEpoch) if self.phase != Phase::Discovery => {
-                (learner.have, learner.have_crc, learner.stage) = (message.zxid, crc_in(&message), Stage::Promised);
-                let (sid, votes) = (learner.sid, learner.votes);
-                match (epoch_in(message.bytes())?, self.phase) {
-                    (Some(current), Phase::Promising) => {
-                        // The learner has a newer history. The members that elected this leader did not know
-                        // of it.
-                        let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
-                        let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
-                        // What a joining voter has beyond the old quorum's history is not committed: it would have activated the
-                        // change before. The same holds for a voter that has had no weight until now.
-                        let is_joining = votes && !self.membership.ensemble().may_lead(sid);
-                        if is_ahead && !is_joining && !mutation::is_on(Mutation::HistoriesAreIgnored) {
-                            Probe::LearnerAhead.hit();
-                            return Err(format!(
-                                "server {sid} is ahead: epoch {current} and transaction {last}, this leader has {} and {}",
-                                self.epochs.current, self.epochs.last
-                            ));
-                        }
-                        if votes {
-                            self.followers.insert(sid, current);
-                        }
-                        self.synchronize(out);
-                    }
-                    (None, Phase::Promising) => self.synchronize(out),
-                    // What the observer has beyond this follower may be committed, so it must not be truncated.
-                    (_, Phase::Relaying) if message.zxid > self.committed => {
-                        return Err(format!("server {sid} is ahead of this observer master"));
-                    }
-                    _ => self.send_or_defer_history(link, &message, out),
-                }
+                self.on_ack_epoch(link, &message, out)?;
             }
             (Stage::Sent, PacketKind::Ack) if message.zxid == Zxid::new(self.epochs.accepted, 0) => {
-                learner.stage = Stage::Synchronized;
-                learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
-                learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
-                if learner.votes {
-                    self.synchronized.insert(learner.sid);
-                    self.quorum.ack(learner.sid, learner.history_end);
-                }
-                match self.phase {
-                    Phase::Broadcast | Phase::Relaying => out.push(LeaderAction::Send(link, self.up_to_date())),
-                    _ => self.establish(out),
-                }
-                self.send_to_promised(out);
+                self.on_new_leader_ack(link, &message, out);
             }
             // Every learner acknowledges the epoch a second time, after `UPTODATE`.
             (Stage::Sent | Stage::Synchronized, PacketKind::Ack) if message.zxid.counter() == 0 => {}
-            (Stage::Sent | Stage::Synchronized, PacketKind::Ack) => {
-                let (sid, votes, proposed) = (learner.sid, learner.votes, self.proposed());
-                if message.zxid > proposed {
-                    return Err(format!("it acknowledges {}, but the newest proposal is {proposed}", message.zxid));
-                }
-                if votes {
-                    self.quorum.ack(sid, message.zxid);
-                    self.commit(out);
-                }
-            }
+            (Stage::Sent | Stage::Synchronized, PacketKind::Ack) => self.on_proposal_ack(link, message.zxid, out)?,
             // Correct learners send these only after `UPTODATE`, when the epoch is established.
             (Stage::Synchronized, PacketKind::Ping | PacketKind::Request | PacketKind::Revalidate)
-                if is_established =>
+                if self.is_established() =>
             {
                 out.push(LeaderAction::Pass(link, message));
             }
@@ -585,11 +495,149 @@ impl Leadership {
         Ok(())
     }
 
+    /// Handles a learner's first packet, which has its id and the newest epoch that it has promised.
+    fn on_learner_info(&mut self, link: LinkId, message: &Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
+        let info =
+            LearnerInfo::decode(message.bytes()).map_err(|why| format!("its first packet cannot be decoded: {why}"))?;
+        if self.phase == Phase::Relaying && message.kind != PacketKind::ObserverInfo {
+            return Err(format!("server {} is no observer, and this server is only an observer master", info.sid));
+        }
+        if self.is_reconfigurable && Zxid(info.config_version) > self.membership.version_floor() {
+            Probe::NewerConfigurationRefused.hit();
+            return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
+        }
+
+        // It would store the pending configuration beside an older one, and could complete the change without the quorum of
+        // the one in between. This leader's next vote tells it that one.
+        let is_undecided = self.membership.pending().is_some() && !self.is_established();
+        if is_undecided && Zxid(info.config_version) < self.membership.version() {
+            return Err(format!("server {} lacks the configuration before the pending one", info.sid));
+        }
+
+        let learner = self.learners.get_mut(&link).expect("the learner is connected");
+        learner.sid = info.sid;
+        learner.is_observer = message.kind == PacketKind::ObserverInfo;
+        learner.votes = !learner.is_observer && self.membership.is_voter(info.sid);
+        learner.stage = Stage::Known;
+        let votes = learner.votes;
+
+        let epoch = message.zxid.epoch();
+        if epoch > EPOCH_MAX {
+            return Err(format!("server {} has promised the impossible epoch {epoch}", info.sid));
+        }
+        self.forget_older_links(link, info.sid, out);
+        // Servers outside the configuration do not count.
+        if self.membership.server(info.sid).is_some() {
+            let promised = self.promised.entry(info.sid).or_insert(0);
+            *promised = epoch.max(*promised);
+        }
+
+        if self.phase == Phase::Discovery {
+            self.discover(out);
+        } else if Probe::LaterEpochPromised.hit_if(epoch > self.epochs.accepted && votes) {
+            // It promised a later epoch to another leader that was never established. It can never
+            // follow this one. `fencing` has checked that its history would not replace this leader's.
+            out.push(LeaderAction::GiveUp(format!(
+                "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
+                info.sid
+            )));
+        } else {
+            out.push(LeaderAction::Send(link, self.leader_info()));
+        }
+        Ok(())
+    }
+
+    /// Handles `ACKEPOCH`, in which a learner promises the epoch and reports the end of its history.
+    fn on_ack_epoch(&mut self, link: LinkId, message: &Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
+        let learner = self.learners.get_mut(&link).expect("the learner is connected");
+        learner.have = message.zxid;
+        learner.have_crc = crc_in(message);
+        learner.stage = Stage::Promised;
+        let sid = learner.sid;
+
+        let current_epoch = epoch_in(message.bytes())?;
+        match self.phase {
+            Phase::Promising => {
+                if let Some(current) = current_epoch {
+                    let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
+                    self.count_promise(link, current, last)?;
+                }
+                self.synchronize(out);
+            }
+            // What the observer has beyond this follower may be committed, so it must not be truncated.
+            Phase::Relaying if message.zxid > self.committed => {
+                return Err(format!("server {sid} is ahead of this observer master"));
+            }
+            _ => self.send_or_defer_history(link, message, out),
+        }
+        Ok(())
+    }
+
+    /// Counts the promise of a learner whose history has the epoch `current` and ends with `last`.
+    fn count_promise(&mut self, link: LinkId, current: u32, last: Zxid) -> Result<(), String> {
+        let LearnerHandler { sid, votes, .. } = self.learners[&link];
+
+        // The learner has a newer history. The members that elected this leader did not know of it.
+        let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
+        // What a joining voter has beyond the old quorum's history is not committed: it would have activated the
+        // change before. The same holds for a voter that has had no weight until now.
+        let is_joining = votes && !self.membership.ensemble().may_lead(sid);
+        if is_ahead && !is_joining && !mutation::is_on(Mutation::HistoriesAreIgnored) {
+            Probe::LearnerAhead.hit();
+            return Err(format!(
+                "server {sid} is ahead: epoch {current} and transaction {last}, this leader has {} and {}",
+                self.epochs.current, self.epochs.last
+            ));
+        }
+
+        if votes {
+            self.followers.insert(sid, current);
+        }
+        Ok(())
+    }
+
+    /// Handles the acknowledgement of `NEWLEADER`: the leader's history is durable on that learner.
+    fn on_new_leader_ack(&mut self, link: LinkId, message: &Message, out: &mut Vec<LeaderAction>) {
+        let learner = self.learners.get_mut(&link).expect("the learner is connected");
+        learner.stage = Stage::Synchronized;
+        learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
+        learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
+        if learner.votes {
+            self.synchronized.insert(learner.sid);
+            self.quorum.ack(learner.sid, learner.history_end);
+        }
+
+        match self.phase {
+            Phase::Broadcast | Phase::Relaying => out.push(LeaderAction::Send(link, self.up_to_date())),
+            _ => self.establish(out),
+        }
+        self.send_to_promised(out);
+    }
+
+    fn on_proposal_ack(&mut self, link: LinkId, zxid: Zxid, out: &mut Vec<LeaderAction>) -> Result<(), String> {
+        let proposed = self.proposed();
+        if zxid > proposed {
+            return Err(format!("it acknowledges {zxid}, but the newest proposal is {proposed}"));
+        }
+
+        let learner = &self.learners[&link];
+        if learner.votes {
+            self.quorum.ack(learner.sid, zxid);
+            self.commit(out);
+        }
+        Ok(())
+    }
+
     /// Closes older links of the same member. Packets that are still in flight there describe a state that
     /// the member has left.
     fn forget_older_links(&mut self, link: LinkId, sid: ServerId, out: &mut Vec<LeaderAction>) {
-        let older = self.learners.iter().filter(|(id, learner)| **id != link && learner.sid == sid);
-        for id in older.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let older: Vec<LinkId> = self
+            .learners
+            .iter()
+            .filter(|(id, learner)| **id != link && learner.sid == sid)
+            .map(|(id, _)| *id)
+            .collect();
+        for id in older {
             self.learners.remove(&id);
             out.push(LeaderAction::Drop(id, format!("server {sid} has reconnected")));
         }
@@ -608,6 +656,7 @@ impl Leadership {
         if self.phase != Phase::Discovery || !self.membership.is_quorum(|voter| promised.contains_key(&voter)) {
             return;
         }
+
         let mut newest = *promised.values().max().expect("it has the leader's own");
         if self.is_reconfigurable {
             // Versions are zxids and must grow, also if an older history was restored under this configuration.
@@ -618,15 +667,17 @@ impl Leadership {
         out.push(LeaderAction::Promise(epoch));
         self.epochs.accepted = epoch;
         self.phase = Phase::Promising;
+
         let invents = mutation::is_on(Mutation::EveryLeaderInventsAVersion) && self.membership.pending().is_none();
         if self.is_reconfigurable && (self.membership.latest().version() == Zxid::ZERO || invents) {
             let first = self.membership.committed().as_ref().clone().with_version(Zxid::new(epoch, 0));
             self.change_membership(self.membership.with_pending(Some(Arc::new(first))), out);
         }
+
         self.followers.insert(self.me, self.epochs.current);
-        let known = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Known);
-        let links: Vec<LinkId> = known.map(|(link, _)| *link).collect();
-        out.extend(links.into_iter().map(|link| LeaderAction::Send(link, self.leader_info())));
+        for link in self.links_where(|learner| learner.stage == Stage::Known) {
+            out.push(LeaderAction::Send(link, self.leader_info()));
+        }
         self.synchronize(out);
     }
 
@@ -641,6 +692,7 @@ impl Leadership {
         if self.phase != Phase::Promising || !self.membership.is_quorum(counts) {
             return;
         }
+
         self.phase = Phase::Synchronization;
         self.synchronized.insert(self.me);
         self.send_to_promised(out);
@@ -654,26 +706,33 @@ impl Leadership {
         if self.phase != Phase::Synchronization || !self.membership.is_quorum(has) {
             return;
         }
-        let beginning = Zxid::new(self.epochs.accepted, 0);
+
         // Not earlier: as long as no quorum has its history, a standalone server that grows into an ensemble must be known
         // as such, or its new members do not count after an interruption.
         out.push(LeaderAction::AdoptEpoch(self.epochs.accepted));
         self.epochs.current = self.epochs.accepted;
+
         let may_continue = self.membership.keeps_leader(self.me);
         if let Some(next) = self.membership.pending() {
             Probe::PendingChangeCompleted.hit_if(next.version().counter() > 0);
             self.change_membership(self.membership.activated(next), out);
         }
+
+        let beginning = Zxid::new(self.epochs.accepted, 0);
         self.phase = Phase::Broadcast;
-        (self.ordered, self.proposed) = (beginning, beginning);
-        (self.committed, self.durable) = (beginning, beginning);
+        self.ordered = beginning;
+        self.proposed = beginning;
+        self.committed = beginning;
+        self.durable = beginning;
         self.quorum = AckTracker::new(&self.membership, beginning);
+
         if Probe::CompletedChangeEndsLeadership.hit_if(!may_continue) {
             // No packet can designate a successor here. The votes carry the new configuration.
             self.is_resigning = true;
-            return out
-                .push(LeaderAction::GiveUp("it has completed a reconfiguration that ends its leadership".to_owned()));
+            out.push(LeaderAction::GiveUp("it has completed a reconfiguration that ends its leadership".to_owned()));
+            return;
         }
+
         out.push(LeaderAction::Serve(self.epochs.accepted));
         let ready = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Synchronized);
         out.extend(ready.map(|(link, _)| LeaderAction::Send(*link, UP_TO_DATE)));

@@ -261,19 +261,8 @@ impl Learner {
 
     fn step(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
         let zxid = message.zxid;
-        if matches!(message.kind, PacketKind::CommitAndActivate | PacketKind::InformAndActivate) {
-            let (designated, commit) = split_activation(message)?;
-            // The first tree that clients see must have the active configuration.
-            self.serves_from = self.serves_from.map(|from| from.max(zxid));
-            let before = out.len();
-            self.step(commit, out)?;
-            // The activation follows the proposal in an `INFORM`, and comes before the transaction is applied.
-            let appended =
-                out[before..].iter().take_while(|action| matches!(action, LearnerAction::Append(..))).count();
-            out.insert(before + appended, LearnerAction::Activate(zxid, designated));
-            return Ok(());
-        }
         match (self.phase, message.kind) {
+            (_, PacketKind::CommitAndActivate | PacketKind::InformAndActivate) => self.on_activation(message, out)?,
             (Phase::Discovery, PacketKind::LeaderInfo) => self.promise(zxid.epoch(), out)?,
             (Phase::Choosing, PacketKind::Diff) => self.phase = Phase::Collecting,
             (Phase::Choosing, PacketKind::Trunc) if mutation::is_on(Mutation::TruncationIsSkipped) => {
@@ -304,42 +293,8 @@ impl Learner {
                 self.collect(out);
                 self.report_applicable(out);
             }
-            (Phase::Broadcast, PacketKind::Ack) if self.leaders_ack.is_some() => {
-                if zxid > self.proposed {
-                    return Err(format!(
-                        "the leader acknowledges {zxid}, but its newest proposal is {}",
-                        self.proposed
-                    ));
-                }
-                self.leaders_ack = self.leaders_ack.max(Some(zxid));
-                if mutation::is_on(Mutation::EarlyCommitsIgnoreTheFollowersDisk) {
-                    self.durable = self.durable.max(zxid);
-                    self.acknowledge(out);
-                }
-                self.commit_early();
-                self.report_applicable(out);
-            }
-            (Phase::Collecting, PacketKind::NewLeader) => {
-                if zxid != Zxid::new(self.epoch, 0) {
-                    return Err(format!(
-                        "the leader of epoch {} sent NEWLEADER for epoch {}",
-                        self.epoch,
-                        zxid.epoch()
-                    ));
-                }
-                self.phase = Phase::Flushing;
-                self.repeated_upto = None;
-                self.leaders_digest = message.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
-                // Apache's leaders still count acknowledgements from an earlier link for proposals that are
-                // not committed yet. A member that has lost these proposals must log them again before it
-                // acknowledges `NEWLEADER`.
-                if !self.has_history {
-                    self.append_all(out);
-                }
-                out.extend(message.data.filter(|text| !text.is_empty()).map(LearnerAction::Configuration));
-                self.history_end = self.logged();
-                self.acknowledge_history(out);
-            }
+            (Phase::Broadcast, PacketKind::Ack) if self.leaders_ack.is_some() => self.on_leaders_ack(zxid, out)?,
+            (Phase::Collecting, PacketKind::NewLeader) => self.on_new_leader(message, out)?,
             // A Corral leader waits for the `ACK` of `NEWLEADER`, so this one has no `SERVE_FROM`.
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
             (Phase::Waiting, PacketKind::UpToDate) => {
@@ -352,6 +307,67 @@ impl Learner {
             _ if self.is_void(&message) => {}
             (phase, kind) => return Err(format!("unexpected packet {kind:?} in phase {phase:?}")),
         }
+        Ok(())
+    }
+
+    /// Handles a packet that commits a reconfiguration.
+    fn on_activation(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
+        let zxid = message.zxid;
+        let (designated, commit) = split_activation(message)?;
+        // The first tree that clients see must have the active configuration.
+        self.serves_from = self.serves_from.map(|from| from.max(zxid));
+
+        let before = out.len();
+        self.step(commit, out)?;
+
+        // The activation follows the proposal in an `INFORM`, and comes before the transaction is applied.
+        let appended = out[before..].iter().take_while(|action| matches!(action, LearnerAction::Append(..))).count();
+        out.insert(before + appended, LearnerAction::Activate(zxid, designated));
+        Ok(())
+    }
+
+    /// Handles the leader's own acknowledgement, which allows an early commit.
+    fn on_leaders_ack(&mut self, zxid: Zxid, out: &mut Vec<LearnerAction>) -> Result<(), String> {
+        if zxid > self.proposed {
+            return Err(format!("the leader acknowledges {zxid}, but its newest proposal is {}", self.proposed));
+        }
+
+        self.leaders_ack = self.leaders_ack.max(Some(zxid));
+        if mutation::is_on(Mutation::EarlyCommitsIgnoreTheFollowersDisk) {
+            self.durable = self.durable.max(zxid);
+            self.acknowledge(out);
+        }
+
+        self.commit_early();
+        self.report_applicable(out);
+        Ok(())
+    }
+
+    /// Handles `NEWLEADER`, which ends the leader's history.
+    fn on_new_leader(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
+        let zxid = message.zxid;
+        if zxid != Zxid::new(self.epoch, 0) {
+            return Err(format!("the leader of epoch {} sent NEWLEADER for epoch {}", self.epoch, zxid.epoch()));
+        }
+
+        self.phase = Phase::Flushing;
+        self.repeated_upto = None;
+        self.leaders_digest = message.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
+
+        // Apache's leaders still count acknowledgements from an earlier link for proposals that are
+        // not committed yet. A member that has lost these proposals must log them again before it
+        // acknowledges `NEWLEADER`.
+        if !self.has_history {
+            self.append_all(out);
+        }
+        if let Some(text) = message.data
+            && !text.is_empty()
+        {
+            out.push(LearnerAction::Configuration(text));
+        }
+
+        self.history_end = self.logged();
+        self.acknowledge_history(out);
         Ok(())
     }
 
@@ -419,26 +435,30 @@ impl Learner {
                 "the leader starts epoch {epoch}, but this server has promised epoch {accepted} to another leader"
             ));
         }
-        let counts = epoch > accepted && self.has_history;
-        let answer = if counts { current as i32 } else { ALREADY_PROMISED };
+
         if epoch > accepted {
             out.push(LearnerAction::Promise(epoch));
             self.epochs.accepted = epoch;
         }
         self.epoch = epoch;
+
+        let counts = epoch > accepted && self.has_history;
+        let reported_epoch = if counts { current as i32 } else { ALREADY_PROMISED };
         // Apache's leaders read only the first four bytes.
-        let mut answer = answer.to_be_bytes().to_vec();
-        answer.extend(self.last_crc.into_iter().flat_map(u32::to_be_bytes));
+        let mut data = reported_epoch.to_be_bytes().to_vec();
+        if let Some(crc) = self.last_crc {
+            data.extend(crc.to_be_bytes());
+        }
+
         let resumes_early_commits = self.leaders_ack.is_some() && self.has_history && current == epoch;
-        out.push(LearnerAction::Send(match self.wants_all {
-            true => {
-                Message::with(PacketKind::AckEpoch, Zxid::ZERO, answer).with_extension(Extension::LogEnd, last.0 as u64)
-            }
-            false if resumes_early_commits => {
-                Message::with(PacketKind::AckEpoch, last, answer).with_field(INTACT_LOG, "1")
-            }
-            false => Message::with(PacketKind::AckEpoch, last, answer),
-        }));
+        let ack = if self.wants_all {
+            Message::with(PacketKind::AckEpoch, Zxid::ZERO, data).with_extension(Extension::LogEnd, last.0 as u64)
+        } else if resumes_early_commits {
+            Message::with(PacketKind::AckEpoch, last, data).with_field(INTACT_LOG, "1")
+        } else {
+            Message::with(PacketKind::AckEpoch, last, data)
+        };
+        out.push(LearnerAction::Send(ack));
         self.phase = Phase::Choosing;
         Ok(())
     }
@@ -446,7 +466,10 @@ impl Learner {
     /// The history now ends with `last`.
     fn begin_at(&mut self, last: Zxid) {
         self.epochs.last = last;
-        (self.proposed, self.committed, self.durable, self.applicable) = (last, last, last, last);
+        self.proposed = last;
+        self.committed = last;
+        self.durable = last;
+        self.applicable = last;
         self.phase = Phase::Collecting;
     }
 
@@ -456,6 +479,7 @@ impl Learner {
             return Ok(());
         }
         self.repeated_upto = None;
+
         let is_committed = message.kind == PacketKind::Inform;
         // The leader has sent this transaction on this link before. (One that is older may differ from the one here.)
         if is_committed && zxid > self.epochs.last && zxid <= self.proposed {
@@ -465,6 +489,7 @@ impl Learner {
         if !follows && zxid.epoch() <= self.proposed.epoch() || zxid <= self.proposed {
             return Err(format!("transactions are missing: {zxid} was proposed after {}", self.proposed));
         }
+
         let to_ack = !is_committed && !self.is_observer;
         self.proposed = zxid;
         self.proposals.push_back(Proposal { zxid, bytes: Some(message.data.unwrap_or_default()), to_ack });
@@ -477,26 +502,26 @@ impl Learner {
 
     fn commit(&mut self, zxid: Zxid) -> Result<(), String> {
         let next = self.proposals.get(self.committed_count).map(|proposal| proposal.zxid);
-        match next {
-            Some(next) if next == zxid => {
-                self.committed = zxid;
-                self.committed_count += 1;
-            }
-            _ if zxid <= self.committed => {}
-            next => return Err(format!("the leader commits {zxid}, but the next proposal is {next:?}")),
+        if next == Some(zxid) {
+            self.committed = zxid;
+            self.committed_count += 1;
+        } else if zxid > self.committed {
+            return Err(format!("the leader commits {zxid}, but the next proposal is {next:?}"));
         }
         Ok(())
     }
 
     /// Commits what is durable both here and on the leader, which acknowledges only if the two are a quorum.
     fn commit_early(&mut self) {
-        let Some(leaders) = self.leaders_ack else { return };
+        let Some(leaders_ack) = self.leaders_ack else { return };
+        let durable_on_both = leaders_ack.min(self.durable);
 
-        while let Some(next) =
-            self.proposals.get(self.committed_count).filter(|it| it.zxid <= leaders.min(self.durable))
+        while let Some(next) = self.proposals.get(self.committed_count)
+            && next.zxid <= durable_on_both
         {
             Probe::CommittedEarly.hit();
-            (self.committed, self.committed_count) = (next.zxid, self.committed_count + 1);
+            self.committed = next.zxid;
+            self.committed_count += 1;
         }
     }
 
@@ -504,8 +529,9 @@ impl Learner {
     /// `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
     fn collect(&mut self, out: &mut Vec<LearnerAction>) {
         if self.phase == Phase::Collecting {
-            let history = self.proposals.range_mut(self.appended..self.committed_count);
-            history.for_each(|proposal| proposal.to_ack = false);
+            for proposal in self.proposals.range_mut(self.appended..self.committed_count) {
+                proposal.to_ack = false;
+            }
             self.append(self.committed, out);
             self.acked_count = self.appended;
         } else if !mutation::is_on(Mutation::JoiningLearnersHoldProposals) {
@@ -534,13 +560,20 @@ impl Learner {
         }
         if let Some((upto, digest)) = self.leaders_digest.take() {
             self.phase = Phase::Verifying;
-            return out.push(LearnerAction::Verify(upto, TreeDigest(digest)));
+            out.push(LearnerAction::Verify(upto, TreeDigest(digest)));
+            return;
         }
+
         let epoch = self.epoch;
         out.push(LearnerAction::AdoptEpoch(epoch));
         self.epochs.current = epoch;
-        let ack = Message::about(PacketKind::Ack, Zxid::new(epoch, 0));
-        out.push(LearnerAction::Send(if self.leaders_ack.is_some() { ack.with_field(EARLY_COMMIT, "1") } else { ack }));
+
+        let mut ack = Message::about(PacketKind::Ack, Zxid::new(epoch, 0));
+        if self.leaders_ack.is_some() {
+            ack = ack.with_field(EARLY_COMMIT, "1");
+        }
+        out.push(LearnerAction::Send(ack));
+
         self.phase = Phase::Waiting;
         if self.is_up_to_date {
             self.begin_broadcast(out);
@@ -552,6 +585,7 @@ impl Learner {
         // Apache's learners acknowledge the epoch a second time after `UPTODATE`, and Apache's leaders allow for
         // that.
         out.push(LearnerAction::Send(Message::about(PacketKind::Ack, Zxid::new(self.epoch, 0))));
+
         self.phase = Phase::Broadcast;
         self.append_all(out);
         self.acknowledge(out);
@@ -561,8 +595,8 @@ impl Learner {
 
     fn acknowledge(&mut self, out: &mut Vec<LearnerAction>) {
         for proposal in self.proposals.range_mut(self.acked_count..self.appended) {
-            let hurries = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
-            if proposal.zxid > self.durable && !hurries {
+            let skips_flush = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
+            if proposal.zxid > self.durable && !skips_flush {
                 return;
             }
             self.acked_count += 1;
@@ -574,15 +608,17 @@ impl Learner {
 
     /// Reports committed and durable transactions as applicable.
     fn report_applicable(&mut self, out: &mut Vec<LearnerAction>) {
-        let upto = match mutation::is_on(Mutation::CommitsAreAppliedBeforeTheyAreDurable) {
-            true => self.committed,
-            false => self.committed.min(self.durable),
+        let upto = if mutation::is_on(Mutation::CommitsAreAppliedBeforeTheyAreDurable) {
+            self.committed
+        } else {
+            self.committed.min(self.durable)
         };
         // While it waits for `UPTODATE`, what is committed after the history would otherwise collect in memory.
         let extends_history = self.phase == Phase::Waiting && upto > self.history_end;
         if !matches!(self.phase, Phase::Collecting | Phase::Broadcast) && !extends_history {
             return;
         }
+
         if upto > self.applicable {
             self.applicable = upto;
             out.push(match self.phase {
@@ -590,6 +626,7 @@ impl Learner {
                 _ => LearnerAction::CatchUp(upto),
             });
         }
+
         // Acknowledgements are held back until `UPTODATE`.
         if self.phase != Phase::Waiting {
             self.forget(upto);
@@ -601,12 +638,11 @@ impl Learner {
 
     /// Drops proposals that are committed and durable.
     fn forget(&mut self, upto: Zxid) {
-        while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
-            let done = self.proposals.pop_front().expect("looked at just now");
+        while let Some(done) = self.proposals.pop_front_if(|proposal| proposal.zxid <= upto) {
             assert!(done.bytes.is_none() && !done.to_ack, "committed proposals were logged and acknowledged");
-            for count in [&mut self.appended, &mut self.acked_count, &mut self.committed_count] {
-                *count -= 1;
-            }
+            self.appended -= 1;
+            self.acked_count -= 1;
+            self.committed_count -= 1;
         }
     }
 }

@@ -13,6 +13,40 @@
 //!
 //! [`membership`] says who the members are and what a quorum is, also while they change. A standalone server is its own quorum: it
 //! leads without an election, and its writes take the same path. [`roster`] says which server holds each id.
+//!
+//! # Example
+//!
+//! The only voter of an ensemble elects itself, establishes an epoch, and commits a proposal once it is durable:
+//!
+//! ```
+//! use bytes::Bytes;
+//! use corral_engine::txnlog::Durable;
+//! use corral_proto::{ServerId, Zxid};
+//! use corral_zab::committed_log::CommittedLog;
+//! use corral_zab::message::MemberEpochs;
+//! use corral_zab::{Action, Ensemble, Membership, Peer, PeerOptions};
+//! use std::time::Duration;
+//!
+//! let options = PeerOptions::new(ServerId(1), Duration::from_secs(2));
+//! let membership = Membership::of(&Ensemble::of_equals([ServerId(1)]));
+//! let epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
+//! let mut actions = Vec::new();
+//! let mut peer = Peer::new(options, membership, epochs, CommittedLog::new(), Duration::ZERO, &mut actions);
+//!
+//! // The driver owns the clock.
+//! let now = peer.deadline().expect("an election is running");
+//! peer.tick(now, &mut actions);
+//! assert!(actions.ends_with(&[Action::Promise(1), Action::AdoptEpoch(1), Action::Serve]));
+//! actions.clear();
+//!
+//! let zxid = peer.assign_zxid(now, &mut actions).expect("the epoch has zxids left");
+//! peer.logged(zxid, Bytes::from_static(b"an encoded transaction").into(), &mut actions);
+//! assert!(actions.is_empty());
+//!
+//! // A server gets this proof from its log. The constructor needs the engine's "simulated" feature.
+//! peer.durable(now, Durable::simulated(zxid), &mut actions);
+//! assert_eq!(actions, [Action::Commit(Zxid::new(1, 1))]);
+//! ```
 
 pub mod coverage;
 pub mod mutation;
@@ -37,8 +71,8 @@ mod quorum;
 pub mod sync;
 
 mod action;
-mod admission;
 mod annex;
+mod fencing;
 mod peer;
 
 pub use action::{Action, PeerPort, Transition};

@@ -10,7 +10,7 @@
 //! **Invariants**: a learner takes its leader's lineage only with its history, and only then can its cluster id change.
 //! Only established epochs are recorded, so what a record says holds for every later history of the ensemble.
 //!
-//! **Not here**: refusing a server (`admission::foreign`), and keeping the copy (the server).
+//! **Not here**: refusing a server (`fencing::foreign`), and keeping the copy (the server).
 
 use corral_engine::history::cluster_id::ClusterId;
 use corral_engine::snapshot::holds_more;

@@ -51,7 +51,7 @@ pub struct LogRangeWalk {
     at: Zxid,
     /// True if `at` was itself read. False if it is only known as the predecessor of the first transaction
     /// read.
-    any: bool,
+    has_read_any: bool,
     sync_mode: Option<Sync>,
     sent: u64,
 }
@@ -60,7 +60,7 @@ impl LogRangeWalk {
     /// Starts with a log that is read from the transaction after `after` on. `after` must not be newer than
     /// the learner's last transaction.
     pub fn new(log_range: LogRange, after: Zxid) -> LogRangeWalk {
-        LogRangeWalk { log_range, at: after, any: false, sync_mode: None, sent: 0 }
+        LogRangeWalk { log_range, at: after, has_read_any: false, sync_mode: None, sent: 0 }
     }
 
     /// Takes the next transaction of the log.
@@ -81,10 +81,13 @@ impl LogRangeWalk {
                 self.at
             ));
         }
+
         if zxid <= have {
-            (self.at, self.any) = (zxid, true);
+            self.at = zxid;
+            self.has_read_any = true;
             return Ok(Step { first: None, send: false });
         }
+
         let first = match self.sync_mode {
             None => self.begin(zxid)?,
             Some(_) => None,
@@ -101,10 +104,11 @@ impl LogRangeWalk {
     /// The log does not have the whole range.
     pub fn end(&mut self) -> Result<Option<Message>, String> {
         let LogRange { have, upto, .. } = self.log_range;
+        if !self.is_complete() {
+            return Err(format!("the log ends at {}, before {upto}, the oldest transaction in memory", self.at));
+        }
+
         match self.sync_mode {
-            _ if !self.is_complete() => {
-                Err(format!("the log ends at {}, before {upto}, the oldest transaction in memory", self.at))
-            }
             None if have == upto => self.begin(upto),
             None => Err(format!("the log starts after {have}")),
             Some(_) => Ok(None),
@@ -134,9 +138,10 @@ impl LogRangeWalk {
             self.sync_mode = Some(Sync::Diff { have });
             return Ok((!continues).then(|| Message::about(PacketKind::Diff, newest)));
         }
+
         // Same rule as in memory: the learner's last transaction was never committed. If the epochs differ,
         // the leader cannot tell where the learner's uncommitted tail begins.
-        if !continues && self.any && self.at.counter() > 0 && next.epoch() == have.epoch() {
+        if !continues && self.has_read_any && self.at.counter() > 0 && next.epoch() == have.epoch() {
             self.sync_mode = Some(Sync::Trunc { to: self.at });
             return Ok(Some(Message::about(PacketKind::Trunc, self.at)));
         }

@@ -79,7 +79,7 @@ impl Membership {
 
     /// This membership with another host for the members for which `host` returns one.
     pub fn with_hosts(&self, host: impl Fn(ServerId, &ServerSpec) -> Option<String>) -> Membership {
-        let change = |it: &Arc<Configuration>| Arc::new(Configuration::clone(it).with_hosts(&host));
+        let change = |original: &Arc<Configuration>| Arc::new(Configuration::clone(original).with_hosts(&host));
         Membership { committed: change(&self.committed), pending: self.pending.as_ref().map(change), ..*self }
     }
 
@@ -174,11 +174,10 @@ impl Membership {
 
     /// Returns true if `leader` can go on after the pending change: it may still lead, at the same quorum address.
     pub fn keeps_leader(&self, leader: ServerId) -> bool {
-        self.pending.as_ref().is_none_or(|next| {
-            let address =
-                |configuration: &Configuration| configuration.servers().get(&leader).map(ServerSpec::quorum_endpoints);
-            next.ensemble().may_lead(leader) && address(next) == address(&self.committed)
-        })
+        let Some(next) = &self.pending else { return true };
+        let address =
+            |configuration: &Configuration| configuration.servers().get(&leader).map(ServerSpec::quorum_endpoints);
+        next.ensemble().may_lead(leader) && address(next) == address(&self.committed)
     }
 }
 

@@ -106,10 +106,16 @@ impl Message {
 
     /// The same packet with one more entry in its list of identities.
     pub(crate) fn with_field(self, name: &str, value: &str) -> Message {
-        let others =
-            self.auth.as_deref().and_then(|ids| IdList::from_encoded(ids).ok()).into_iter().flat_map(|ids| ids.iter());
-        let ids = encode_ids(others.chain([(name, value)]).collect::<Vec<_>>().into_iter());
-        Message { auth: Some(ids.into()), ..self }
+        let mut fields = Vec::new();
+        if let Some(encoded) = &self.auth
+            && let Ok(existing) = IdList::from_encoded(encoded)
+        {
+            fields.extend(existing.iter());
+        }
+        fields.push((name, value));
+
+        let encoded = encode_ids(fields.into_iter());
+        Message { auth: Some(encoded.into()), ..self }
     }
 
     /// The value of an extension. `None` if the sender has not added it.

@@ -59,12 +59,13 @@ pub(crate) fn requested(
         );
         return Err(Refusal::new(ErrorCode::BadVersion, why));
     }
+
     // Any client can make the leader parse this, on the thread that orders all writes.
-    if [request.joining, request.leaving, request.members].iter().flatten().map(|text| text.len()).sum::<usize>()
-        > TEXT_MAX
-    {
+    let len: usize = [request.joining, request.leaving, request.members].iter().flatten().map(|text| text.len()).sum();
+    if len > TEXT_MAX {
         return Err(invalid(format!("the request is longer than {TEXT_MAX} bytes")).into());
     }
+
     let next = match request.members {
         Some(members) => match Configuration::parse(&members.replace(',', "\n")) {
             // With `standaloneEnabled=false`, Apache's parser throws before its leader counts the voters.
@@ -75,6 +76,7 @@ pub(crate) fn requested(
         },
         None => incremental(current, request)?,
     };
+
     if !rules.allows_multiple_addresses && next.servers().values().any(|spec| spec.addresses.len() > 1) {
         return Err(invalid("a member with several addresses needs multiAddress.enabled=true".to_owned()).into());
     }
@@ -92,39 +94,47 @@ fn incremental(current: &Configuration, request: &ReconfigRequest<'_>) -> Result
     if current.is_hierarchical() {
         return Err(invalid("a configuration with groups can only be replaced as a whole".to_owned()));
     }
+
     let mut servers = current.servers().clone();
     for id in items(request.leaving) {
         match server_id(id) {
-            Ok(id) => _ = servers.remove(&id),
+            Ok(id) => {
+                servers.remove(&id);
+            }
             Err(error @ ConfigurationError::NotANumber(_)) => return Err(error),
             // Unknown members are ignored.
             Err(_) => {}
         }
     }
+
     let mut joined = BTreeSet::new();
     for line in items(request.joining) {
         let Some((key, value)) = line.split_once('=').filter(|(key, value)| !key.is_empty() && !value.is_empty())
         else {
             return Err(invalid(format!("{line:?} does not have the form server.N={}", ServerSpec::SYNTAX)));
         };
-        let (id, spec) = (server_id(key.rsplit('.').next().unwrap_or(key))?, server_spec(value)?);
+        let id = server_id(key.rsplit('.').next().unwrap_or(key))?;
+        let spec = server_spec(value)?;
         if spec.client.is_none() && spec.secure_client.is_none() {
             return Err(invalid(format!("server.{id} has no client port")));
         }
         servers.insert(id, spec);
         joined.insert(id);
     }
+
     let mut users = BTreeMap::new();
     for (id, endpoint) in servers.iter().flat_map(|(id, spec)| spec.endpoints().map(move |endpoint| (id, endpoint))) {
         // Members on different hosts may all have the same wildcard or loopback address.
-        if let Some(other) = users
-            .insert(endpoint, id)
-            .filter(|other| *other != id && !endpoint.is_wildcard() && !endpoint.is_loopback())
+        if let Some(other) = users.insert(endpoint, id)
+            && other != id
+            && !endpoint.is_wildcard()
+            && !endpoint.is_loopback()
             && (joined.contains(id) || joined.contains(other))
         {
             return Err(invalid(format!("server.{other} and server.{id} both have the address {endpoint}")));
         }
     }
+
     Configuration::new(servers, BTreeMap::new(), BTreeMap::new())
 }
 
@@ -134,7 +144,9 @@ fn uses_a_port_twice(spec: &ServerSpec) -> bool {
         client.port == peer.port && (client.host == peer.host || client.is_wildcard() || peer.is_wildcard())
     };
     let mut clients = spec.client.iter().chain(&spec.secure_client);
-    clients.any(|client| spec.addresses.iter().any(|it| collides(client, &it.quorum) || collides(client, &it.election)))
+    clients.any(|client| {
+        spec.addresses.iter().any(|peer| collides(client, &peer.quorum) || collides(client, &peer.election))
+    })
 }
 
 fn items(list: Option<&str>) -> impl Iterator<Item = &str> {

@@ -13,7 +13,7 @@
 //! **Invariants**: merging is commutative, associative and idempotent, so rosters converge. A member stores a roster before it sends
 //! it. A roster has at most [`IDS_MAX`] entries.
 //!
-//! **Not here**: when a leader appoints and confirms (`admission`).
+//! **Not here**: when a leader appoints and confirms (`fencing`).
 
 use crate::ensemble::Ensemble;
 use crate::last_voters::{GENERATIONS_PER_EPOCH, LastVoters};
@@ -75,6 +75,20 @@ struct Holder {
     replaced_at: History,
 }
 
+impl Holder {
+    /// Parses one roster entry in the text of [`Credentials::stored`].
+    fn parse(word: &str) -> Option<(ServerId, Holder)> {
+        let mut parts = word.split(':');
+        let id = ServerId(parts.next()?.parse().ok()?);
+        let generation = hex(parts.next()?)?;
+        let incarnation = Incarnation::parse(parts.next()?)?;
+        let is_confirmed = parts.next()? == "1";
+        let last = Zxid(hex(parts.next()?)? as i64);
+        let epoch = hex(parts.next()?)?.try_into().ok()?;
+        Some((id, Holder { generation, incarnation, is_confirmed, replaced_at: (epoch, last) }))
+    }
+}
+
 /// The holder of each id, and the ids that vote, as far as one member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Roster {
@@ -85,7 +99,9 @@ pub struct Roster {
 impl Roster {
     /// Adds what `other` knows.
     pub fn merge(&mut self, other: &Roster) {
-        other.holders.iter().for_each(|(id, holder)| self.insert(*id, *holder));
+        for (id, holder) in &other.holders {
+            self.insert(*id, *holder);
+        }
         if other.voters > self.voters {
             self.voters.clone_from(&other.voters);
         }
@@ -131,7 +147,8 @@ impl Roster {
 
     /// Returns true if both rosters have the same appointment for `id`.
     pub(crate) fn agrees_on(&self, other: &Roster, id: ServerId) -> bool {
-        let appointment = |roster: &Roster| roster.holders.get(&id).map(|it| (it.generation, it.incarnation.random));
+        let appointment =
+            |roster: &Roster| roster.holders.get(&id).map(|holder| (holder.generation, holder.incarnation.random));
         appointment(self) == appointment(other)
     }
 
@@ -155,7 +172,7 @@ impl Roster {
     }
 
     /// Records that the leader of `epoch`, which has no roster, has admitted `incarnation`. The next leader's appointments outrank this.
-    pub(crate) fn record_admission(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
+    pub(crate) fn record_implicit_appointment(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
         self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH, id, incarnation);
         self.confirm(id, None);
     }
@@ -234,28 +251,15 @@ impl Credentials {
 
     /// Parses what `Display` has written.
     pub(crate) fn parse(text: &str) -> Option<Credentials> {
-        let entry = |word: &str| {
-            let mut parts = word.split(':');
-            let id = ServerId(parts.next()?.parse().ok()?);
-            let (generation, incarnation) = (hex(parts.next()?)?, Incarnation::parse(parts.next()?)?);
-            let (is_confirmed, last) = (parts.next()? == "1", Zxid(hex(parts.next()?)? as i64));
-            let replaced_at = (hex(parts.next()?)?.try_into().ok()?, last);
-            Some((id, Holder { generation, incarnation, is_confirmed, replaced_at }))
-        };
         let mut words = text.split(' ').peekable();
-        Some(Credentials {
-            process: hex(words.next()?)?,
-            incarnation: Incarnation::parse(words.next()?)?,
-            was_holder: words.next()? == "1",
-            lineage: Lineage::default(),
-            roster: Roster {
-                voters: words
-                    .next_if(|word| word.starts_with("voters:"))
-                    .and_then(LastVoters::parse)
-                    .unwrap_or_default(),
-                holders: words.take(IDS_MAX).map(entry).collect::<Option<_>>()?,
-            },
-        })
+        let process = hex(words.next()?)?;
+        let incarnation = Incarnation::parse(words.next()?)?;
+        let was_holder = words.next()? == "1";
+
+        let voters = words.next_if(|word| word.starts_with("voters:")).and_then(LastVoters::parse).unwrap_or_default();
+        let holders = words.take(IDS_MAX).map(Holder::parse).collect::<Option<_>>()?;
+        let roster = Roster { holders, voters };
+        Some(Credentials { process, incarnation, was_holder, roster, lineage: Lineage::default() })
     }
 
     /// The incarnation of this server.
@@ -367,7 +371,7 @@ mod tests {
     fn a_later_epoch_outranks_appointments_that_a_server_never_saw() {
         let (mut stale, [mut upgraded, mut next]) = (holder(9).roster, [Roster::default(), Roster::default()]);
         let [second, third] = [8, 7].map(|random| Credentials::new(random, None).incarnation);
-        upgraded.record_admission(ID, second, 3);
+        upgraded.record_implicit_appointment(ID, second, 3);
         stale.merge(&upgraded);
         assert!(stale.is_holder(ID, second));
         next.appoint(ID, third, 3);

@@ -90,7 +90,8 @@ impl ServerSpec {
     /// Parses the value of a `server.N` line. `None` if it does not have the form [`ServerSpec::SYNTAX`].
     pub fn parse(text: &str) -> Option<ServerSpec> {
         let mut parts = text.split(';').map(str::trim);
-        let (mut addresses, mut role) = (Vec::new(), None);
+        let mut addresses = Vec::new();
+        let mut role = None;
         for text in parts.next()?.split('|') {
             let (address, is_observer) = parse_address(text.trim())?;
             if addresses.len() == ServerSpec::ADDRESSES_MAX
@@ -103,12 +104,19 @@ impl ServerSpec {
         }
         // Apache sorts them by host, too. Otherwise a line that one of its leaders has printed would look like a change.
         addresses.sort_by(|one, other| one.quorum.cmp(&other.quorum));
+
         // As with Apache, nothing behind a semicolon is the same as no semicolon.
-        let mut client =
-            || parts.next().filter(|part| !part.is_empty()).map_or(Some(None), |part| Endpoint::parse(part).map(Some));
-        let spec =
-            ServerSpec { addresses, is_observer: role == Some(true), client: client()?, secure_client: client()? };
-        parts.next().is_none().then_some(spec)
+        let mut next_endpoint = || match parts.next() {
+            None | Some("") => Some(None),
+            Some(part) => Endpoint::parse(part).map(Some),
+        };
+        let client = next_endpoint()?;
+        let secure_client = next_endpoint()?;
+        if parts.next().is_some() {
+            return None;
+        }
+
+        Some(ServerSpec { addresses, is_observer: role == Some(true), client, secure_client })
     }
 
     /// Returns true if an address has the same port for learners and for votes.
@@ -124,7 +132,8 @@ impl ServerSpec {
     /// The same line with this host in its addresses for other members.
     pub fn with_host(mut self, host: &str) -> ServerSpec {
         for PeerAddress { quorum, election } in &mut self.addresses {
-            (quorum.host, election.host) = (host.to_owned(), host.to_owned());
+            quorum.host = host.to_owned();
+            election.host = host.to_owned();
         }
         self
     }
@@ -165,10 +174,12 @@ impl fmt::Display for ServerSpec {
 fn parse_address(text: &str) -> Option<(PeerAddress, Option<bool>)> {
     let end = if text.starts_with('[') { text.find(']')? + 1 } else { text.find(':')? };
     let host = parse_host(&text[..end])?;
+
     let mut rest = text[end..].strip_prefix(':')?.split(':').map(str::trim);
     let mut endpoint =
         || Some(Endpoint { host: host.clone(), port: rest.next()?.parse().ok().filter(|port| *port > 0)? });
     let address = PeerAddress { quorum: endpoint()?, election: endpoint()? };
+
     let is_observer = match rest.next().map(str::to_ascii_lowercase).as_deref() {
         None => None,
         Some("participant") => Some(false),
@@ -181,12 +192,23 @@ fn parse_address(text: &str) -> Option<(PeerAddress, Option<bool>)> {
 /// Checks a host, and removes the brackets around an IPv6 address.
 fn parse_host(text: &str) -> Option<String> {
     let text = text.trim();
-    let host = text.strip_prefix('[').map_or(Some(text), |rest| rest.strip_suffix(']'))?;
-    let is_valid =
-        (1..=HOST_MAX).contains(&host.len()) && host.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c));
+    let host = match text.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']')?,
+        None => text,
+    };
+
+    if !(1..=HOST_MAX).contains(&host.len()) || !host.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c)) {
+        return None;
+    }
     // Only an IPv6 address has colons. It may have a zone.
-    let is_valid = is_valid && (!host.contains(':') || host.split('%').next()?.parse::<Ipv6Addr>().is_ok());
-    is_valid.then(|| host.parse::<Ipv6Addr>().map_or_else(|_| host.to_owned(), |address| address.to_string()))
+    if host.contains(':') && host.split('%').next()?.parse::<Ipv6Addr>().is_err() {
+        return None;
+    }
+
+    match host.parse::<Ipv6Addr>() {
+        Ok(address) => Some(address.to_string()),
+        Err(_) => Some(host.to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -44,14 +44,15 @@ pub enum Sync {
 
 /// Decides how to synchronize a learner whose last transaction is `have`.
 ///
-/// `at_hand` are the committed transactions that the leader can send, oldest first and without a gap up to
+/// `available` are the committed transactions that the leader can send, oldest first and without a gap up to
 /// the newest. `last` is the leader's commit point: its newest committed transaction, or the start of its
 /// epoch.
-pub fn decide(have: Zxid, at_hand: impl DoubleEndedIterator<Item = Zxid> + Clone, last: Zxid) -> Sync {
+pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clone, last: Zxid) -> Sync {
     // An epoch start has counter 0. It is not a transaction, so no log holds it.
     let is_beginning = have.counter() == 0;
-    let oldest = at_hand.clone().next().unwrap_or(last);
-    let newest = at_hand.clone().next_back().unwrap_or(last);
+    let oldest = available.clone().next().unwrap_or(last);
+    let newest = available.clone().next_back().unwrap_or(last);
+
     if have == last || mutation::is_on(Mutation::EveryoneGetsADiff) {
         return Sync::Diff { have };
     }
@@ -63,19 +64,23 @@ pub fn decide(have: Zxid, at_hand: impl DoubleEndedIterator<Item = Zxid> + Clone
     if have < oldest || have > newest {
         return Sync::Snap;
     }
+
     let mut before = None;
-    for zxid in at_hand {
+    for zxid in available {
         if zxid < have {
             before = Some(zxid);
             continue;
         }
+        if zxid == have || is_beginning {
+            return Sync::Diff { have };
+        }
         return match before {
-            _ if zxid == have || is_beginning => Sync::Diff { have },
             // If the epochs differ, the leader cannot tell where the learner's uncommitted tail begins.
             Some(before) if zxid.epoch() == have.epoch() => Sync::Trunc { to: before },
             _ => Sync::Snap,
         };
     }
+
     // The only available zxid is an epoch start.
     Sync::Diff { have }
 }
@@ -90,8 +95,8 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(have: Zxid, at_hand: &[Zxid], last: Zxid, expected: Sync) {
-        assert_eq!(decide(have, at_hand.iter().copied(), last), expected, "{have}");
+    fn check(have: Zxid, available: &[Zxid], last: Zxid, expected: Sync) {
+        assert_eq!(decide(have, available.iter().copied(), last), expected, "{have}");
     }
 
     #[test]
@@ -147,11 +152,11 @@ mod tests {
                 epoch += 1;
                 history.extend((1..=*count).map(|counter| z(epoch, counter)));
             }
-            let at_hand = &history[dropped.min(history.len())..];
+            let available = &history[dropped.min(history.len())..];
             let last = history.last().copied().unwrap_or(Zxid::ZERO);
             let have = learner.last().copied().unwrap_or(Zxid::ZERO);
-            let after = |from: Zxid| at_hand.iter().copied().filter(move |zxid| *zxid > from);
-            let becomes: Vec<Zxid> = match decide(have, at_hand.iter().copied(), last) {
+            let after = |from: Zxid| available.iter().copied().filter(move |zxid| *zxid > from);
+            let becomes: Vec<Zxid> = match decide(have, available.iter().copied(), last) {
                 Sync::Snap => history.clone(),
                 Sync::Diff { have } => learner.iter().copied().chain(after(have)).collect(),
                 Sync::Trunc { to } => learner.iter().copied().filter(|zxid| *zxid <= to).chain(after(to)).collect(),

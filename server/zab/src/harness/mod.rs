@@ -13,9 +13,9 @@ mod safety;
 pub(crate) mod text;
 
 use crate::VoteAnnex;
-use crate::admission::UNKNOWN_ADDRESS;
 use crate::committed_log::{BYTES_MAX, CommittedLog};
 use crate::ensemble::Voter;
+use crate::fencing::UNKNOWN_ADDRESS;
 use crate::log_range::{LogRange, LogRangeWalk};
 use crate::message::{MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};

@@ -26,10 +26,12 @@ impl Leadership {
     /// The members are others now, or a change is pending.
     pub(crate) fn set_membership(&mut self, membership: Membership) {
         self.quorum.set_voters(&membership);
-        self.learners
-            .values_mut()
-            .filter(|_| !mutation::is_on(Mutation::JoiningVotersDoNotCount))
-            .for_each(|learner| learner.votes = !learner.is_observer && membership.is_voter(learner.sid));
+        for learner in self.learners.values_mut() {
+            if !mutation::is_on(Mutation::JoiningVotersDoNotCount) {
+                learner.votes = !learner.is_observer && membership.is_voter(learner.sid);
+            }
+        }
+
         self.is_resigning |= self.phase == Phase::Broadcast
             && !membership.keeps_leader(self.me)
             && !mutation::is_on(Mutation::RemovedLeadersGoOn);
@@ -44,8 +46,10 @@ impl Leadership {
     /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too, unless
     /// the last change has made it an observer: then it is about to connect again as one.
     pub(crate) fn can_acknowledge(&self, id: ServerId) -> bool {
-        let follows =
-            self.learners.values().any(|it| it.sid == id && !it.is_observer && it.stage == Stage::Synchronized);
+        let follows = self
+            .learners
+            .values()
+            .any(|learner| learner.sid == id && !learner.is_observer && learner.stage == Stage::Synchronized);
         id == self.me || follows && !self.membership.is_observer(id)
     }
 
@@ -64,8 +68,10 @@ impl Leadership {
     /// The newest proposal that the followers were sent.
     pub fn proposed(&self) -> Zxid {
         let holds_back = self.phase == Phase::Broadcast && !mutation::is_on(Mutation::ProposalsOvertakeAChange);
-        let change = self.membership.pending().filter(|_| holds_back);
-        change.map_or(self.proposed, |change| change.version().min(self.proposed))
+        match self.membership.pending() {
+            Some(change) if holds_back => change.version().min(self.proposed),
+            _ => self.proposed,
+        }
     }
 
     /// Sends the followers a transaction whose zxid was assigned. The log is about to write the same bytes.
@@ -82,10 +88,10 @@ impl Leadership {
     }
 
     fn broadcast(&self, zxid: Zxid, record: &Record, send: &mut impl FnMut(LinkId, Message)) {
-        for (link, _) in
-            self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent && !learner.is_observer)
-        {
-            send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone()));
+        for (link, learner) in &self.learners {
+            if learner.stage >= Stage::Sent && !learner.is_observer {
+                send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone()));
+            }
         }
     }
 
@@ -95,9 +101,11 @@ impl Leadership {
         if !self.is_established() || self.is_resigning && self.membership.pending().is_none() {
             return;
         }
-        let deciding = match mutation::is_on(Mutation::ChangesNeedOnlyTheNewQuorum) {
-            true => self.membership.latest(),
-            false => self.membership.committed(),
+
+        let deciding = if mutation::is_on(Mutation::ChangesNeedOnlyTheNewQuorum) {
+            self.membership.latest()
+        } else {
+            self.membership.committed()
         };
         let mut upto = self.quorum.committed(deciding.ensemble());
         if let Some(next) = self.membership.pending().filter(|next| upto >= next.version()).cloned() {
@@ -107,13 +115,15 @@ impl Leadership {
             }
             upto = Zxid(next.version().0 - 1);
         }
+
         self.commit_upto(upto, None, out);
         self.resume_deferred(out);
     }
 
     /// Returns true if a quorum of its own voters has acknowledged a reconfiguration.
     fn has_new_quorum(&self, next: &Configuration) -> bool {
-        let (voters, has) = (next.ensemble(), |voter| self.quorum.acknowledged(voter) >= Some(next.version()));
+        let voters = next.ensemble();
+        let has = |voter| self.quorum.acknowledged(voter) >= Some(next.version());
         if mutation::is_on(Mutation::LeadersCountWhereTheyDoNotVote) && !voters.is_voter(self.me) {
             return voters.voters().any(|extra| voters.is_quorum(|voter| voter == extra || has(voter)));
         }
@@ -126,12 +136,15 @@ impl Leadership {
         let designated = if self.is_resigning { self.successor(next) } else { self.me };
         self.change_membership(self.membership.activated(next), out);
         self.commit_upto(zxid, Some(designated), out);
+
         if Probe::LeaderHandsOver.hit_if(self.is_resigning) {
-            return out.push(LeaderAction::HandOver(zxid, designated));
+            out.push(LeaderAction::HandOver(zxid, designated));
+            return;
         }
         if mutation::is_on(Mutation::ProposalsOvertakeAChange) {
             return;
         }
+
         Probe::HeldBackProposalsSent.hit_if(!self.outstanding.is_empty());
         for (zxid, record) in &self.outstanding {
             self.broadcast(*zxid, record, &mut |link, message| out.push(LeaderAction::Send(link, message)));
@@ -153,9 +166,11 @@ impl Leadership {
             return;
         }
         assert!(upto <= self.proposed, "only what was proposed is acknowledged");
+
         self.committed = upto;
         while let Some((zxid, record)) = self.outstanding.pop_front_if(|(zxid, _)| *zxid <= upto) {
-            self.announce(zxid, &record, designated.filter(|_| zxid == upto), out);
+            let designated = if zxid == upto { designated } else { None };
+            self.announce(zxid, &record, designated, out);
         }
         out.push(LeaderAction::Commit(upto));
     }
@@ -169,7 +184,11 @@ impl Leadership {
         out: &mut Vec<LeaderAction>,
     ) {
         assert!(self.phase == Phase::Relaying && zxid > self.committed, "transactions are relayed in order");
-        (self.ordered, self.proposed, self.committed, self.durable) = (zxid, zxid, zxid, zxid);
+        self.ordered = zxid;
+        self.proposed = zxid;
+        self.committed = zxid;
+        self.durable = zxid;
+
         Probe::ChangeRelayed.hit_if(designated.is_some() && self.served().next().is_some());
         self.announce(zxid, &record, designated, out);
         self.continue_pausing(out);
@@ -188,6 +207,7 @@ impl Leadership {
             };
             out.push(LeaderAction::Send(*link, message));
         }
+
         // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything else.
         while let Some((_, link)) = self.syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
             out.push(LeaderAction::Send(link, SYNCED));

@@ -14,7 +14,7 @@
 //! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), the follower's side ([`crate::learner`]), and the
 //! bound on stale reads while the leader cannot commit (`crate::peer`).
 
-use super::{LeaderAction, Leadership, LinkId, Phase, Stage, UP_TO_DATE};
+use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage, UP_TO_DATE};
 use crate::coverage::Probe;
 use crate::message::{INTACT_LOG, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
@@ -38,14 +38,17 @@ impl Leadership {
         {
             return;
         }
+
         for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.commits_early && learner.votes) {
             // A client's write must not be answered before its earlier `sync`.
-            let sync = self
-                .syncs
-                .iter()
-                .find(|(_, asker)| asker == link)
-                .filter(|_| !mutation::is_on(Mutation::EarlyCommitsOvertakeSyncs));
-            let upto = sync.map_or(durable, |(waits_for, _)| durable.min(*waits_for));
+            let pending_sync = self.syncs.iter().find(|(_, requester)| requester == link);
+            let upto = match pending_sync {
+                Some((waits_for, _)) if !mutation::is_on(Mutation::EarlyCommitsOvertakeSyncs) => {
+                    durable.min(*waits_for)
+                }
+                _ => durable,
+            };
+
             let is_quorum = self.membership.ensemble().is_quorum(|voter| voter == self.me || voter == learner.sid);
             if is_quorum
                 && upto > self.committed
@@ -74,7 +77,7 @@ impl Leadership {
 
     /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.
     pub(super) fn send_or_defer_history(&mut self, link: LinkId, promise: &Message, out: &mut Vec<LeaderAction>) {
-        let (sid, have) = (self.learners[&link].sid, self.learners[&link].have);
+        let LearnerHandler { sid, have, .. } = self.learners[&link];
         if promise.field(INTACT_LOG).is_some() && !mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
             self.acknowledge_log(sid, have, out);
         }
@@ -85,11 +88,14 @@ impl Leadership {
         if barrier <= self.committed || mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
             return self.send_history(link, out);
         }
+
         Probe::SyncDeferred.hit();
         tracing::info!(
             "server {sid} is synchronized as soon as {barrier} is committed, because it may have committed that early"
         );
-        self.learners.entry(link).and_modify(|learner| learner.stage = Stage::Deferred(barrier));
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.stage = Stage::Deferred(barrier);
+        }
         if !self.has_quorum() {
             out.push(LeaderAction::GiveUp(format!(
                 "server {sid} has reconnected and may have committed {barrier}, which no other follower can acknowledge"
@@ -114,8 +120,10 @@ impl Leadership {
     /// The commit point has moved. Synchronizes the learners that have waited for that.
     pub(super) fn resume_deferred(&mut self, out: &mut Vec<LeaderAction>) {
         self.acknowledged_to.retain(|_, upto| *upto > self.committed);
+
         let is_due = |stage| matches!(stage, Stage::Deferred(barrier) if barrier <= self.committed);
-        let due: Vec<LinkId> = self.learners.iter().filter(|(_, it)| is_due(it.stage)).map(|(link, _)| *link).collect();
-        due.into_iter().for_each(|link| self.send_history(link, out));
+        for link in self.links_where(|learner| is_due(learner.stage)) {
+            self.send_history(link, out);
+        }
     }
 }

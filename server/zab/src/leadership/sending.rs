@@ -22,7 +22,7 @@
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
 use crate::coverage::Probe;
 use crate::log_range::LogRange;
-use crate::message::{Message, Record};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use crate::sync::{Sync, decide};
 use corral_proto::peer::PacketKind;
@@ -78,102 +78,111 @@ impl Leadership {
     /// The transfer from the log failed on `link` after something was sent, so the link is closed. Next time
     /// this server gets a snapshot.
     pub(crate) fn log_failed(&mut self, link: LinkId) {
-        self.log_sync_failed.extend(self.learners.get(&link).map(|learner| learner.sid));
+        if let Some(learner) = self.learners.get(&link) {
+            self.log_sync_failed.insert(learner.sid);
+        }
     }
 
     /// Synchronizes all learners that have promised the epoch and wait for the leader's history.
     pub(super) fn send_to_promised(&mut self, out: &mut Vec<LeaderAction>) {
         if matches!(self.phase, Phase::Synchronization | Phase::Broadcast | Phase::Relaying) {
-            let promised = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Promised);
-            let links: Vec<LinkId> = promised.map(|(link, _)| *link).collect();
-            links.into_iter().for_each(|link| self.send_history(link, out));
+            for link in self.links_where(|learner| learner.stage == Stage::Promised) {
+                self.send_history(link, out);
+            }
         }
     }
 
     /// Returns true if another learner may be synchronized in this way now.
     fn has_capacity(&self, with_snapshot: bool) -> bool {
-        let SyncLimits { snapshots, transactions } = self.sync_limits;
+        let limit = if with_snapshot { self.sync_limits.snapshots } else { self.sync_limits.transactions };
         let is_same = |learner: &&LearnerHandler| {
             (Stage::Pausing..=Stage::Sent).contains(&learner.stage) && learner.gets_snapshot == with_snapshot
         };
-        self.learners.values().filter(is_same).count() < if with_snapshot { snapshots } else { transactions }
+        self.learners.values().filter(is_same).count() < limit
+    }
+
+    /// Chooses how to synchronize a learner. A range of the log, if there is one, takes the place of the snapshot.
+    fn choose_sync(&self, link: LinkId) -> (Sync, Option<LogRange>) {
+        let LearnerHandler { have, have_crc, sid, .. } = self.learners[&link];
+        let own_crc = self.history.iter().find(|(zxid, _)| *zxid == have).map(|(_, record)| crc32c::crc32c(record));
+        if own_crc.zip(have_crc).is_some_and(|(own, theirs)| own != theirs) {
+            tracing::error!(
+                "server {sid} has a different transaction {have} than this leader, so one of them has the history of \
+                 another ensemble or of an older installation. The leader sends a snapshot"
+            );
+            return (Sync::Snap, None);
+        }
+
+        // A learner without history that still sends a checksum asks for a snapshot instead of transactions.
+        let wants_all = have == Zxid::ZERO && have_crc.is_some();
+        let mode = if wants_all {
+            Sync::Snap
+        } else {
+            decide(have, self.history.iter().map(|(zxid, _)| *zxid), self.committed)
+        };
+        let log_range = if mode == Sync::Snap { self.log_range(sid, have) } else { None };
+        (mode, log_range)
     }
 
     /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may have to
     /// wait instead.
     pub(super) fn send_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        let LearnerHandler { have, have_crc, sid, is_observer, .. } = self.learners[&link];
+        let LearnerHandler { have, sid, is_observer, .. } = self.learners[&link];
         // The learner may have acknowledged proposals on an earlier link. It now truncates them and is sent
         // them again.
         if !mutation::is_on(Mutation::AcknowledgementsOutliveTheirLink) {
             self.quorum.reset_ack(sid, self.committed);
         }
-        let newest = self.history.newest().unwrap_or(self.committed);
-        let own = self.history.iter().find(|(zxid, _)| *zxid == have).map(|(_, record)| crc32c::crc32c(record));
-        let is_another = own.zip(have_crc).is_some_and(|(own, theirs)| own != theirs);
-        if is_another {
-            tracing::error!(
-                "server {sid} has a different transaction {have} than this leader, so one of them has the history of \
-                 another ensemble or of an older installation. The leader sends a snapshot"
-            );
-        }
-        // A learner without history that still sends a checksum asks for a snapshot instead of transactions.
-        let wants_all = have == Zxid::ZERO && have_crc.is_some();
-        let decided = match is_another || wants_all {
-            true => Sync::Snap,
-            false => decide(have, self.history.iter().map(|(zxid, _)| *zxid), self.committed),
-        };
-        let log_range = match decided {
-            Sync::Snap if !is_another => self.log_range(sid, have),
-            _ => None,
-        };
-        let gets_snapshot = decided == Sync::Snap && log_range.is_none();
+
+        let (mode, log_range) = self.choose_sync(link);
+        let gets_snapshot = mode == Sync::Snap && log_range.is_none();
         if is_observer && !self.has_capacity(gets_snapshot) {
             Probe::SyncThrottled.hit();
             tracing::info!("observer {sid} waits until other learners are synchronized");
             self.learners.get_mut(&link).expect("the learner is connected").stage = Stage::Promised;
             return;
         }
+
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         learner.gets_snapshot = gets_snapshot;
-        let (from, how) = match decided {
-            Sync::Diff { have } => {
+        let how = match (mode, log_range) {
+            (Sync::Diff { .. }, _) => {
                 Probe::SyncByDiff.hit();
+                let newest = self.history.newest().unwrap_or(self.committed);
                 out.push(LeaderAction::Send(link, Message::about(PacketKind::Diff, newest)));
-                (Some(have), "DIFF from memory".to_owned())
+                "DIFF from memory".to_owned()
             }
-            Sync::Trunc { to } => {
+            (Sync::Trunc { to }, _) => {
                 Probe::SyncByTrunc.hit();
                 out.push(LeaderAction::Send(link, Message::about(PacketKind::Trunc, to)));
-                (Some(to), format!("TRUNC to {to}"))
+                format!("TRUNC to {to}")
             }
-            Sync::Snap => {
+            (Sync::Snap, Some(log_range)) => {
+                Probe::SyncFromLog.hit();
                 learner.stage = Stage::Streaming;
-                let how = match log_range {
-                    Some(log_range) => {
-                        Probe::SyncFromLog.hit();
-                        learner.streams_to = Some(log_range.upto);
-                        out.push(LeaderAction::SendLogRange(link, log_range));
-                        format!("the log up to {}", log_range.upto)
-                    }
-                    None => {
-                        Probe::SyncBySnap.hit();
-                        (learner.have, learner.streams_to) = (self.committed, Some(self.committed));
-                        self.log_sync_failed.remove(&sid);
-                        out.push(LeaderAction::Snapshot(link, self.committed));
-                        format!("SNAP of {}", self.committed)
-                    }
-                };
-                (None, how)
+                learner.streams_to = Some(log_range.upto);
+                out.push(LeaderAction::SendLogRange(link, log_range));
+                format!("the log up to {}", log_range.upto)
+            }
+            (Sync::Snap, None) => {
+                Probe::SyncBySnap.hit();
+                learner.stage = Stage::Streaming;
+                learner.have = self.committed;
+                learner.streams_to = Some(self.committed);
+                self.log_sync_failed.remove(&sid);
+                out.push(LeaderAction::Snapshot(link, self.committed));
+                format!("SNAP of {}", self.committed)
             }
         };
-        if let Some(contradiction) =
-            self.membership.ensemble().contradiction(sid, is_observer).filter(|_| !self.is_reconfigurable)
+
+        if !self.is_reconfigurable
+            && let Some(contradiction) = self.membership.ensemble().contradiction(sid, is_observer)
         {
             tracing::warn!("server {sid} {contradiction}. Give all members the same server lines, and restart them");
         }
         tracing::info!("synchronizing server {sid}, which has {have}: {how}");
-        if let Some(from) = from {
+
+        if let Sync::Diff { have: from } | Sync::Trunc { to: from } = mode {
             self.send_rest(link, from, out);
         }
     }
@@ -183,7 +192,8 @@ impl Leadership {
         if let Some(learner) = self.learners.get_mut(&link)
             && let Some(upto) = learner.streams_to.take()
         {
-            (learner.has_begun, learner.have) = (true, upto);
+            learner.has_begun = true;
+            learner.have = upto;
             if learner.stage == Stage::Streaming {
                 self.send_next(link, out);
             }
@@ -192,9 +202,9 @@ impl Leadership {
 
     /// Continues with the learners that lack something that was not on the leader's disk. Now it may be.
     pub(super) fn continue_pausing(&mut self, out: &mut Vec<LeaderAction>) {
-        let pausing = self.learners.iter().filter(|(_, learner)| learner.stage == Stage::Pausing);
-        let links: Vec<LinkId> = pausing.map(|(link, _)| *link).collect();
-        links.into_iter().for_each(|link| self.send_next(link, out));
+        for link in self.links_where(|learner| learner.stage == Stage::Pausing) {
+            self.send_next(link, out);
+        }
     }
 
     /// Sends a learner that has begun the next range of the log, or the rest of what it lacks if little is left.
@@ -203,6 +213,7 @@ impl Leadership {
         if self.has_in_memory_after(have) {
             return self.send_rest(link, have, out);
         }
+
         let newest = self.newest();
         let upto = if self.durable.counter() > 0 { self.durable.min(newest) } else { self.epochs.last.min(newest) };
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
@@ -211,10 +222,13 @@ impl Leadership {
             learner.stage = Stage::Pausing;
             return;
         }
+
         Probe::SyncContinuedFromLog.hit();
-        (learner.stage, learner.streams_to) = (Stage::Streaming, Some(upto));
+        learner.stage = Stage::Streaming;
+        learner.streams_to = Some(upto);
         let log_range = LogRange { sid, have, have_crc: None, upto, newest, continues: true };
         out.push(LeaderAction::SendLogRange(link, log_range));
+
         // New proposals wait in memory while the last range is sent, so it must be short.
         let is_short = upto.epoch() == have.epoch() && self.history.has_room_for(upto.counter() - have.counter());
         if is_short && self.has_in_memory_after(upto) {
@@ -226,8 +240,10 @@ impl Leadership {
     /// new proposals. This is one step, so no proposal is missed in between.
     fn send_rest(&mut self, link: LinkId, from: Zxid, out: &mut Vec<LeaderAction>) {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
-        (learner.stage, learner.history_end) = (Stage::Sent, self.committed);
-        let (is_observer, sid) = (learner.is_observer, learner.sid);
+        learner.stage = Stage::Sent;
+        learner.history_end = self.committed;
+        let LearnerHandler { sid, is_observer, .. } = *learner;
+
         let mut send = |message: Message| out.push(LeaderAction::Send(link, message));
         let mut sent = 0;
         for (zxid, bytes) in self.history.iter().filter(|(zxid, _)| *zxid > from) {
@@ -235,24 +251,34 @@ impl Leadership {
             send(Message::about(PacketKind::Commit, *zxid));
             sent += 1;
         }
-        let (proposed, is_established) = (self.proposed(), self.is_established());
+
+        let proposed = self.proposed();
         let outstanding = self.outstanding.iter().filter(|(zxid, _)| !is_observer && *zxid <= proposed);
-        let proposal = |(zxid, record): &(Zxid, Record)| Message::carrying(PacketKind::Proposal, *zxid, record.clone());
         // A learner activates the configuration in `NEWLEADER`, and Apache's learners forget a newer one when they read it. So a change
         // that is only proposed is not in that packet, and follows it.
-        let is_change =
-            |(zxid, _): &&(Zxid, Record)| self.membership.pending().is_some_and(|next| next.version() == *zxid);
-        let configuration = if is_established { self.membership.committed() } else { self.membership.latest() };
-        let text = self.is_reconfigurable.then(|| configuration.to_string().into());
-        outstanding.clone().filter(|it| !is_change(it)).map(proposal).for_each(&mut send);
-        send(Message::new(PacketKind::NewLeader, Zxid::new(self.epochs.accepted, 0), text));
-        outstanding.filter(is_change).map(proposal).for_each(&mut send);
+        let change = self.membership.pending().map(|next| next.version());
+        for (zxid, record) in outstanding.clone().filter(|(zxid, _)| Some(*zxid) != change) {
+            send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
+        }
+        send(self.new_leader());
+        for (zxid, record) in outstanding.filter(|(zxid, _)| Some(*zxid) == change) {
+            send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
+        }
+
         tracing::info!("sending server {sid} the last {sent} transactions after {from}");
+    }
+
+    /// The `NEWLEADER` packet, with the configuration if reconfiguration is enabled.
+    fn new_leader(&self) -> Message {
+        let configuration = if self.is_established() { self.membership.committed() } else { self.membership.latest() };
+        let text = self.is_reconfigurable.then(|| configuration.to_string().into());
+        Message::new(PacketKind::NewLeader, Zxid::new(self.epochs.accepted, 0), text)
     }
 
     /// The newest transaction that every later history has. `None` until the epoch is established.
     pub(crate) fn last_committed(&self) -> Option<Zxid> {
-        Some(self.newest()).filter(|newest| self.is_established() && newest.counter() > 0)
+        let newest = self.newest();
+        (self.is_established() && newest.counter() > 0).then_some(newest)
     }
 
     /// The newest committed transaction.
@@ -287,12 +313,16 @@ impl Leadership {
         let is_new = self.committed == self.epochs.last || self.committed.counter() == 0;
         let oldest = self.history.iter().next().map(|(zxid, _)| *zxid);
         let upto = oldest.or(is_new.then_some(self.epochs.last)).filter(|upto| upto.counter() > 0)?;
+
         // A learner without history gets a snapshot instead of all transactions, as with Apache.
         let is_behind = have > Zxid::ZERO && have <= upto && self.reach.is_some_and(|reach| have >= reach);
         let is_sound = !self.log_sync_failed.contains(&sid) && self.log_sync_failed.len() < LOG_LACKS_MAX;
-        let may_be = is_behind && upto <= self.durable && is_sound;
+        if !is_behind || upto > self.durable || !is_sound {
+            return None;
+        }
+
         let newest = self.history.newest().unwrap_or(upto);
         let have_crc = self.learners.values().find(|learner| learner.sid == sid).and_then(|learner| learner.have_crc);
-        may_be.then_some(LogRange { sid, have, have_crc, upto, newest, continues: false })
+        Some(LogRange { sid, have, have_crc, upto, newest, continues: false })
     }
 }

@@ -50,8 +50,10 @@ pub(super) struct Following {
     pub(super) activations: VecDeque<(Zxid, ServerId)>,
     /// Its observers, if it is an observer master.
     pub(super) observers: Option<Box<Leading>>,
-    /// How long the leader may be silent before it has synchronized this learner, and after that.
-    timeouts: (Duration, Duration),
+    /// How long the leader may be silent before it has synchronized this learner.
+    init_timeout: Duration,
+    /// How long it may be silent after that.
+    sync_timeout: Duration,
     silent_until: Duration,
     lease: Lease,
     /// The lease has ended, and the clients were disconnected.
@@ -69,7 +71,8 @@ impl Following {
         options: &PeerOptions,
         now: Duration,
     ) -> Following {
-        let timeouts = (options.tick * options.init_limit, options.tick * options.sync_limit);
+        let init_timeout = options.tick * options.init_limit;
+        let sync_timeout = options.tick * options.sync_limit;
         Following {
             learner,
             link,
@@ -80,9 +83,10 @@ impl Following {
             ignores_configuration: false,
             activations: VecDeque::new(),
             observers: None,
-            timeouts,
-            silent_until: now + timeouts.0,
-            lease: Lease::new(timeouts.1 + options.tick),
+            init_timeout,
+            sync_timeout,
+            silent_until: now + init_timeout,
+            lease: Lease::new(sync_timeout + options.tick),
             is_stale: false,
             next_heartbeat: None,
         }
@@ -93,13 +97,29 @@ impl Following {
         // for a whole lease term disconnects from the leader and returns to `LOOKING`.
         let lease = lease_end.map(|end| if self.is_stale { self.lease.stalled_from() } else { end });
         let observers = self.observers.as_ref().map(|observers| observers.deadline());
-        [Some(self.silent_until), lease, self.next_heartbeat.filter(|_| serving), observers].into_iter().flatten().min()
+        let heartbeat = if serving { self.next_heartbeat } else { None };
+        [Some(self.silent_until), lease, heartbeat, observers].into_iter().flatten().min()
     }
 
     /// A cluster id describes a history, so it goes when that is replaced. An observer keeps none of its own either,
     /// because the voters agree on one without it.
     pub(super) fn keeps_cluster_id(&self) -> bool {
         !self.exchange.is_replaced && !self.learner.is_observer()
+    }
+
+    /// Renews the lease with the stamps in the leader's ping, and replies with a heartbeat.
+    fn on_ping(&mut self, ping: &Message, now: Duration, tick: Duration, out: &mut Vec<Action>) {
+        let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
+        self.lease.renew(self.learner.committed(), returned.unwrap_or(now), now);
+        if let Some(proposal) = ping.number(SERVE_FROM)
+            && let Some(us) = ping.number(HELD_STAMP)
+        {
+            self.lease.renew_after(Zxid(proposal as i64), Duration::from_micros(us).min(now));
+        }
+        self.lease.advance(self.learner.applicable());
+
+        self.next_heartbeat = if returned.is_some() { Some(now + half_tick(tick)) } else { None };
+        self.heartbeat(ping.zxid, now, out);
     }
 
     /// Sends a stamped ping. The server adds the sessions that were active.
@@ -134,6 +154,7 @@ impl Peer {
     fn act_as_learner(&mut self, now: Duration, action: LearnerAction, out: &mut Vec<Action>) -> Result<(), String> {
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         let link = following.link;
+
         match action {
             // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the lease.
             LearnerAction::Send(message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
@@ -158,18 +179,7 @@ impl Peer {
                 out.push(Action::Load(link, zxid));
             }
             LearnerAction::Verify(upto, digest) => out.push(Action::Verify(link, upto, digest)),
-            LearnerAction::Append(zxid, record) => {
-                let entry = TxnEntry::decode(&record)
-                    .map_err(|error| format!("transaction {zxid} cannot be decoded: {error}"))?;
-                if entry.header.zxid != zxid {
-                    return Err(format!("proposal {zxid} contains transaction {}", entry.header.zxid));
-                }
-                if let Txn::Reconfig { data, .. } = entry.txn {
-                    self.reconfiguration_proposed(zxid, data.unwrap_or_default(), out)?;
-                }
-                self.epochs.last = zxid;
-                out.push(Action::Append(zxid, record));
-            }
+            LearnerAction::Append(zxid, record) => self.append_proposal(zxid, record, out)?,
             LearnerAction::Commit(upto) => {
                 assert!(!self.serving || upto >= self.committed, "what clients have seen stays committed");
                 self.committed = upto;
@@ -192,14 +202,7 @@ impl Peer {
             LearnerAction::Pass(ping)
                 if ping.kind == PacketKind::Ping && ping.extension(Extension::SessionMoved).is_none() =>
             {
-                let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
-                following.lease.renew(following.learner.committed(), returned.unwrap_or(now), now);
-                if let Some((proposal, us)) = ping.number(SERVE_FROM).zip(ping.number(HELD_STAMP)) {
-                    following.lease.renew_after(Zxid(proposal as i64), Duration::from_micros(us).min(now));
-                }
-                following.lease.advance(following.learner.applicable());
-                following.next_heartbeat = returned.map(|_| now + half_tick(self.options.tick));
-                following.heartbeat(ping.zxid, now, out);
+                following.on_ping(&ping, now, self.options.tick, out);
             }
             LearnerAction::Pass(message) => out.push(Action::Deliver(link, message)),
             LearnerAction::Leave(why) => return Err(why),
@@ -207,19 +210,37 @@ impl Peer {
         Ok(())
     }
 
+    /// Validates a transaction from the leader, and appends it to the log.
+    fn append_proposal(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Action>) -> Result<(), String> {
+        let entry =
+            TxnEntry::decode(&record).map_err(|error| format!("transaction {zxid} cannot be decoded: {error}"))?;
+        if entry.header.zxid != zxid {
+            return Err(format!("proposal {zxid} contains transaction {}", entry.header.zxid));
+        }
+        if let Txn::Reconfig { data, .. } = entry.txn {
+            self.reconfiguration_proposed(zxid, data.unwrap_or_default(), out)?;
+        }
+
+        self.epochs.last = zxid;
+        out.push(Action::Append(zxid, record));
+        Ok(())
+    }
+
     pub(super) fn tick_following(&mut self, now: Duration, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
         if now >= following.silent_until {
             let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
-            let hint = match self.serving {
-                false if following.learner.is_in_discovery() && self.epochs.current > 0 => NOT_ADMITTED_HINT,
-                false if !self.election.may_count() => NEWCOMER_HINT,
-                _ => "",
+            let hint = if !self.serving && following.learner.is_in_discovery() && self.epochs.current > 0 {
+                NOT_ADMITTED_HINT
+            } else if !self.serving && !self.election.may_count() {
+                NEWCOMER_HINT
+            } else {
+                ""
             };
             self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"), out);
         } else if self.serving {
-            if let Some(due) = following.next_heartbeat.as_mut().filter(|due| **due <= now) {
-                *due = now + half_tick(self.options.tick);
+            if following.next_heartbeat.is_some_and(|due| due <= now) {
+                following.next_heartbeat = Some(now + half_tick(self.options.tick));
                 following.heartbeat(following.learner.committed(), now, out);
             }
             if self.check_lease(now, out) {
@@ -232,8 +253,9 @@ impl Peer {
     /// leader, because the leader's silence is then no sign of a failure.
     pub fn reset_leader_timeout(&mut self, now: Duration) {
         if let Role::Following(following) = &mut self.role {
-            let (before, after) = following.timeouts;
-            following.silent_until = now + if following.learner.is_synchronized() { after } else { before };
+            let timeout =
+                if following.learner.is_synchronized() { following.sync_timeout } else { following.init_timeout };
+            following.silent_until = now + timeout;
         }
     }
 
@@ -242,7 +264,9 @@ impl Peer {
         let Role::Following(following) = &mut self.role else { return };
         following.learner.loaded();
         let end = following.learner.applicable();
-        (self.is_diverged, self.needs_snapshot_from) = (false, None);
+
+        self.is_diverged = false;
+        self.needs_snapshot_from = None;
         self.unapplied.clear();
         self.history.forget();
         self.begin_at(end);
@@ -271,6 +295,7 @@ impl Peer {
         if end < last || end > last && end.counter() > 0 {
             return false;
         }
+
         self.truncated(end);
         if end > last && matches!(self.role, Role::Looking) {
             self.resume_if_ready(now, out);
@@ -292,14 +317,20 @@ impl Peer {
 
     /// The log ends with `end`, and is fully applied.
     fn begin_at(&mut self, end: Zxid) {
-        (self.epochs.last, self.durable, self.committed, self.catch_up_limit) = (end, end, end, end);
+        self.epochs.last = end;
+        self.durable = end;
+        self.committed = end;
+        self.catch_up_limit = end;
     }
 
     /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that is
     /// a quorum by itself needs none, because nobody can replace it.
     pub fn lease_end(&self) -> Option<Duration> {
+        if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) {
+            return None;
+        }
+
         match &self.role {
-            _ if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) => None,
             Role::Following(following) => Some(following.lease.end()),
             Role::Leading(leading) if !self.membership.is_quorum_alone(self.options.me) => {
                 Some(leading.timeouts.deserted_by())
@@ -322,32 +353,32 @@ impl Peer {
         let Role::Following(following) = &mut self.role else { return false };
         following.lease.advance(following.learner.applicable());
         let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
+
         // An observer master would renew the leases of its observers with a stale tree.
         if is_stale && (now >= following.lease.stalled_from() || following.observers.is_some()) {
             Probe::LeaseExpired.hit();
-            let cause = match following.learner.applicable() < following.learner.committed() {
-                true if self.log_state.is_full => "its log disk is full or refuses new files",
-                true => "its log disk hangs or is too slow",
-                false => "the link to the leader is too slow",
+            let cause = if following.learner.applicable() >= following.learner.committed() {
+                "the link to the leader is too slow"
+            } else if self.log_state.is_full {
+                "its log disk is full or refuses new files"
+            } else {
+                "its log disk hangs or is too slow"
             };
-            self.start_election(
-                now,
-                &format!("its tree is more than syncLimit ticks behind the leader's: {cause}"),
-                out,
-            );
+            let why = format!("its tree is more than syncLimit ticks behind the leader's: {cause}");
+            self.start_election(now, &why, out);
             return false;
         }
-        match (std::mem::replace(&mut following.is_stale, is_stale), is_stale) {
-            (false, true) => {
-                Probe::StaleLearnerKeepsItsLink.hit();
-                tracing::warn!(
-                    "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks behind the leader's, \
-                     because the link or the synchronization was slow, or the leader cannot commit"
-                );
-                out.push(Action::Transition(Transition::Stale));
-            }
-            (true, false) => tracing::info!("this server has caught up with its leader, and serves clients again"),
-            _ => {}
+
+        let was_stale = std::mem::replace(&mut following.is_stale, is_stale);
+        if is_stale && !was_stale {
+            Probe::StaleLearnerKeepsItsLink.hit();
+            tracing::warn!(
+                "this server serves no clients until it has caught up: its tree may be more than syncLimit ticks \
+                 behind the leader's, because the link or the synchronization was slow, or the leader cannot commit"
+            );
+            out.push(Action::Transition(Transition::Stale));
+        } else if was_stale && !is_stale {
+            tracing::info!("this server has caught up with its leader, and serves clients again");
         }
         true
     }

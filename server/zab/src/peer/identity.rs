@@ -2,14 +2,14 @@
 //!
 //! **Invariant**: the driver stores changed credentials before it carries out any further action ([`Peer::take_credentials`]).
 //!
-//! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::admission`).
+//! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::fencing`).
 
 use super::leading::Leading;
 use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
-use crate::admission::{Admission, Claim, Context, Decision, Foreign, Notice, REPORT_TICKS, Sighting};
 use crate::coverage::Probe;
 use crate::election::BootstrapPolicy;
+use crate::fencing::{Claim, Context, Decision, Fencing, Foreign, Notice, REPORT_TICKS, Sighting};
 use crate::leadership::LinkId;
 use crate::lineage::{Lineage, Loss};
 use crate::message::Message;
@@ -63,7 +63,11 @@ impl Peer {
     /// The credentials, if they have changed since the last call. The driver must make them durable before it carries out the
     /// actions that it has been given, and append them to its votes ([`crate::VoteAnnex`]).
     pub fn take_credentials(&mut self) -> Option<Credentials> {
-        std::mem::take(&mut self.has_new_credentials).then(|| self.credentials.clone())?
+        if !self.has_new_credentials {
+            return None;
+        }
+        self.has_new_credentials = false;
+        self.credentials.clone()
     }
 
     /// How often this peer has reported two live processes with one id.
@@ -113,6 +117,7 @@ impl Peer {
     fn report_duplicate(&mut self, id: ServerId, incumbent: Option<SocketAddr>, rival: SocketAddr) {
         Probe::DuplicateReported.hit();
         self.duplicates += 1;
+
         let own = self.membership.server(id).map_or(String::new(), |spec| format!("{} ", spec.addresses[0].quorum));
         let incumbent = incumbent.map_or(format!("{own}(this server)"), |address| address.to_string());
         tracing::error!(
@@ -138,6 +143,7 @@ impl Peer {
         let before = own.clone();
         change(own);
         own.was_holder |= own.roster.is_holder(self.options.me, own.incarnation);
+
         Probe::IncarnationRenewed.hit_if(own.incarnation != before.incarnation);
         if own.is_displaced(self.options.me) && !before.is_displaced(self.options.me) {
             tracing::warn!(
@@ -146,9 +152,12 @@ impl Peer {
                 self.options.me
             );
         }
-        if let (None, Some(cluster_id)) = (before.cluster_id(), own.cluster_id()) {
+        if before.cluster_id().is_none()
+            && let Some(cluster_id) = own.cluster_id()
+        {
             tracing::info!("the cluster id is {cluster_id}");
         }
+
         self.has_new_credentials |= *own != before;
         if let Role::Following(following) = &mut self.role
             && following.exchange.is_mutual
@@ -193,7 +202,7 @@ impl Peer {
     pub(super) fn learn_roster(&mut self, now: Duration, theirs: &Credentials, out: &mut Vec<Action>) {
         self.change_credentials(out, |own| own.roster.merge(&theirs.roster));
 
-        self.review_admissions(now, out);
+        self.review_applicants(now, out);
     }
 
     /// Tells the leader of a process that is looking for one, because the leader knows whether that id is in use.
@@ -205,7 +214,7 @@ impl Peer {
             following.exchange.next_sighting = now + self.options.tick / 2;
             out.push(Action::Send(following.link, Notice::Sighting(seen).to_message()));
         }
-        self.admit(now, out, |admission, context| admission.sight(context, seen));
+        self.fence(now, out, |fencing, context| fencing.sight(context, seen));
     }
 
     /// This learner adopts its leader's epoch, and with it its lineage. A leader without credentials has admitted it
@@ -222,7 +231,7 @@ impl Peer {
         self.change_credentials(out, |own| {
             own.lineage.adopt(&lineage, keeps_id);
             if is_unrecorded && !own.roster.is_holder(me, own.incarnation) {
-                own.roster.record_admission(me, own.incarnation, epoch);
+                own.roster.record_implicit_appointment(me, own.incarnation, epoch);
             }
         });
     }
@@ -248,18 +257,19 @@ impl Peer {
             self.on_notice(now, link, notice, out);
             return None;
         }
+
         match message.kind {
             PacketKind::FollowerInfo | PacketKind::ObserverInfo if !self.is_link_to_leader(link) => {
                 let Ok(LearnerInfo { sid, .. }) = LearnerInfo::decode(message.bytes()) else { return Some(message) };
-                match self.leading()?.admission.is_new(link) {
-                    true => _ = self.admit(now, out, |admission, context| admission.apply(context, link, sid, message)),
-                    false => self.drop_learner(now, link, "it has repeated its first packet".to_owned(), out),
+                if self.leading()?.fencing.is_new(link) {
+                    self.fence(now, out, |fencing, context| fencing.apply(context, link, sid, message));
+                } else {
+                    self.drop_learner(now, link, "it has repeated its first packet".to_owned(), out);
                 }
                 None
             }
             PacketKind::AckEpoch => {
-                let is_valid =
-                    self.admit(now, out, |admission, context| admission.check_history(context, link, &message));
+                let is_valid = self.fence(now, out, |fencing, context| fencing.check_history(context, link, &message));
                 (is_valid != Some(false)).then_some(message)
             }
             _ => Some(message),
@@ -291,10 +301,10 @@ impl Peer {
                 });
             }
             _ => {
-                self.admit(now, out, |admission, context| match notice {
-                    Notice::Credentials(credentials) => admission.update(context, link, credentials),
-                    Notice::Sighting(seen) => admission.sight(context, seen),
-                    Notice::Observer(id, claim) => admission.report(id, claim),
+                self.fence(now, out, |fencing, context| match notice {
+                    Notice::Credentials(credentials) => fencing.update(context, link, credentials),
+                    Notice::Sighting(seen) => fencing.sight(context, seen),
+                    Notice::Observer(id, claim) => fencing.report(id, claim),
                     Notice::Renew(_) | Notice::Reset => {}
                 });
             }
@@ -302,20 +312,23 @@ impl Peer {
     }
 
     /// Admits the learners that need not wait any longer.
-    pub(super) fn review_admissions(&mut self, now: Duration, out: &mut Vec<Action>) {
-        self.admit(now, out, |_, _| ());
+    pub(super) fn review_applicants(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.fence(now, out, |_, _| ());
     }
 
-    /// Runs a `step` of the admission, if this peer serves learners, and acts on all decisions that are due.
-    fn admit<R>(
+    /// Runs a `step` of identity fencing, if this peer serves learners, and acts on all decisions that are due.
+    fn fence<R>(
         &mut self,
         now: Duration,
         out: &mut Vec<Action>,
-        step: impl FnOnce(&mut Admission, &mut Context<'_>) -> R,
+        step: impl FnOnce(&mut Fencing, &mut Context<'_>) -> R,
     ) -> Option<R> {
-        let (mut own, membership) = (self.claim()?, self.membership.clone());
-        let (me, tick, is_leader) = (self.options.me, self.options.tick, self.leadership().is_some());
-        let Leading { leadership, timeouts, admission } = self.leading()?;
+        let mut own = self.claim()?;
+        let membership = self.membership.clone();
+        let me = self.options.me;
+        let tick = self.options.tick;
+        let is_leader = self.leadership().is_some();
+        let Leading { leadership, timeouts, fencing } = self.leading()?;
         let mut context = Context {
             me,
             own: &mut own,
@@ -327,12 +340,19 @@ impl Peer {
             tick,
             decisions: Vec::new(),
         };
-        let result = step(admission, &mut context);
-        admission.review(&mut context);
+
+        let result = step(fencing, &mut context);
+        fencing.review(&mut context);
+
         let mut decisions = context.decisions;
         // The leadership must see a learner's new link before it loses the old one, or it may give up for lack of a quorum.
         decisions.sort_by_key(|decision| matches!(decision, Decision::Close(..)));
         self.change_credentials(out, |credentials| *credentials = own.credentials);
+        self.act_on_decisions(now, decisions, out);
+        Some(result)
+    }
+
+    fn act_on_decisions(&mut self, now: Duration, decisions: Vec<Decision>, out: &mut Vec<Action>) {
         for decision in decisions {
             match decision {
                 Decision::Admit(link, first) => {
@@ -350,7 +370,7 @@ impl Peer {
                 Decision::Foreign(seen, evidence) => self.report_foreign(seen, evidence),
                 Decision::Yield(why) => {
                     if self.leading().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
-                        self.candidates.failed(me, true);
+                        self.candidates.failed(self.options.me, true);
                         self.start_election(now, &why, out);
                         break;
                     }
@@ -359,6 +379,5 @@ impl Peer {
                 Decision::Duplicate(rival, incumbent) => self.report_duplicate(rival.id, incumbent, rival.address),
             }
         }
-        Some(result)
     }
 }

@@ -5,10 +5,10 @@
 //!
 //! **Not here**: the protocol on the links ([`Leadership`]), and its timeouts ([`super::timeouts`]).
 
-use super::timeouts::LearnerTimeouts;
+use super::timeouts::{LeaderStatus, LearnerTimeouts};
 use super::{Peer, PeerOptions, Role};
 use crate::action::{Action, PeerPort, Transition};
-use crate::admission::Admission;
+use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::Record;
@@ -21,16 +21,16 @@ use std::time::Duration;
 pub(super) struct Leading {
     pub(super) leadership: Leadership,
     pub(super) timeouts: LearnerTimeouts,
-    pub(super) admission: Admission,
+    pub(super) fencing: Fencing,
 }
 
 impl Leading {
     pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
-        Leading { leadership, timeouts: LearnerTimeouts::new(options, now), admission: Admission::default() }
+        Leading { leadership, timeouts: LearnerTimeouts::new(options, now), fencing: Fencing::default() }
     }
 
     pub(super) fn connected(&mut self, link: LinkId, address: SocketAddr, now: Duration) {
-        self.admission.connected(link, address);
+        self.fencing.connected(link, address);
         self.leadership.connected(link);
         self.timeouts.connected(link, now);
     }
@@ -38,7 +38,7 @@ impl Leading {
     pub(super) fn disconnected(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         self.leadership.disconnected(link, out);
         self.timeouts.disconnected(link);
-        self.admission.disconnected(link);
+        self.fencing.disconnected(link);
     }
 
     pub(super) fn deadline(&self) -> Duration {
@@ -67,11 +67,12 @@ impl Peer {
         if let Some(leading) = self.leading() {
             step(leading, &mut actions);
         }
+
         let serves = actions.iter().any(|action| matches!(action, LeaderAction::Serve(_)));
         self.act_as_leader(now, actions, out);
         if serves {
             // The members record this leader's voters before its first proposal.
-            self.review_admissions(now, out);
+            self.review_applicants(now, out);
         }
     }
 
@@ -89,8 +90,11 @@ impl Peer {
                 LeaderAction::Serve(epoch) => {
                     self.election.established(epoch.into());
                     self.record_established(epoch, out);
-                    (self.committed, self.serving) = (self.epochs.last, true);
-                    self.leading().into_iter().for_each(|leading| leading.timeouts.established(now));
+                    self.committed = self.epochs.last;
+                    self.serving = true;
+                    if let Some(leading) = self.leading() {
+                        leading.timeouts.established(now);
+                    }
                     out.push(Action::Serve);
                 }
                 LeaderAction::Commit(upto) => {
@@ -107,8 +111,11 @@ impl Peer {
                         tracing::warn!("server {sid} is dropped: {why}");
                     }
                     out.push(Action::Drop(link, why));
+
                     let mut more = Vec::new();
-                    self.leading().into_iter().for_each(|leading| leading.disconnected(link, &mut more));
+                    if let Some(leading) = self.leading() {
+                        leading.disconnected(link, &mut more);
+                    }
                     let gives_up = more.iter().any(|action| matches!(action, LeaderAction::GiveUp(_)));
                     self.act_as_leader(now, more, out);
                     if gives_up {
@@ -121,13 +128,15 @@ impl Peer {
 
     /// Pings the learners and disconnects late ones. A leader gives up without a quorum or a working disk.
     pub(super) fn tick_learners(&mut self, now: Duration, out: &mut Vec<Action>) {
-        let (log, needs_followers) = (self.log_state, !self.membership.is_quorum_alone(self.options.me));
-        let leader = self.leadership().map(|_| (log, needs_followers));
+        let needs_followers = !self.membership.is_quorum_alone(self.options.me);
+        let leader = self.leadership().is_some().then_some(LeaderStatus { log: self.log_state, needs_followers });
         let is_due = self.leading().is_some_and(|leading| leading.deadline() <= now);
         let was_stale = self.is_stale();
+
         self.lead(now, out, |leading, actions| {
-            leading.timeouts.tick(&leading.leadership, &leading.admission, now, leader, actions)
+            leading.timeouts.tick(&leading.leadership, &leading.fencing, now, leader, actions)
         });
+
         if self.is_stale() && !was_stale {
             tracing::warn!(
                 "this leader serves no clients until it hears from a quorum: the follower that it is synchronizing has acknowledged \
@@ -137,8 +146,9 @@ impl Peer {
         } else if was_stale && !self.is_stale() && self.leadership().is_some() {
             tracing::info!("this leader has heard from a quorum, and serves clients again");
         }
+
         if is_due {
-            self.review_admissions(now, out);
+            self.review_applicants(now, out);
         }
     }
 
@@ -147,8 +157,10 @@ impl Peer {
         if !self.options.has_observer_masters || self.membership.is_observer(self.options.me) {
             return;
         }
+
         // The driver applies these before it takes the next action.
         self.applied(now, applied, out);
+
         let published = Membership::new(self.published_configuration().clone(), self.membership.pending().cloned());
         let Role::Following(following) = &mut self.role else { return };
         let history = std::mem::take(&mut self.history);
@@ -157,6 +169,7 @@ impl Peer {
         if self.options.reconfig.is_some() {
             leadership.enable_reconfiguration();
         }
+
         following.observers = Some(Box::new(Leading::new(leadership, &self.options, now)));
         out.push(Action::Listen(Some(PeerPort::Observer)));
     }
@@ -164,9 +177,11 @@ impl Peer {
     /// Sends an applied transaction to the observers. Returns false if this peer is no observer master.
     pub(super) fn relay(&mut self, now: Duration, zxid: Zxid, record: &Record, out: &mut Vec<Action>) -> bool {
         let Role::Following(following) = &mut self.role else { return false };
-        let activations =
-            std::iter::from_fn(|| following.activations.pop_front_if(|(activated, _)| *activated <= zxid));
-        let designated = activations.last().filter(|(activated, _)| *activated == zxid).map(|(_, leader)| leader);
+        let mut designated = None;
+        while let Some((activated, leader)) = following.activations.pop_front_if(|(activated, _)| *activated <= zxid) {
+            designated = (activated == zxid).then_some(leader);
+        }
+
         let is_master = following.observers.is_some();
         if is_master {
             self.lead(now, out, |leading, actions| leading.leadership.relay(zxid, record.clone(), designated, actions));

@@ -24,10 +24,18 @@ pub(super) struct Lease {
     fresh_as_of: Duration,
     /// The tree has every commit that had arrived at this time.
     applied_as_of: Duration,
-    /// The next values of these two times. They count once the transaction beside them is applied.
-    renewals: VecDeque<(Zxid, Duration, Duration)>,
+    /// The next values of these two times.
+    renewals: VecDeque<PendingRenewal>,
     /// Further values of `fresh_as_of`, which wait for proposals that a follower may have committed early.
     conditional: BTreeMap<Zxid, Duration>,
+}
+
+/// A ping, which renews the lease once `committed` is applied.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct PendingRenewal {
+    committed: Zxid,
+    sent: Duration,
+    arrived: Duration,
 }
 
 impl Lease {
@@ -55,7 +63,7 @@ impl Lease {
 
     /// A ping has arrived that was sent at `sent` or later, when the leader had committed everything up to `committed`.
     pub(super) fn renew(&mut self, committed: Zxid, sent: Duration, now: Duration) {
-        self.renewals.push_back((committed, sent, now));
+        self.renewals.push_back(PendingRenewal { committed, sent, arrived: now });
     }
 
     /// At the time `sent`, no member had committed anything after `proposal`. The leader may never commit that, so waiting for it
@@ -66,11 +74,12 @@ impl Lease {
 
     /// Everything up to `applied` is committed and durable here.
     pub(super) fn advance(&mut self, applied: Zxid) {
-        let met = self.conditional.extract_if(..=applied, |_, _| true).map(|(_, sent)| sent);
-        self.fresh_as_of = met.fold(self.fresh_as_of, Duration::max);
-        while let Some((_, sent, arrived)) = self.renewals.pop_front_if(|(committed, ..)| *committed <= applied) {
+        for (_, sent) in self.conditional.extract_if(..=applied, |_, _| true) {
             self.fresh_as_of = self.fresh_as_of.max(sent);
-            self.applied_as_of = arrived;
+        }
+        while let Some(renewal) = self.renewals.pop_front_if(|renewal| renewal.committed <= applied) {
+            self.fresh_as_of = self.fresh_as_of.max(renewal.sent);
+            self.applied_as_of = renewal.arrived;
         }
     }
 

@@ -6,7 +6,7 @@
 use super::Peer;
 use super::following::NEWCOMER_HINT;
 use crate::action::Action;
-use crate::admission::UNKNOWN_ADDRESS;
+use crate::fencing::UNKNOWN_ADDRESS;
 use crate::leadership::{LeaderAction, LinkId};
 use crate::learner::epoch_in;
 use crate::message::Message;
@@ -51,6 +51,7 @@ impl Peer {
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }
+
         let ends_synchronization = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
@@ -60,7 +61,7 @@ impl Peer {
             leading.leadership.on_message(link, message, actions);
         });
         if ends_synchronization {
-            self.review_admissions(now, out);
+            self.review_applicants(now, out);
         }
 
         // All voters are connected, but too few count towards the quorum, because a member without data counts only after an
@@ -95,16 +96,20 @@ impl Peer {
                 tracing::warn!("the link to server {sid} was closed: {why}");
             }
             self.lead(now, out, |leading, actions| leading.disconnected(link, actions));
-            return self.review_admissions(now, out);
+            return self.review_applicants(now, out);
         }
+
         // A leader that has handed over closes its links.
         if self.awaits_handover() {
             return;
         }
-        let hint = match self.serving {
-            true => "",
-            false if !self.election.may_count() => NEWCOMER_HINT,
-            false => " before this member was synchronized; if it was too slow, a larger initLimit gives it more time",
+
+        let hint = if self.serving {
+            ""
+        } else if !self.election.may_count() {
+            NEWCOMER_HINT
+        } else {
+            " before this member was synchronized; if it was too slow, a larger initLimit gives it more time"
         };
         self.start_election(now, &format!("the link to the leader was closed ({why}){hint}"), out);
     }
@@ -146,7 +151,7 @@ impl Peer {
     /// follow it. The learner gets a snapshot instead.
     pub fn log_lacks(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
         self.lead(now, out, |leading, actions| {
-            leading.admission.resend(link);
+            leading.fencing.resend(link);
             leading.leadership.log_lacks(link, actions);
         });
     }

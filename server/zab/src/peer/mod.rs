@@ -189,6 +189,7 @@ impl Peer {
         if options.newcomer == BootstrapPolicy::IsNew {
             election.declare_new();
         }
+
         let may_be_lost = options.newcomer == BootstrapPolicy::MayHaveLostData && epochs.current == 0;
         let mut peer = Peer {
             options,
@@ -216,6 +217,7 @@ impl Peer {
             committed: epochs.last,
             catch_up_limit: Zxid::ZERO,
         };
+
         if options.is_standalone {
             let leadership = Leadership::alone(options.me, peer.membership.clone(), epochs.last);
             peer.role = Role::Leading(Box::new(Leading::new(leadership, &options, now)));
@@ -246,7 +248,7 @@ impl Peer {
             Some(zxid) => self.epochs.last = zxid,
             None => {
                 crate::coverage::Probe::EpochExhausted.hit();
-                if crate::mutation::is_on(crate::mutation::Mutation::ChangesEndWithTheirEpoch) {
+                if mutation::is_on(Mutation::ChangesEndWithTheirEpoch) {
                     self.store_membership(self.membership.with_pending(None), out);
                 }
                 self.start_election(now, "all zxids of the epoch are used", out);
@@ -298,7 +300,9 @@ impl Peer {
     /// Moves the unapplied transactions up to `upto` to the history in memory, and forgets the rest.
     fn remember_unapplied(&mut self, upto: Zxid) {
         let kept = std::mem::take(&mut self.unapplied).into_iter().take_while(|(zxid, _)| *zxid <= upto);
-        kept.for_each(|(zxid, record)| self.remember(zxid, &record));
+        for (zxid, record) in kept {
+            self.remember(zxid, &record);
+        }
     }
 
     /// The settings.

@@ -10,9 +10,10 @@
 
 use super::{Peer, Role};
 use crate::action::{Action, PeerPort};
-use crate::admission::REPORT_TICKS;
+use crate::annex::Edit;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
+use crate::fencing::REPORT_TICKS;
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use crate::reconfig::{self, Refusal};
@@ -43,21 +44,26 @@ impl Peer {
         let Some(rules) = self.options.reconfig else {
             return Err(Refusal::new(ErrorCode::ReconfigDisabled, "reconfigEnabled is false"));
         };
-        let Some(leadership) = self.leadership().filter(|_| !self.options.is_standalone) else {
-            return Err(Refusal::new(
-                ErrorCode::Unimplemented,
-                "a standalone server needs standaloneEnabled=false to grow",
-            ));
+        let leadership = match self.leadership() {
+            Some(leadership) if !self.options.is_standalone => leadership,
+            _ => {
+                return Err(Refusal::new(
+                    ErrorCode::Unimplemented,
+                    "a standalone server needs standaloneEnabled=false to grow",
+                ));
+            }
         };
         if self.membership.pending().is_some() {
             return Err(Refusal::new(ErrorCode::ReconfigInProgress, "another reconfiguration is in progress"));
         }
+
         let next = reconfig::requested(self.membership.committed(), request, rules)?;
         // Such a voter would acknowledge the change, and could still elect a leader of the old members afterwards.
         let votes = |id: &ServerId| self.membership.is_voter(*id) || next.ensemble().is_voter(*id);
         if let Some(voter) = leadership.static_learners().find(votes) {
             return Err(Refusal::new(ErrorCode::ReconfigDisabled, format!("server {voter} has reconfigEnabled=false")));
         }
+
         if !next.ensemble().is_quorum(|voter| leadership.can_acknowledge(voter)) {
             let missing = next.ensemble().voters().filter(|voter| !leadership.can_acknowledge(*voter));
             let missing = missing.map(|voter| voter.to_string()).collect::<Vec<_>>().join(", ");
@@ -81,7 +87,9 @@ impl Peer {
 
     /// Changes the membership, and tells the learners' state machine.
     fn set_membership(&mut self, membership: Membership, out: &mut Vec<Action>) {
-        self.leading().into_iter().for_each(|leading| leading.leadership.set_membership(membership.clone()));
+        if let Some(leading) = self.leading() {
+            leading.leadership.set_membership(membership.clone());
+        }
         self.store_membership(membership, out);
     }
 
@@ -90,6 +98,7 @@ impl Peer {
         if membership == self.membership {
             return;
         }
+
         let before = std::mem::replace(&mut self.membership, membership.clone());
         if before.version() < membership.version() {
             log_activation(self.options.me, before.committed(), membership.committed());
@@ -108,17 +117,17 @@ impl Peer {
         notification: &Notification<'_>,
         out: &mut Vec<Action>,
     ) -> bool {
-        let is_newer = |text: &&str| {
-            Configuration::version_in(text).is_some_and(|version| {
-                version > self.membership.version() && version >= self.membership.version_floor()
-            })
-        };
-        let is_open = matches!(self.role, Role::Looking) || self.leadership().is_some_and(|it| !it.is_established());
-        let is_open = is_open && !mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored);
-        let Some(text) = notification.config.filter(|_| is_open && self.options.reconfig.is_some()).filter(is_newer)
-        else {
+        let is_open = matches!(self.role, Role::Looking)
+            || self.leadership().is_some_and(|leadership| !leadership.is_established());
+        if !is_open || mutation::is_on(Mutation::ConfigurationsInVotesAreIgnored) || self.options.reconfig.is_none() {
             return true;
-        };
+        }
+
+        let Some(text) = notification.config else { return true };
+        let Some(version) = Configuration::version_in(text) else { return true };
+        if version <= self.membership.version() || version < self.membership.version_floor() {
+            return true;
+        }
         let next = match Configuration::parse(text) {
             Ok(next) => Arc::new(next),
             Err(error) => {
@@ -126,6 +135,7 @@ impl Peer {
                 return true;
             }
         };
+
         let would_usurp = next.ensemble().is_quorum_alone(self.options.me)
             && !self.may_have_activated(&next, notification.vote.epoch, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
@@ -141,6 +151,7 @@ impl Peer {
             // With weights, it would elect another voter, and get the configuration from that leader.
             return self.membership.ensemble().is_quorum_alone(self.options.me);
         }
+
         Probe::ConfigurationFromVote.hit();
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
         self.store_membership(self.membership.activated(&next), out);
@@ -153,37 +164,40 @@ impl Peer {
     /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server cannot be that
     /// member, because it has lost data, or is a clone or a predecessor. The configuration has come in a vote with this `epoch`.
     fn may_have_activated(&self, next: &Configuration, epoch: i64, theirs: Option<&Credentials>) -> bool {
-        let (me, epochs) = (self.options.me, self.epochs);
+        let me = self.options.me;
+        let epochs = self.epochs;
         let is_displaced = self.credentials.clone().is_some_and(|mut own| {
-            theirs.into_iter().for_each(|theirs| own.roster.merge(&theirs.roster));
+            if let Some(theirs) = theirs {
+                own.roster.merge(&theirs.roster);
+            }
             own.roster.excludes(me, own.incarnation)
         });
         let has_change =
             epochs.last.max(Zxid::new(epochs.current, 0)) >= next.version() && i64::from(epochs.accepted) >= epoch;
+
         // An operator who restores the only voter also lists it as such.
         epochs.current > 0 && (has_change && !is_displaced || self.membership.ensemble().is_quorum_alone(me))
     }
 
     /// Adopts what a voter with the same edited members knows of the list that they replace. This member may have stored an older one
     /// or none, and that voter could not follow it otherwise.
-    pub(super) fn learn_edit(
-        &mut self,
-        now: Duration,
-        text: Option<&str>,
-        (replaced, needs_all): (Zxid, bool),
-        out: &mut Vec<Action>,
-    ) {
+    pub(super) fn learn_edit(&mut self, now: Duration, text: Option<&str>, edit: Edit, out: &mut Vec<Action>) {
         let own = &self.membership;
         let is_open =
             matches!(self.role, Role::Looking) && self.options.reconfig.is_some() && own.version() == Zxid::ZERO;
         let is_same =
             |text| Configuration::parse(text).is_ok_and(|theirs| **theirs.ensemble() == **own.committed().ensemble());
-        if is_open && replaced > own.version_floor() && text.is_some_and(is_same) {
-            let pending = own.pending().filter(|pending| pending.version() > replaced).cloned();
-            let next = own.with_pending(pending).replacing(replaced);
-            self.store_membership(if needs_all { next.edited() } else { next }, out);
-            self.start_election(now, "the members are an edit of a newer list", out);
+        if !is_open || edit.replaces <= own.version_floor() || !text.is_some_and(is_same) {
+            return;
         }
+
+        let pending = own.pending().filter(|pending| pending.version() > edit.replaces).cloned();
+        let mut next = own.with_pending(pending).replacing(edit.replaces);
+        if edit.needs_all {
+            next = next.edited();
+        }
+        self.store_membership(next, out);
+        self.start_election(now, "the members are an edit of a newer list", out);
     }
 
     /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member is elected, its
@@ -194,21 +208,28 @@ impl Peer {
             && matches!(self.role, Role::Looking)
             && self.membership.latest().version() == Zxid::ZERO
             && self.membership.server(me).is_some_and(|own| own.is_wildcard() && own.addresses.len() == 1);
-        if let Some(theirs) = text.filter(|_| is_wanted).and_then(|text| Configuration::parse(text).ok())
+
+        if is_wanted
+            && let Some(text) = text
+            && let Ok(theirs) = Configuration::parse(text)
             && let Some(line) = theirs.servers().get(&me)
         {
-            self.store_membership(
-                self.membership.with_hosts(|id, _| (id == me).then(|| line.addresses[0].quorum.host.clone())),
-                out,
-            );
+            let membership =
+                self.membership.with_hosts(|id, _| (id == me).then(|| line.addresses[0].quorum.host.clone()));
+            self.store_membership(membership, out);
         }
     }
 
     /// The committed configuration as clients see it. A learner has its leader's text, because each member stores its own hosts in place
     /// of the wildcards that ZooKeeper and earlier releases publish.
     pub fn published_configuration(&self) -> &Arc<Configuration> {
-        let leaders = if let Role::Following(following) = &self.role { following.received.as_ref() } else { None };
-        leaders.filter(|it| it.version() == self.membership.version()).unwrap_or(self.membership.committed())
+        if let Role::Following(following) = &self.role
+            && let Some(received) = &following.received
+            && received.version() == self.membership.version()
+        {
+            return received;
+        }
+        self.membership.committed()
     }
 
     /// A reconfiguration is about to be appended to this learner's log.
@@ -253,11 +274,15 @@ impl Peer {
         {
             return;
         }
+
         // There is one change at a time, so the one before is committed.
-        let earlier = following.received.replace(next.clone()).filter(|earlier| earlier.version() < next.version());
-        Probe::EarlierChangeActivated
-            .hit_if(earlier.as_ref().is_some_and(|it| it.version() > self.membership.version()));
-        let membership = earlier.map_or_else(|| self.membership.clone(), |earlier| self.membership.activated(&earlier));
+        let membership = match following.received.replace(next.clone()) {
+            Some(earlier) if earlier.version() < next.version() => {
+                Probe::EarlierChangeActivated.hit_if(earlier.version() > self.membership.version());
+                self.membership.activated(&earlier)
+            }
+            _ => self.membership.clone(),
+        };
         self.set_membership(membership.with_pending(Some(next)), out);
     }
 
@@ -266,11 +291,8 @@ impl Peer {
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         if self.options.reconfig.is_none() {
             following.ignores_configuration = true;
-            if str::from_utf8(text)
-                .ok()
-                .and_then(Configuration::version_in)
-                .is_some_and(|version| version > self.membership.version())
-            {
+            let version = str::from_utf8(text).ok().and_then(Configuration::version_in);
+            if version.is_some_and(|version| version > self.membership.version()) {
                 tracing::warn!(
                     "the leader has a newer configuration, which this server ignores, because it has reconfigEnabled=false; set \
                      reconfigEnabled=true on all members"
@@ -278,11 +300,16 @@ impl Peer {
             }
             return Ok(());
         }
-        let (leaders, epoch) = (Arc::new(parse(text)?), Zxid::new(following.learner.epoch(), 0));
+
+        let leaders = Arc::new(parse(text)?);
+        let epoch = Zxid::new(following.learner.epoch(), 0);
         // A change of this epoch proves that the leader's history is committed, so an earlier change in it must be activated first.
-        if leaders.version() > epoch && following.received.as_ref().is_some_and(|it| it.version() < leaders.version()) {
+        if leaders.version() > epoch
+            && following.received.as_ref().is_some_and(|received| received.version() < leaders.version())
+        {
             self.receive_change(leaders.clone(), out);
         }
+
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         let proposed = following.received.take().filter(|received| received.version() > epoch.max(leaders.version()));
         following.received = Some(proposed.unwrap_or(leaders));
@@ -291,14 +318,13 @@ impl Peer {
 
     /// This learner has the leader's history. A pending change that the leader does not have is void.
     pub(super) fn adopt_leaders_membership(&mut self, out: &mut Vec<Action>) {
-        if let Role::Following(following) = &self.role {
-            let adopted = self.membership.with_pending(following.received.clone());
-            let drops = adopted.latest().version() < self.membership.latest().version();
-            if !(Probe::PendingChangeDropped.hit_if(drops) && mutation::is_on(Mutation::StaleChangesSurviveANewLeader))
-            {
-                self.set_membership(adopted, out);
-            }
+        let Role::Following(following) = &self.role else { return };
+        let adopted = self.membership.with_pending(following.received.clone());
+        let drops = adopted.latest().version() < self.membership.latest().version();
+        if Probe::PendingChangeDropped.hit_if(drops) && mutation::is_on(Mutation::StaleChangesSurviveANewLeader) {
+            return;
         }
+        self.set_membership(adopted, out);
     }
 
     /// `UPTODATE` has come, so the leader's history is committed, and its configuration with it. Apache's leaders also put a change
@@ -330,11 +356,14 @@ impl Peer {
         if self.options.reconfig.is_none() {
             return Ok(());
         }
-        let (proposed, leader) = (following.learner.logged(), self.election.vote().leader);
+
+        let proposed = following.learner.logged();
+        let leader = self.election.vote().leader;
         // An observer that learns from a master may be wrong about the leader. The master closes the link if there is a handover.
         let is_relayed = following.port == PeerPort::Observer;
         following.possible_handover = is_relayed.then_some(Handover { designated, unapplied: Some(zxid), proposed });
         let keeps_link = is_relayed || designated == leader && self.membership.keeps_leader(leader);
+
         match self.membership.pending().filter(|next| next.version() == zxid) {
             Some(next) => self.set_membership(self.membership.activated(next), out),
             None if zxid <= self.membership.version() => {}
@@ -343,10 +372,12 @@ impl Peer {
         if !self.membership.ensemble().may_lead(designated) {
             return Err(format!("the leader designates server {designated}, which cannot lead the new configuration"));
         }
+
         if !keeps_link || self.has_other_role() || mutation::is_on(Mutation::EveryChangeClosesTheLinks) {
-            match self.serving {
-                true => self.plan_handover(designated, zxid, proposed),
-                false => self.hand_over(now, designated, out),
+            if self.serving {
+                self.plan_handover(designated, zxid, proposed);
+            } else {
+                self.hand_over(now, designated, out);
             }
         }
         Ok(())
@@ -375,13 +406,19 @@ impl Peer {
     /// The link to the leader has ended. Returns true if that belongs to a handover, for which this peer has all that it needs.
     pub(super) fn awaits_handover(&mut self) -> bool {
         if let Role::Following(following) = &mut self.role {
-            self.handover = self.handover.or(following.possible_handover.take().filter(|_| self.serving));
+            let possible = following.possible_handover.take();
+            if self.serving && self.handover.is_none() {
+                self.handover = possible;
+            }
         }
         self.handover.is_some()
     }
 
     pub(super) fn hand_over_if_due(&mut self, now: Duration, out: &mut Vec<Action>) {
-        if let Some(handover) = self.handover.filter(|it| it.unapplied.is_none() && it.proposed <= self.durable) {
+        if let Some(handover) = self.handover
+            && handover.unapplied.is_none()
+            && handover.proposed <= self.durable
+        {
             self.hand_over(now, handover.designated, out);
         }
     }
@@ -389,9 +426,13 @@ impl Peer {
     fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
         let why = format!("a reconfiguration has changed the roles, and server {designated} is the designated leader");
         tracing::info!("{why}");
+
         // The learners must still get the activation, which may be queued.
-        let links = self.learner_master().into_iter().flat_map(|leadership| leadership.served());
-        out.extend(links.map(|link| Action::Drop(link, why.clone())));
+        if let Some(leadership) = self.learner_master() {
+            for link in leadership.served() {
+                out.push(Action::Drop(link, why.clone()));
+            }
+        }
         self.leave(now, Some(designated), &why, out);
     }
 }

@@ -13,8 +13,8 @@
 //! **Not here**: when transactions are committed ([`Leadership`]).
 
 use super::{LogState, PeerOptions};
-use crate::admission::Admission;
 use crate::coverage::Probe;
+use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
 use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
@@ -30,6 +30,14 @@ const TRIES_MAX: u32 = 6;
 /// A learner reads nothing while it writes a received snapshot, so it gets one more second for this many bytes that it was sent.
 const WRITTEN_BYTES_PER_S: u64 = 32 << 20;
 
+/// The inputs to a leader's decision to give up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LeaderStatus {
+    pub(super) log: LogState,
+    /// False if the leader is a quorum by itself.
+    pub(super) needs_followers: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LearnerTimeouts {
     links: BTreeMap<LinkId, LinkTimeouts>,
@@ -37,7 +45,7 @@ pub(super) struct LearnerTimeouts {
     /// How long a synchronized learner may be silent, or leave a proposal unacknowledged.
     sync_timeout: Duration,
     /// How long a learner may take to be synchronized.
-    beginning: Duration,
+    catch_up_timeout: Duration,
     /// Members that were disconnected because synchronization took too long, and how often.
     late: BTreeMap<ServerId, u32>,
     /// The time by which the epoch must be established, unless a voter makes progress.
@@ -47,7 +55,7 @@ pub(super) struct LearnerTimeouts {
     /// Until this time, the leader waits for voters that look for a leader again, even if it has no quorum without them.
     waits_until: Duration,
     next_ping_at: Duration,
-    beats: u64,
+    ping_rounds: u64,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
     /// The proposals that a follower may have committed early and the leader has not, each with the first ping at which that was so.
@@ -94,22 +102,23 @@ impl LinkTimeouts {
 impl LearnerTimeouts {
     pub(super) fn new(options: &PeerOptions, now: Duration) -> LearnerTimeouts {
         let tick = options.tick;
-        let (beginning, sync_timeout) = (tick * options.init_limit, tick * options.sync_limit);
+        let init_timeout = tick * options.init_limit;
+        let sync_timeout = tick * options.sync_limit;
         LearnerTimeouts {
             links: BTreeMap::new(),
             tick,
             sync_timeout,
-            beginning: beginning + sync_timeout,
+            catch_up_timeout: init_timeout + sync_timeout,
             late: BTreeMap::new(),
             // A follower that cannot connect in this time looks for a leader again. One that follows another leader never
             // connects, and says nothing.
             established_by: now + tick * options.connect_limit,
             // Discovery, promises and synchronization may each take `initLimit`.
-            first_quorum: 3 * beginning,
+            first_quorum: 3 * init_timeout,
             // The first followers need a moment to connect.
             waits_until: now + options.epoch_wait.unwrap_or(tick / 2),
             next_ping_at: now + tick / 2,
-            beats: 0,
+            ping_rounds: 0,
             behind_since: None,
             unconfirmed: VecDeque::new(),
             is_stale: false,
@@ -123,7 +132,7 @@ impl LearnerTimeouts {
     }
 
     pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
-        let silent_until = now + self.beginning;
+        let silent_until = now + self.catch_up_timeout;
         self.links.insert(
             link,
             LinkTimeouts {
@@ -140,7 +149,9 @@ impl LearnerTimeouts {
 
     /// The epoch is established. From now on the synchronized learners answer pings.
     pub(super) fn established(&mut self, now: Duration) {
-        self.links.values_mut().for_each(|watched| watched.last_seen = now);
+        for timeouts in self.links.values_mut() {
+            timeouts.last_seen = now;
+        }
     }
 
     /// A learner has read or said something. That is progress only if it takes the leader's history: a voter with a newer one
@@ -160,55 +171,57 @@ impl LearnerTimeouts {
     /// socket buffer prove nothing.
     pub(super) fn sent(&mut self, leadership: &Leadership, link: LinkId, now: Duration, total: Option<u64>) {
         if let Some(sid) = leadership.synchronizing(link)
-            && let Some(watched) = self.links.get_mut(&link)
-            && !watched.has_taken_all
+            && let Some(timeouts) = self.links.get_mut(&link)
+            && !timeouts.has_taken_all
         {
-            let total = total.filter(|_| leadership.is_sent_all(link));
-            (watched.has_taken_all, watched.last_read) = (total.is_some(), now);
+            let total = if leadership.is_sent_all(link) { total } else { None };
+            timeouts.has_taken_all = total.is_some();
+            timeouts.last_read = now;
+
             let writing = Duration::from_secs(total.unwrap_or(0) / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
-            watched.silent_until = watched.silent_until.max(now + (self.beginning + writing) * (1 << tries));
-            self.first_quorum = self.first_quorum.max(self.beginning + writing);
+            timeouts.silent_until = timeouts.silent_until.max(now + (self.catch_up_timeout + writing) * (1 << tries));
+            self.first_quorum = self.first_quorum.max(self.catch_up_timeout + writing);
             self.progress(leadership, link, now);
         }
     }
 
     /// Restarts the timeout of a link, because something came over it.
     pub(super) fn record_activity(&mut self, leadership: &Leadership, link: LinkId, now: Duration) {
-        if let Some(watched) = self.links.get_mut(&link) {
-            watched.last_seen = now;
-            watched.silent_until = now + self.sync_timeout.max(watched.silent_until.saturating_sub(now));
+        if let Some(timeouts) = self.links.get_mut(&link) {
+            timeouts.last_seen = now;
+            timeouts.silent_until = now + self.sync_timeout.max(timeouts.silent_until.saturating_sub(now));
             self.progress(leadership, link, now);
         }
     }
 
     /// When something last came over a link.
     pub(super) fn last_seen(&self, link: LinkId) -> Duration {
-        self.links.get(&link).map_or(Duration::ZERO, |watched| watched.last_seen)
+        self.links.get(&link).map_or(Duration::ZERO, |timeouts| timeouts.last_seen)
     }
 
     /// Keeps the stamp in a learner's packet, if it has one.
     pub(super) fn record_timestamp(&mut self, leadership: &Leadership, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
-            && let Some(watched) = self.links.get_mut(&link)
-            && (!self.is_stale || self.has_observer_masters || watched.stamp.is_none())
+            && let Some(timeouts) = self.links.get_mut(&link)
+            && (!self.is_stale || self.has_observer_masters || timeouts.stamp.is_none())
         {
-            watched.stamp.get_or_insert(stamp);
-            watched.held_stamps.insert(leadership.possibly_committed().unwrap_or(leadership.committed()), stamp);
+            timeouts.stamp.get_or_insert(stamp);
+            timeouts.held_stamps.insert(leadership.possibly_committed().unwrap_or(leadership.committed()), stamp);
         }
     }
 
     /// Handles expired timers: sends pings and disconnects late learners. A `leader` also gives up without a quorum or a working
-    /// disk. It passes the state of its log, and false if it is a quorum by itself. An observer master passes `None`.
+    /// disk. An observer master passes `None`.
     pub(super) fn tick(
         &mut self,
         leadership: &Leadership,
-        admission: &Admission,
+        fencing: &Fencing,
         now: Duration,
-        leader: Option<(LogState, bool)>,
+        leader: Option<LeaderStatus>,
         out: &mut Vec<LeaderAction>,
     ) {
-        let (log, needs_followers) = leader.unwrap_or_default();
+        let LeaderStatus { log, needs_followers } = leader.unwrap_or_default();
         if !leadership.is_established() && now >= self.established_by {
             out.push(LeaderAction::GiveUp(
                 "no quorum of followers has connected, or they made no progress for 3 * initLimit".to_owned(),
@@ -217,98 +230,137 @@ impl LearnerTimeouts {
         if now < self.next_ping_at {
             return;
         }
+
         let is_deserted = leadership.is_established() && needs_followers && now >= self.deserted_by();
         self.next_ping_at = now + self.tick / 2;
-        self.beats += 1;
+        self.ping_rounds += 1;
+
+        if let Err(why) = self.check_disk(log, now) {
+            out.push(LeaderAction::GiveUp(why));
+            return;
+        }
+        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale tree.
+        if is_deserted {
+            out.push(LeaderAction::GiveUp(
+                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused"
+                    .to_owned(),
+            ));
+            return;
+        }
+
+        let proposed = leadership.proposed();
+        self.track_early_commits(leadership, now);
+        self.drop_late_learners(leadership, proposed, now, out);
+        self.send_pings(leadership, proposed, out);
+        if self.ping_rounds.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
+            self.check_quorum(leadership, fencing, now, out);
+        }
+    }
+
+    /// Fails if the leader's log disk has stalled, or has lagged behind a quorum, for `syncLimit` ticks.
+    fn check_disk(&mut self, log: LogState, now: Duration) -> Result<(), String> {
         let stays = mutation::is_on(Mutation::LeadersWithoutADiskStay);
         let is_late = |since: &Duration| !stays && now.saturating_sub(*since) >= self.sync_timeout;
         if let Some(since) = log.waits_since.filter(is_late) {
             Probe::LeaderDiskStalled.hit();
             let waited = (now - since).as_millis();
-            let is = if log.is_full { "is full or refuses new files" } else { "hangs" };
-            return out.push(LeaderAction::GiveUp(format!(
-                "its log disk {is}: a write has waited for {waited} ms (syncLimit), so another server should lead"
-            )));
+            let fault = if log.is_full { "is full or refuses new files" } else { "hangs" };
+            return Err(format!(
+                "its log disk {fault}: a write has waited for {waited} ms (syncLimit), so another server should lead"
+            ));
         }
-        self.behind_since = self.behind_since.or(Some(now)).filter(|_| log.is_behind);
+
+        self.behind_since = if log.is_behind { self.behind_since.or(Some(now)) } else { None };
         if self.behind_since.as_ref().is_some_and(is_late) {
             Probe::LeaderDiskTooSlow.hit();
-            return out.push(LeaderAction::GiveUp(
-                "its log disk was slower than those of the other members for syncLimit ticks, so another server \
-                 should lead"
-                    .to_owned(),
-            ));
+            let why = "its log disk was slower than those of the other members for syncLimit ticks, so another server \
+                       should lead";
+            return Err(why.to_owned());
         }
-        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale tree.
-        if is_deserted {
-            return out.push(LeaderAction::GiveUp(
-                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused"
-                    .to_owned(),
-            ));
-        }
-        let (proposed, committed) = (leadership.proposed(), leadership.committed());
+        Ok(())
+    }
+
+    /// Updates the unconfirmed proposals, and releases the stamps that were held for those that are now committed.
+    fn track_early_commits(&mut self, leadership: &Leadership, now: Duration) {
+        let committed = leadership.committed();
         self.unconfirmed.retain(|(zxid, _)| *zxid > committed);
-        let is_new = |zxid: &Zxid| self.unconfirmed.back().is_none_or(|(newest, _)| newest < zxid);
-        self.unconfirmed.extend(leadership.possibly_committed().filter(is_new).map(|zxid| (zxid, now)));
-        for (link, watched) in &mut self.links {
-            let released = watched.held_stamps.extract_if(..=committed, |_, _| true).last();
-            watched.stamp = released.map(|(_, stamp)| stamp).or(watched.stamp);
+        if let Some(zxid) = leadership.possibly_committed()
+            && self.unconfirmed.back().is_none_or(|(newest, _)| *newest < zxid)
+        {
+            self.unconfirmed.push_back((zxid, now));
+        }
+
+        for timeouts in self.links.values_mut() {
+            for (_, stamp) in timeouts.held_stamps.extract_if(..=committed, |_, _| true) {
+                timeouts.stamp = Some(stamp);
+            }
+        }
+    }
+
+    /// Disconnects the learners that are silent, or whose acknowledgement is overdue.
+    fn drop_late_learners(
+        &mut self,
+        leadership: &Leadership,
+        proposed: Zxid,
+        now: Duration,
+        out: &mut Vec<LeaderAction>,
+    ) {
+        for (link, timeouts) in &mut self.links {
             let acknowledged = leadership.acknowledged(*link);
-            watched.awaited_ack = match (watched.awaited_ack, acknowledged) {
+            timeouts.awaited_ack = match (timeouts.awaited_ack, acknowledged) {
                 (Some((zxid, until)), Some(acknowledged)) if acknowledged < zxid => Some((zxid, until)),
                 (_, Some(acknowledged)) if acknowledged < proposed => Some((proposed, now + self.sync_timeout)),
                 _ => None,
             };
-            let late = |until: &Duration| now >= *until;
+
             let synchronizing = leadership.synchronizing(*link);
-            let is_silent = match leadership.is_synchronized(*link) {
-                true => leadership.is_established() && now >= watched.last_seen + self.sync_timeout,
-                false => now >= watched.silent_until,
+            let is_silent = if leadership.is_synchronized(*link) {
+                leadership.is_established() && now >= timeouts.last_seen + self.sync_timeout
+            } else {
+                now >= timeouts.silent_until
             };
-            let why = match watched.awaited_ack {
-                _ if is_silent && synchronizing.is_some() => Some(
-                    "it did not read what it was sent, or did not make it durable, within initLimit and syncLimit; \
-                     a larger initLimit gives it more time",
-                ),
-                _ if is_silent => Some("it was silent for syncLimit ticks"),
-                Some((_, until)) if late(&until) => Some("it has not acknowledged a proposal for syncLimit ticks"),
-                _ => None,
+            let why = if is_silent && synchronizing.is_some() {
+                "it did not read what it was sent, or did not make it durable, within initLimit and syncLimit; \
+                 a larger initLimit gives it more time"
+            } else if is_silent {
+                "it was silent for syncLimit ticks"
+            } else if timeouts.awaited_ack.is_some_and(|(_, until)| now >= until) {
+                "it has not acknowledged a proposal for syncLimit ticks"
+            } else {
+                continue;
             };
-            if let Some(sid) = synchronizing.filter(|_| why.is_some())
+
+            if let Some(sid) = synchronizing
                 && (self.late.len() < LATE_MAX || self.late.contains_key(&sid))
             {
                 let tries = self.late.entry(sid).or_default();
                 *tries = (*tries + 1).min(TRIES_MAX);
             }
-            Probe::LearnerTimedOut.hit_if(why.is_some());
-            out.extend(why.map(|why| LeaderAction::Drop(*link, why.to_owned())));
+            Probe::LearnerTimedOut.hit();
+            out.push(LeaderAction::Drop(*link, why.to_owned()));
         }
+    }
+
+    fn send_pings(&self, leadership: &Leadership, proposed: Zxid, out: &mut Vec<LeaderAction>) {
         for link in leadership.served() {
-            let ping = Message::about(PacketKind::Ping, proposed);
-            out.push(LeaderAction::Send(
-                link,
-                self.links.get(&link).map_or(ping.clone(), |watched| watched.add_stamps(ping)),
-            ));
-        }
-        if self.beats.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
-            self.check_quorum(leadership, admission, now, out);
+            let mut ping = Message::about(PacketKind::Ping, proposed);
+            if let Some(timeouts) = self.links.get(&link) {
+                ping = timeouts.add_stamps(ping);
+            }
+            out.push(LeaderAction::Send(link, ping));
         }
     }
 
     /// A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
-    fn check_quorum(
-        &mut self,
-        leadership: &Leadership,
-        admission: &Admission,
-        now: Duration,
-        out: &mut Vec<LeaderAction>,
-    ) {
-        let is_recent = |it: &LinkTimeouts| now < it.last_seen.max(it.last_read) + self.sync_timeout;
+    fn check_quorum(&mut self, leadership: &Leadership, fencing: &Fencing, now: Duration, out: &mut Vec<LeaderAction>) {
+        let is_recent = |timeouts: &LinkTimeouts| now < timeouts.last_seen.max(timeouts.last_read) + self.sync_timeout;
         let is_alive = |link| leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent);
         // A replacement is awaited, because no other leader could synchronize it without the missing voters.
-        if !leadership.has_quorum_on(|link| is_alive(link) || admission.lacks_history(link)) {
-            return out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
+        if !leadership.has_quorum_on(|link| is_alive(link) || fencing.lacks_history(link)) {
+            out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
+            return;
         }
+
         let may_lag = self.unconfirmed.front().is_some_and(|(_, since)| now >= *since + self.sync_timeout);
         self.is_stale = may_lag || !leadership.has_quorum_on(is_alive);
     }
@@ -320,9 +372,6 @@ impl LearnerTimeouts {
 
     /// The earliest time at which [`LearnerTimeouts::tick`] has something to do.
     pub(super) fn deadline(&self, leadership: &Leadership) -> Duration {
-        match leadership.is_established() {
-            true => self.next_ping_at,
-            false => self.next_ping_at.min(self.established_by),
-        }
+        if leadership.is_established() { self.next_ping_at } else { self.next_ping_at.min(self.established_by) }
     }
 }

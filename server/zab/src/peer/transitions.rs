@@ -8,16 +8,16 @@ use super::following::Following;
 use super::leading::Leading;
 use super::{LogState, Peer, Role};
 use crate::action::{Action, PeerPort, Transition};
-use crate::admission::{Sighting, UNKNOWN_ADDRESS};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::ensemble::list;
+use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
-use corral_proto::ServerId;
 use corral_proto::peer::{Notification, PeerState};
+use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -51,7 +51,10 @@ impl Peer {
             Role::Following(_) => tracing::warn!("no longer following: {why}"),
             _ => tracing::info!("looking for a leader again: {why}"),
         }
-        if let Some(leader) = self.leader().filter(|_| self.state() != PeerState::Observing) {
+
+        if let Some(leader) = self.leader()
+            && self.state() != PeerState::Observing
+        {
             self.candidates.failed(leader, matches!(self.role, Role::Connecting(_)));
         }
         self.leave(now, None, why, out);
@@ -73,10 +76,12 @@ impl Peer {
             self.history = history;
             self.unapplied.extend(uncommitted);
         }
+
         if self.serving {
             self.candidates = Candidates::default();
         }
-        (self.serving, self.handover) = (false, None);
+        self.serving = false;
+        self.handover = None;
         out.push(Action::Transition(Transition::Left));
         self.resume_if_ready(now, out);
     }
@@ -86,20 +91,30 @@ impl Peer {
         if self.durable < self.epochs.last || self.log_state.is_full {
             return;
         }
+
         let is_candidate = !self.is_diverged || !self.has_rivals();
-        let (mut votes, current) = (Outbox::new(), self.epochs.current);
         if let Role::AwaitingLog(Some(leader)) = self.role
             && (leader != self.options.me || is_candidate && !self.is_lost)
         {
             Probe::DesignatedLeaderJoined.hit_if(leader != self.options.me);
-            let elected = self.election.designate(leader, self.membership.version(), current.into(), &mut votes);
+            let mut votes = Outbox::new();
+            let epoch = self.epochs.current.into();
+            let elected = self.election.designate(leader, self.membership.version(), epoch, &mut votes);
             notify(votes, out);
-            return self.elected(now, elected, out);
+            self.elected(now, elected, out);
+        } else {
+            self.start_looking(now, is_candidate, out);
         }
+    }
+
+    /// Enters the `LOOKING` state, and sends the first votes of a new round.
+    fn start_looking(&mut self, now: Duration, is_candidate: bool, out: &mut Vec<Action>) {
         self.role = Role::Looking;
         out.push(Action::Transition(Transition::Looking));
+
         // Another voter may go on waiting for the failed leader for a whole `initLimit`.
-        let (tick, limit) = (self.options.tick, self.options.init_limit.max(self.options.connect_limit));
+        let limit = self.options.init_limit.max(self.options.connect_limit);
+        let tick = self.options.tick;
         let passed_over = self.candidates.begin(&self.membership, now + tick, now + tick * limit + tick * 2);
         if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty()) {
             tracing::warn!(
@@ -110,34 +125,42 @@ impl Peer {
         }
         self.election.set_candidate(is_candidate && !passed_over.contains(&self.options.me));
         self.election.pass_over(passed_over);
-        self.election.start(
-            now,
-            if self.is_lost { LOST_HISTORY } else { self.epochs.last },
-            current.into(),
-            &mut votes,
-        );
+
+        let last = if self.is_lost { LOST_HISTORY } else { self.epochs.last };
+        let mut votes = Outbox::new();
+        self.election.start(now, last, self.epochs.current.into(), &mut votes);
+        self.log_election_start();
+        notify(votes, out);
+    }
+
+    /// Logs the new round, and any unusual quorum that its leader needs.
+    fn log_election_start(&self) {
         let round = self.election.round();
-        match self.is_lost {
-            false => tracing::info!("LOOKING: round {round}, epoch {current}, {}", self.epochs.last),
-            true => tracing::warn!(
+        let current = self.epochs.current;
+        if self.is_lost {
+            tracing::warn!(
                 "LOOKING: round {round}, epoch {current}. This server does not vote: its data is lost. It waits for a \
                  leader that a quorum of the other servers elects"
-            ),
+            );
+        } else {
+            tracing::info!("LOOKING: round {round}, epoch {current}, {}", self.epochs.last);
         }
+
         if self.membership.is_edited() {
             tracing::warn!(
                 "the participants were edited, so a leader needs all of {}; start them, or undo the edit",
                 list(self.membership.voters(), ", ")
             );
         }
-        if let Some(pending) = self.membership.pending().filter(|_| self.membership.changes_quorums()) {
+        if let Some(pending) = self.membership.pending()
+            && self.membership.changes_quorums()
+        {
             tracing::info!(
                 "a reconfiguration is pending, so a leader needs a quorum of the participants {} and one of {}",
                 list(self.membership.ensemble().voters(), ", "),
                 list(pending.ensemble().voters(), ", ")
             );
         }
-        notify(votes, out);
     }
 
     /// Reports the state of the log's disk. A leader whose disk completes no writes gives up. A member that cannot log does not vote.
@@ -145,6 +168,7 @@ impl Peer {
         if std::mem::replace(&mut self.log_state, state) == state {
             return;
         }
+
         match self.role {
             Role::Looking if state.is_full => {
                 Probe::FullLogStopsVoting.hit();
@@ -178,7 +202,9 @@ impl Peer {
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
         let is_looking = notification.state == PeerState::Looking;
-        if annex.credentials.as_ref().is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs, is_looking)) {
+        if let Some(theirs) = &annex.credentials
+            && self.rejects_as_foreign(now, seen, theirs, is_looking)
+        {
             // The reply lets that server find the leader, or report the mismatch in its own log.
             if self.serving && is_looking {
                 let mut votes = Outbox::new();
@@ -187,55 +213,64 @@ impl Peer {
             }
             return;
         }
-        let (is_voter, version) = (self.membership.is_voter(from), self.membership.version());
+
+        let is_voter = self.membership.is_voter(from);
+        let version = self.membership.version();
         if !self.learn_configuration(now, from, annex.credentials.as_ref(), notification, out) {
             return;
         }
+
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
             let is_trusted = is_voter && !self.may_be_refused(notification) || self.membership.version() > version;
             if is_trusted && !self.credentials.as_ref().is_some_and(|own| own.contradicts(credentials)) {
                 self.learn_roster(now, credentials, out);
             }
-            if notification.state == PeerState::Looking {
+            if is_looking {
                 self.sight(now, seen, out);
             }
         } else if let Role::Leading(leading) = &mut self.role
             && is_voter
-            && notification.state == PeerState::Looking
+            && is_looking
         {
-            leading.admission.record_vote(from, notification.vote);
+            leading.fencing.record_vote(from, notification.vote);
         }
+
         let is_outsider = annex.credentials.is_some()
             && self.credentials.as_ref().is_some_and(|own| own.roster.excludes(from, seen.incarnation));
-        if let Some(edit) = annex.edit.filter(|_| is_voter && !is_outsider) {
+        if is_voter
+            && !is_outsider
+            && let Some(edit) = annex.edit
+        {
             self.learn_edit(now, notification.config, edit, out);
         }
         self.learn_own_host(notification.config, out);
+
         if let Role::Leading(leading) = &self.role
-            && notification.state == PeerState::Looking
-            && (notification.round > self.election.round() && !is_outsider || leading.admission.has_left(from))
+            && is_looking
+            && (notification.round > self.election.round() && !is_outsider || leading.fencing.has_left(from))
             && self.membership.is_voter(from)
             && leading.leadership.needs_for_quorum(from)
             && leading.timeouts.is_connect_grace_over(now)
         {
             out.push(Action::Transition(Transition::Abandons));
-            self.start_election(
-                now,
-                &format!("no quorum has connected, and server {from} is looking for a leader again"),
-                out,
-            );
+            let why = format!("no quorum has connected, and server {from} is looking for a leader again");
+            self.start_election(now, &why, out);
         }
+
         // It does not vote yet, and what it would reply may be out of date.
         if matches!(self.role, Role::AwaitingLog(_)) {
             return;
         }
+
         let mut votes = Outbox::new();
-        self.election.set_needs_all(from, is_voter && matches!(annex.edit, Some((_, true))));
+        self.election.set_needs_all(from, is_voter && annex.edit.is_some_and(|edit| edit.needs_all));
         self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         notify(votes, out);
-        elected.into_iter().for_each(|elected| self.elected(now, elected, out));
+        if let Some(elected) = elected {
+            self.elected(now, elected, out);
+        }
     }
 
     /// Returns true if the sender of a vote may be a forked clone that a leader has yet to check. Its
@@ -257,26 +292,11 @@ impl Peer {
     pub fn tick(&mut self, now: Duration, out: &mut Vec<Action>) {
         match &mut self.role {
             Role::AwaitingLog(_) => {}
-            Role::Looking
-                if self.candidates.expire(now, &self.membership, |voter| self.election.has_answered(voter)) =>
-            {
-                Probe::CandidatesReconsidered.hit();
-                self.start_election(now, "no leader can be elected without the candidates that have failed", out);
-            }
-            Role::Looking => {
-                let mut votes = Outbox::new();
-                let before = self.election.missing_voters();
-                let elected = self.election.tick(now, &mut votes);
-                let missing = self.election.missing_voters();
-                if missing != before && !missing.is_empty() {
-                    warn_of_missing(missing);
-                }
-                notify(votes, out);
-                elected.into_iter().for_each(|elected| self.elected(now, elected, out));
-            }
+            Role::Looking => self.tick_election(now, out),
             Role::Connecting(Connecting { target: (to, port), again_at, by, .. }) => {
                 if now >= *by {
-                    let (leader, limit) = (self.election.vote().leader, self.options.connect_limit);
+                    let leader = self.election.vote().leader;
+                    let limit = self.options.connect_limit;
                     let why =
                         format!("server {leader} was elected, but could not be reached in {limit} ticks (initLimit)");
                     self.start_election(now, &why, out);
@@ -287,6 +307,27 @@ impl Peer {
             Role::Following(_) => self.tick_following(now, out),
             Role::Leading(_) if self.options.is_standalone => {}
             Role::Leading(_) => self.tick_learners(now, out),
+        }
+    }
+
+    fn tick_election(&mut self, now: Duration, out: &mut Vec<Action>) {
+        if self.candidates.expire(now, &self.membership, |voter| self.election.has_answered(voter)) {
+            Probe::CandidatesReconsidered.hit();
+            self.start_election(now, "no leader can be elected without the candidates that have failed", out);
+            return;
+        }
+
+        let mut votes = Outbox::new();
+        let missing_before = self.election.missing_voters();
+        let elected = self.election.tick(now, &mut votes);
+        let missing = self.election.missing_voters();
+        if missing != missing_before && !missing.is_empty() {
+            warn_of_missing(missing);
+        }
+
+        notify(votes, out);
+        if let Some(elected) = elected {
+            self.elected(now, elected, out);
         }
     }
 
@@ -304,11 +345,21 @@ impl Peer {
 
     fn elected(&mut self, now: Duration, Elected { state, vote }: Elected, out: &mut Vec<Action>) {
         out.push(Action::Transition(Transition::Elected(vote.leader, state)));
-        if state != PeerState::Leading {
-            let (target, by) = (self.target(0), now + self.options.tick * self.options.connect_limit);
-            self.role = Role::Connecting(Connecting { target, tries: 0, again_at: None, by });
-            return out.push(Action::Dial(target.0, target.1));
+        if state == PeerState::Leading {
+            self.start_leading(now, out);
+        } else {
+            self.start_connecting(now, out);
         }
+    }
+
+    fn start_connecting(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let (member, port) = self.target(0);
+        let by = now + self.options.tick * self.options.connect_limit;
+        self.role = Role::Connecting(Connecting { target: (member, port), tries: 0, again_at: None, by });
+        out.push(Action::Dial(member, port));
+    }
+
+    fn start_leading(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.remember_unapplied(self.epochs.last);
         let mut leadership =
             Leadership::new(self.options.me, self.membership.clone(), self.epochs, std::mem::take(&mut self.history));
@@ -319,6 +370,7 @@ impl Peer {
         if self.options.reconfig.is_some() {
             leadership.enable_reconfiguration();
         }
+
         self.role = Role::Leading(Box::new(Leading::new(leadership, &self.options, now)));
         out.push(Action::Listen(Some(PeerPort::Quorum)));
         self.lead(now, out, |leading, actions| leading.leadership.discover(actions));
@@ -327,11 +379,14 @@ impl Peer {
     /// Where a learner connects after this many failed attempts. An observer tries the observer masters in turn, starting with one
     /// that its id and the round select, so that the observers spread. It goes to the leader only if that is the only voter.
     fn target(&self, tries: u32) -> (ServerId, PeerPort) {
-        let (me, leader) = (self.options.me, self.election.vote().leader);
+        let leader = self.election.vote().leader;
         let uses_masters = self.options.has_observer_masters && self.election.state() == PeerState::Observing;
-        let masters: Vec<ServerId> =
-            self.membership.ensemble().voters().filter(|voter| uses_masters && *voter != leader).collect();
-        let turn = me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
+        if !uses_masters {
+            return (leader, PeerPort::Quorum);
+        }
+
+        let masters: Vec<ServerId> = self.membership.ensemble().voters().filter(|voter| *voter != leader).collect();
+        let turn = self.options.me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
         match turn.checked_rem_euclid(masters.len() as i64) {
             Some(index) => (masters[index as usize], PeerPort::Observer),
             None => (leader, PeerPort::Quorum),
@@ -342,9 +397,16 @@ impl Peer {
     pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>, out: &mut Vec<Action>) {
         let connecting = match &self.role {
             Role::Connecting(connecting) if connecting.target.0 == to => connecting,
-            _ => return out.extend(link.map(|link| Action::Drop(link, "it is no longer needed".to_owned()))),
+            _ => {
+                if let Some(link) = link {
+                    out.push(Action::Drop(link, "it is no longer needed".to_owned()));
+                }
+                return;
+            }
         };
-        let (tries, by, port) = (connecting.tries + 1, connecting.by, connecting.target.1);
+
+        let Connecting { target: (_, port), by, .. } = *connecting;
+        let tries = connecting.tries + 1;
         match link {
             Some(link) => self.start_following(now, link, port, out),
             None if tries < TRIES => {
@@ -363,22 +425,31 @@ impl Peer {
         if self.commits_early {
             learner.enable_early_commit();
         }
+
         // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
         // never had any data and a voter missed the election (`may_count` is false).
         let is_excluded_from_quorum = self.is_lost || !self.election.may_count();
-        let learner = if is_excluded_from_quorum { learner.with_lost_history() } else { learner };
-        let learner = match self.history.iter().next_back().filter(|(zxid, _)| *zxid == self.epochs.last) {
-            _ if self.is_diverged || self.needs_snapshot_from == Some(self.election.vote().leader) => {
-                learner.requesting_snapshot()
-            }
+        if is_excluded_from_quorum {
+            learner = learner.with_lost_history();
+        }
+        if self.is_diverged || self.needs_snapshot_from == Some(self.election.vote().leader) {
+            learner = learner.requesting_snapshot();
+        } else if !is_excluded_from_quorum
+            && let Some((zxid, record)) = self.history.iter().next_back()
+            && *zxid == self.epochs.last
+        {
             // The checksum is sent in `ACKEPOCH`, so that the leader can detect a different transaction with the same zxid.
-            Some((_, record)) if !is_excluded_from_quorum => learner.with_last_txn_checksum(record),
-            _ => learner,
-        };
+            learner = learner.with_last_txn_checksum(record);
+        }
+
         out.push(Action::Transition(Transition::Connected(link)));
-        let version = self.options.reconfig.map(|_| self.membership.version_floor());
-        let first = learner.first_packet(me, version.unwrap_or_default());
-        out.push(Action::Send(link, self.claim().map_or(first.clone(), |claim| claim.attach(first))));
+        let version = if self.options.reconfig.is_some() { self.membership.version_floor() } else { Zxid::ZERO };
+        let mut first = learner.first_packet(me, version);
+        if let Some(claim) = self.claim() {
+            first = claim.attach(first);
+        }
+        out.push(Action::Send(link, first));
+
         let mut following = Following::new(learner, link, port, &self.options, now);
         following.exchange.sent = self.credentials.clone();
         self.role = Role::Following(Box::new(following));

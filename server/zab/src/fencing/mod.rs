@@ -1,5 +1,6 @@
-//! Decides which of the servers that connect to a leader may use their ids. It holds back a learner's first packet until then, so
-//! [`Leadership`] never sees two servers with one id. [`crate::roster`] explains why the transfer of an id is safe.
+//! Identity fencing: decides which of the servers that connect to a leader may use their ids. It holds back a learner's
+//! first packet until then, so [`Leadership`] never sees two servers with one id. [`crate::roster`] explains why the
+//! transfer of an id is safe.
 //!
 //! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its link ends. So a
 //! duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link is noticed.
@@ -21,7 +22,7 @@ pub(crate) use foreign::Foreign;
 pub(crate) use packets::{Claim, Notice, Sighting};
 
 use crate::coverage::Probe;
-use crate::ensemble::list;
+use crate::ensemble::{Ensemble, list};
 use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
 use crate::message::{Extension, Message};
@@ -94,13 +95,16 @@ impl Context<'_> {
     /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
     /// itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
-        let is_exempt = match self.membership.ensemble().is_quorum_alone(id) {
+        let is_exempt = if self.membership.ensemble().is_quorum_alone(id) {
             // The new server must take part in an election first, in which it checks that it may be that member.
-            true => id == self.me || !self.leadership.is_established(),
+            id == self.me || !self.leadership.is_established()
+        } else {
             // In an earlier epoch, the old holder may have activated the pending change, and it may be leading alone.
-            false => self.leadership.is_established(),
+            self.leadership.is_established()
         };
-        self.membership.configurations().map(|it| it.ensemble()).all(|voters| {
+
+        self.membership.configurations().all(|configuration| {
+            let voters = configuration.ensemble();
             self.membership.is_voter(id) && !voters.is_voter(id)
                 || is_exempt && voters.is_quorum_alone(id)
                 || !voters.is_quorum(|voter| voter == id || !has(voter))
@@ -151,12 +155,12 @@ impl Applicant {
 
 /// The servers that have connected to a leader or an observer master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Admission {
+pub(crate) struct Fencing {
     addresses: BTreeMap<LinkId, SocketAddr>,
     applicants: BTreeMap<LinkId, Applicant>,
     /// The observers that masters have reported, until they hold their ids.
     reported: BTreeMap<ServerId, Claim>,
-    /// See [`Admission::record_vote`].
+    /// See [`Fencing::record_vote`].
     voted_histories: BTreeMap<ServerId, History>,
     /// The ids whose links have ended.
     departed: BTreeSet<ServerId>,
@@ -167,7 +171,7 @@ pub(crate) struct Admission {
     contested_from: Option<Duration>,
 }
 
-impl Admission {
+impl Fencing {
     pub(crate) fn connected(&mut self, link: LinkId, address: SocketAddr) {
         self.addresses.insert(link, address);
     }
@@ -188,7 +192,9 @@ impl Admission {
 
     /// What was queued on a link has been discarded.
     pub(crate) fn resend(&mut self, link: LinkId) {
-        self.applicants.entry(link).and_modify(|applicant| applicant.sent = None);
+        if let Some(applicant) = self.applicants.get_mut(&link) {
+            applicant.sent = None;
+        }
     }
 
     /// Returns true if a link has yet to send its first packet.
@@ -198,10 +204,11 @@ impl Admission {
 
     /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a leader.
     pub(crate) fn lacks_history(&self, link: LinkId) -> bool {
-        self.applicants.get(&link).is_some_and(|it| match &it.claim {
-            Some(claim) => !claim.has_history_of(it.id, &claim.credentials.roster),
-            None => it.unrecorded.is_some_and(|(last, _)| last == Zxid::ZERO),
-        })
+        let Some(applicant) = self.applicants.get(&link) else { return false };
+        match &applicant.claim {
+            Some(claim) => !claim.has_history_of(applicant.id, &claim.credentials.roster),
+            None => applicant.unrecorded.is_some_and(|(last, _)| last == Zxid::ZERO),
+        }
     }
 
     /// Takes the first packet of a link, in which the learner says that it is server `id`.
@@ -228,8 +235,10 @@ impl Admission {
 
         if history.is_none() && context.membership.is_voter(id) && new.has_promised_later_epoch(context) {
             let why = format!("server {id} has promised a later epoch, and must vote again to show its history");
-            return context.decisions.push(Decision::Close(link, why));
+            context.decisions.push(Decision::Close(link, why));
+            return;
         }
+
         new.refuse_if_foreign(context);
         if let Some(claim) = &new.claim
             && new.state != State::Refused
@@ -246,9 +255,9 @@ impl Admission {
             // A clone of a running VM has the same process number, and servers behind NAT have the same address.
             let is_same = old.sighting().process == new.sighting().process && old.address.ip() == address.ip();
             let is_superseded = old.id == id && (is_same || mutation::is_on(Mutation::DuplicatesEvictEachOther));
-            context
-                .decisions
-                .extend(is_superseded.then_some(Decision::Close(*older, format!("server {id} has reconnected"))));
+            if is_superseded {
+                context.decisions.push(Decision::Close(*older, format!("server {id} has reconnected")));
+            }
             !is_superseded
         });
         self.applicants.insert(link, new);
@@ -273,8 +282,13 @@ impl Admission {
 
     /// Checks the history in the `ACKEPOCH` of a learner without credentials. Returns false if the packet must be ignored.
     pub(crate) fn check_history(&mut self, context: &Context<'_>, link: LinkId, ack: &Message) -> bool {
-        let applicant = self.applicants.get_mut(&link).filter(|it| it.claim.is_none() && context.is_leader);
-        let Some(Applicant { id, address, state, unrecorded, .. }) = applicant else { return true };
+        if !context.is_leader {
+            return true;
+        }
+        let Some(Applicant { id, address, claim: None, state, unrecorded, .. }) = self.applicants.get_mut(&link) else {
+            return true;
+        };
+
         let last = ack.extension(Extension::LogEnd).map_or(ack.zxid, |last| Zxid(last as i64));
         if context.membership.is_voter(*id) && context.roster().is_predecessor(*id, last) {
             tracing::error!(
@@ -284,6 +298,7 @@ impl Admission {
             *state = State::Refused;
             return false;
         }
+
         *unrecorded = Some((last, context.committed_as(*id)));
         true
     }
@@ -291,13 +306,14 @@ impl Admission {
     /// The link that speaks for each id.
     fn incumbents(&self, context: &Context<'_>) -> BTreeMap<ServerId, LinkId> {
         let mut all: Vec<_> = self.applicants.iter().collect();
-        all.retain(|(_, it)| it.state != State::Refused && it.id != context.me);
-        all.sort_by_key(|(link, it)| {
-            let is_appointed = context.roster().appointed(it.id) == Some(it.sighting().incarnation);
-            (is_appointed && context.is_leader, it.state == State::Admitted, Reverse(**link))
+        all.retain(|(_, applicant)| applicant.state != State::Refused && applicant.id != context.me);
+        all.sort_by_key(|(link, applicant)| {
+            let is_appointed = context.roster().appointed(applicant.id) == Some(applicant.sighting().incarnation);
+            (is_appointed && context.is_leader, applicant.state == State::Admitted, Reverse(**link))
         });
+
         // The last link of an id stays in the map.
-        all.into_iter().map(|(link, it)| (it.id, *link)).collect()
+        all.into_iter().map(|(link, applicant)| (applicant.id, *link)).collect()
     }
 
     /// Returns true if `id` is this server or is connected, and has no claim or one for which `holds` is true.
@@ -327,10 +343,11 @@ impl Admission {
     fn contest(&mut self, context: &mut Context<'_>, link: Option<LinkId>, rival: Sighting) {
         let incumbent = link.and_then(|link| self.applicants.get_mut(&link));
         let (incarnation, address, contested_from) = match incumbent {
-            Some(it) => (it.sighting().incarnation, Some(it.address), &mut it.contested_from),
+            Some(learner) => (learner.sighting().incarnation, Some(learner.address), &mut learner.contested_from),
             None if rival.id == context.me => (context.own.credentials.incarnation, None, &mut self.contested_from),
             None => return,
         };
+
         match *contested_from {
             None => *contested_from = Some(context.now + context.tick),
             Some(from) if link.map_or(context.now, context.last_seen) >= from => {
@@ -339,9 +356,10 @@ impl Admission {
             }
             Some(_) => return,
         }
-        if incarnation == rival.incarnation && incarnation != Incarnation::NONE {
+
+        let is_clone = incarnation == rival.incarnation && incarnation != Incarnation::NONE;
+        if is_clone && !mutation::is_on(Mutation::ClonesKeepTheIncarnation) {
             match link {
-                _ if mutation::is_on(Mutation::ClonesKeepTheIncarnation) => {}
                 Some(link) => context.decisions.push(Decision::Send(link, Notice::Renew(Renewal::Incumbent))),
                 None => context.own.credentials.renew(context.me, Renewal::Incumbent),
             }
@@ -352,34 +370,66 @@ impl Admission {
     pub(crate) fn review(&mut self, context: &mut Context<'_>) {
         self.refuse_foreign(context);
         let incumbents = self.incumbents(context);
-        let rivals = self.applicants.iter_mut().filter(|(link, it)| incumbents.get(&it.id) != Some(link));
-        let rivals = rivals.map(|(_, it)| {
-            it.was_rival = true;
-            it.sighting()
-        });
-        for rival in rivals.collect::<Vec<_>>() {
-            self.contest(context, incumbents.get(&rival.id).copied(), rival);
-        }
+        self.contest_rivals(context, &incumbents);
         self.reported.retain(|id, claim| {
             let is_direct = incumbents.contains_key(id) || context.membership.is_voter(*id);
             !is_direct && !context.roster().is_holder(*id, claim.credentials.incarnation)
         });
+
         // Only a quorum knows the holders.
         let has_quorum = context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id));
         if context.is_leader && has_quorum {
             self.record_voters(context, &incumbents);
             self.yield_to_former_voters(context, &incumbents);
-        }
-        if context.is_leader && has_quorum && self.awaited_voters(context, &incumbents).is_none() {
-            self.record_servers_without_credentials(context);
-            self.transfer(context, &incumbents, context.me, &context.own.clone());
-            for applicant in incumbents.values().map(|link| &self.applicants[link]) {
-                applicant.claim.iter().for_each(|claim| self.transfer(context, &incumbents, applicant.id, claim));
+            if self.awaited_voters(context, &incumbents).is_none() {
+                self.record_servers_without_credentials(context);
+                self.transfer_all(context, &incumbents);
             }
-            self.reported.iter().for_each(|(id, claim)| self.transfer(context, &incumbents, *id, claim));
         }
+
         self.forget_former_holders(context);
         self.agree_on_cluster_id(context, &incumbents);
+        self.send_credentials(context);
+
+        for link in incumbents.values() {
+            self.admit(context, &incumbents, *link);
+        }
+        if !context.is_leader {
+            self.report_observers(context);
+        }
+    }
+
+    /// Treats each applicant that is not the incumbent of its id as a rival.
+    fn contest_rivals(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
+        let mut rivals = Vec::new();
+        for (link, applicant) in &mut self.applicants {
+            if incumbents.get(&applicant.id) != Some(link) {
+                applicant.was_rival = true;
+                rivals.push(applicant.sighting());
+            }
+        }
+
+        for rival in rivals {
+            self.contest(context, incumbents.get(&rival.id).copied(), rival);
+        }
+    }
+
+    /// Advances the id transfers of this leader, the incumbents and the reported observers.
+    fn transfer_all(&self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
+        self.transfer(context, incumbents, context.me, &context.own.clone());
+        for link in incumbents.values() {
+            let applicant = &self.applicants[link];
+            if let Some(claim) = &applicant.claim {
+                self.transfer(context, incumbents, applicant.id, claim);
+            }
+        }
+        for (id, claim) in &self.reported {
+            self.transfer(context, incumbents, *id, claim);
+        }
+    }
+
+    /// Sends this server's credentials to the learners that lack the current ones.
+    fn send_credentials(&mut self, context: &mut Context<'_>) {
         for (link, applicant) in &mut self.applicants {
             let takes_credentials = applicant.claim.is_some() && applicant.state != State::Refused;
             if takes_credentials && applicant.sent.as_ref() != Some(&context.own.credentials) {
@@ -387,35 +437,37 @@ impl Admission {
                 context.decisions.push(Decision::Send(*link, Notice::Credentials(context.own.credentials.clone())));
             }
         }
-        incumbents.values().for_each(|link| self.admit(context, &incumbents, *link));
-        if !context.is_leader {
-            self.report_observers(context);
-        }
     }
 
     /// Tells the leader of the admitted observers that do not hold their ids. A duplicate behind another master may have taken one.
     fn report_observers(&mut self, context: &mut Context<'_>) {
-        for it in self.applicants.values_mut().filter(|it| it.state == State::Admitted) {
-            if let Some(claim) = &it.claim
-                && it.next_report <= context.now
-                && !context.roster().is_holder(it.id, claim.credentials.incarnation)
+        for observer in self.applicants.values_mut() {
+            if observer.state == State::Admitted
+                && let Some(claim) = &observer.claim
+                && observer.next_report <= context.now
+                && !context.roster().is_holder(observer.id, claim.credentials.incarnation)
             {
-                it.next_report = context.now + context.tick * REPORT_TICKS;
-                context.decisions.push(Decision::Report(Notice::Observer(it.id, claim.clone())));
+                observer.next_report = context.now + context.tick * REPORT_TICKS;
+                context.decisions.push(Decision::Report(Notice::Observer(observer.id, claim.clone())));
             }
         }
     }
 
     /// Records that a synchronized learner without credentials has taken an id, after a downgrade or as a replacement.
     fn record_servers_without_credentials(&mut self, context: &mut Context<'_>) {
-        for (_, it) in self.applicants.iter_mut().filter(|(link, _)| context.leadership.is_synchronized(**link)) {
-            let roster = &mut context.own.credentials.roster;
-            if let Some((last, leaders)) = it.unrecorded.take()
-                && (last == Zxid::ZERO || roster.excludes(it.id, Incarnation::NONE))
-            {
-                let epoch = context.own.history.0;
-                roster.appoint(it.id, Incarnation::NONE, epoch);
-                roster.confirm(it.id, leaders.filter(|_| last == Zxid::ZERO).map(|leaders| (epoch, leaders)));
+        let (epoch, _) = context.own.history;
+        let roster = &mut context.own.credentials.roster;
+        for (link, applicant) in &mut self.applicants {
+            if !context.leadership.is_synchronized(*link) {
+                continue;
+            }
+            let Some((last, leaders_last)) = applicant.unrecorded.take() else { continue };
+
+            let was_empty = last == Zxid::ZERO;
+            if was_empty || roster.excludes(applicant.id, Incarnation::NONE) {
+                let replaced_at = if was_empty { leaders_last.map(|zxid| (epoch, zxid)) } else { None };
+                roster.appoint(applicant.id, Incarnation::NONE, epoch);
+                roster.confirm(applicant.id, replaced_at);
             }
         }
     }
@@ -428,18 +480,23 @@ impl Admission {
         id: ServerId,
         claim: &Claim,
     ) {
-        let (incarnation, (_, last), roster) = (claim.credentials.incarnation, claim.history, context.roster());
+        let incarnation = claim.credentials.incarnation;
+        let (_, last) = claim.history;
+        let roster = context.roster();
         if roster.is_holder(id, incarnation) {
             return;
         }
+
         let is_vacant = !roster.excludes(id, Incarnation::NONE) && !roster.is_predecessor(id, last);
         // Only a voter may be needed for a quorum before the others have stored its id.
         let is_immediate = is_vacant && context.membership.is_voter(id)
             || claim.is_declared_new
             || mutation::is_on(Mutation::AnyServerMayUseAnId);
+
         if roster.appointed(id) != Some(incarnation) {
             if !is_immediate && !self.can_fence(context, incumbents, id) {
-                return Probe::IdTransferWaits.hit();
+                Probe::IdTransferWaits.hit();
+                return;
             }
             if !is_vacant {
                 Probe::IdTransferred.hit();
@@ -447,12 +504,16 @@ impl Admission {
             }
             context.own.credentials.roster.appoint(id, incarnation, context.own.history.0);
         }
+
         if is_immediate || self.is_fenced(context, incumbents, id) {
             let (epoch, own_last) = context.own.history;
-            let replaced_at = match context.committed_as(id) {
-                committed if is_vacant => committed.filter(|_| last == Zxid::ZERO),
-                committed if context.leadership.is_established() => Some(committed.unwrap_or_default()),
-                _ => Some(own_last),
+            let committed = context.committed_as(id);
+            let replaced_at = if is_vacant {
+                if last == Zxid::ZERO { committed } else { None }
+            } else if context.leadership.is_established() {
+                Some(committed.unwrap_or_default())
+            } else {
+                Some(own_last)
             };
             context.own.credentials.roster.confirm(id, replaced_at.map(|last| (epoch, last)));
         }
@@ -462,29 +523,29 @@ impl Admission {
     /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write. Nor may one that has
     /// lost writes itself, because it proves nothing about that leader's history.
     fn may_witness(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, voter: ServerId) -> bool {
-        let (roster, is_established) = (context.roster(), context.leadership.is_established());
+        let roster = context.roster();
+        let is_established = context.leadership.is_established();
         let is_sound =
             |claim: &Claim| claim.has_history_of(voter, roster) || self.has_newest_of_all(context, incumbents);
         if voter == context.me {
             let may_witness = !context.own.credentials.is_displaced(voter) && is_sound(context.own);
             return is_established || may_witness;
         }
+
         let Some(applicant) = incumbents.get(&voter).map(|link| &self.applicants[link]) else { return false };
         // A server without credentials stores no roster, and must not keep an ensemble from replacing a disk.
         let Some(claim @ Claim { credentials, history, .. }) = &applicant.claim else { return true };
-        let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
-        match is_established {
+        if is_established {
             // A later epoch shows that this leader has been deposed.
-            true => {
-                history.0 <= context.own.history.0
-                    && (applicant.state == State::Admitted || roster.is_holder(voter, credentials.incarnation))
-            }
-            false => {
-                !is_displaced
-                    && (*history <= context.own.history && is_sound(claim)
-                        || !context.membership.ensemble().may_lead(voter))
-            }
+            return history.0 <= context.own.history.0
+                && (applicant.state == State::Admitted || roster.is_holder(voter, credentials.incarnation));
         }
+
+        let is_displaced = credentials.was_holder && roster.excludes(voter, credentials.incarnation);
+        if is_displaced {
+            return false;
+        }
+        *history <= context.own.history && is_sound(claim) || !context.membership.ensemble().may_lead(voter)
     }
 
     /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back. A host that
@@ -514,12 +575,16 @@ impl Admission {
     /// all have stored it, because the two old holders could form a quorum with any voter that has not.
     fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
         let roster = context.roster();
-        let is_so = |voter, holds: &dyn Fn(&Credentials) -> bool| {
-            self.is_connected_with(context, incumbents, voter, |claim| holds(&claim.credentials))
+        let knows = |voter| {
+            self.is_connected_with(context, incumbents, voter, |claim| claim.credentials.roster.agrees_on(roster, id))
         };
-        let knows = |voter| is_so(voter, &|theirs| theirs.roster.agrees_on(roster, id));
+        let is_sole = |voter| {
+            self.is_connected_with(context, incumbents, voter, |claim| {
+                !roster.has_unfenced_predecessor(voter, claim.credentials.incarnation)
+            })
+        };
+
         let all_know = context.membership.ensemble().voters().all(|voter| voter == id || knows(voter));
-        let is_sole = |voter| is_so(voter, &|theirs| !roster.has_unfenced_predecessor(voter, theirs.incarnation));
         context.fences(id, |voter| {
             self.may_witness(context, incumbents, voter) && knows(voter) && (all_know || is_sole(voter))
         })
@@ -527,10 +592,16 @@ impl Admission {
 
     fn forget_former_holders(&mut self, context: &mut Context<'_>) {
         for (id, incarnation) in std::mem::take(&mut self.counted) {
-            match self.applicants.values().find(|it| it.id == id && it.state == State::Admitted) {
-                Some(linked) => self.counted.extend(linked.claim.as_ref().map(|it| (id, it.credentials.incarnation))),
-                None if context.roster().excludes(id, incarnation) => context.decisions.push(Decision::Forget(id)),
-                None => self.counted.extend(context.membership.is_voter(id).then_some((id, incarnation))),
+            let admitted =
+                self.applicants.values().find(|applicant| applicant.id == id && applicant.state == State::Admitted);
+            if let Some(applicant) = admitted {
+                if let Some(claim) = &applicant.claim {
+                    self.counted.insert(id, claim.credentials.incarnation);
+                }
+            } else if context.roster().excludes(id, incarnation) {
+                context.decisions.push(Decision::Forget(id));
+            } else if context.membership.is_voter(id) {
+                self.counted.insert(id, incarnation);
             }
         }
     }
@@ -551,25 +622,43 @@ impl Admission {
             && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))
     }
 
+    /// The first server that may not count yet, of this one, the admitted voters and `applicant`.
+    fn first_unconfirmed(
+        &self,
+        context: &Context<'_>,
+        incumbents: &BTreeMap<ServerId, LinkId>,
+        applicant: &Applicant,
+    ) -> Option<ServerId> {
+        if !self.may_count(context, incumbents, context.me, context.own) {
+            return Some(context.me);
+        }
+
+        let admitted_voters = self.applicants.values().filter(|other| {
+            other.id != applicant.id && other.state == State::Admitted && context.membership.is_voter(other.id)
+        });
+        for server in admitted_voters.chain([applicant]) {
+            if let Some(claim) = &server.claim
+                && !self.may_count(context, incumbents, server.id, claim)
+            {
+                return Some(server.id);
+            }
+        }
+        None
+    }
+
     /// Admits the incumbent on `link` if it waits and may be admitted.
     fn admit(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, link: LinkId) {
-        let applicant @ Applicant { id, address, state: State::Waiting(first, warn_at), .. } = &self.applicants[&link]
-        else {
-            return;
-        };
-        let id = *id;
-        let counts = |it: &&Applicant| it.id != id && it.state == State::Admitted && context.membership.is_voter(it.id);
-        let quorum = || self.applicants.values().filter(counts).chain([applicant]);
-        let unconfirmed = match self.may_count(context, incumbents, context.me, context.own) {
-            true => quorum()
-                .find(|it| it.claim.as_ref().is_some_and(|claim| !self.may_count(context, incumbents, it.id, claim)))
-                .map(|it| it.id),
-            false => Some(context.me),
-        };
+        let applicant = &self.applicants[&link];
+        let State::Waiting(first, warn_at) = &applicant.state else { return };
+        let id = applicant.id;
+        let is_warning_due = warn_at.is_some_and(|at| at <= context.now);
+
+        let unconfirmed = self.first_unconfirmed(context, incumbents, applicant);
         // A first appointment is confirmed at once, but the voters that are present should store it, too.
         let is_known = self.is_fenced(context, incumbents, id) || !self.can_fence(context, incumbents, id);
-        let (awaited, is_due) = (self.awaited_voters(context, incumbents), warn_at.is_some_and(|at| at <= context.now));
+        let awaited = self.awaited_voters(context, incumbents);
         let may_vote = unconfirmed.is_none() && is_known && awaited.is_none();
+
         let state = if may_vote || !context.is_leader || !context.membership.is_voter(id) {
             let incarnation = applicant.sighting().incarnation;
             if self.counted.insert(id, incarnation).is_some_and(|former| former != incarnation) {
@@ -580,34 +669,48 @@ impl Admission {
             }
             context.decisions.push(Decision::Admit(link, first.clone()));
             State::Admitted
-        } else if let Some(before) = awaited.filter(|_| is_due) {
-            tracing::warn!(
-                "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of {}, \
-                 or a quorum of {}, and none may be ahead of it. Start the missing servers, remove the lines of lost ones, or undo the edit",
-                list(context.membership.voters(), ", "),
-                list(before.voters().filter(|id| before.may_lead(*id)), ", ")
-            );
+        } else if is_warning_due && let Some(former) = awaited {
+            warn_of_edited_voters(context, applicant, &former);
             State::Waiting(first.clone(), None)
-        } else if let Some(sole) = unconfirmed
-            .filter(|id| is_due && context.membership.pending().is_some_and(|it| it.ensemble().is_quorum_alone(*id)))
-        {
-            tracing::warn!(
-                "server {id} at {address} is not admitted yet: a pending reconfiguration makes server {sole} a quorum by itself, and \
-                 its previous holder may have completed that. Start that host; if it is lost for good, return to static members"
-            );
-            State::Waiting(first.clone(), None)
-        } else if let Some(unconfirmed) = unconfirmed.filter(|_| is_due) {
-            tracing::warn!(
-                "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its id, or \
-                 has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, and stop any host \
-                 that was replaced. If they are lost for good, create a file named initialize in the dataDir of server \
-                 {unconfirmed} and restart it; writes that only they had are then lost"
-            );
+        } else if is_warning_due && let Some(unconfirmed) = unconfirmed {
+            warn_of_unconfirmed_holder(context, applicant, unconfirmed);
             State::Waiting(first.clone(), None)
         } else {
             return;
         };
-        self.applicants.entry(link).and_modify(|applicant| applicant.state = state);
+
+        if let Some(applicant) = self.applicants.get_mut(&link) {
+            applicant.state = state;
+        }
+    }
+}
+
+fn warn_of_edited_voters(context: &Context<'_>, applicant: &Applicant, former: &Ensemble) {
+    let Applicant { id, address, .. } = applicant;
+    tracing::warn!(
+        "server {id} at {address} is not admitted yet: the participants were edited, so the first leader needs all of \
+         {}, or a quorum of {}, and none may be ahead of it. Start the missing servers, remove the lines of lost ones, \
+         or undo the edit",
+        list(context.membership.voters(), ", "),
+        list(former.voters().filter(|id| former.may_lead(*id)), ", ")
+    );
+}
+
+fn warn_of_unconfirmed_holder(context: &Context<'_>, applicant: &Applicant, unconfirmed: ServerId) {
+    let Applicant { id, address, .. } = applicant;
+    if context.membership.pending().is_some_and(|pending| pending.ensemble().is_quorum_alone(unconfirmed)) {
+        tracing::warn!(
+            "server {id} at {address} is not admitted yet: a pending reconfiguration makes server {unconfirmed} a \
+             quorum by itself, and its previous holder may have completed that. Start that host; if it is lost for \
+             good, return to static members"
+        );
+    } else {
+        tracing::warn!(
+            "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its \
+             id, or has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, \
+             and stop any host that was replaced. If they are lost for good, create a file named initialize in the \
+             dataDir of server {unconfirmed} and restart it; writes that only they had are then lost"
+        );
     }
 }
 

@@ -81,8 +81,10 @@ pub(crate) struct Sighting {
 
 impl Sighting {
     pub(crate) fn new(id: ServerId, credentials: Option<&Credentials>, address: SocketAddr) -> Sighting {
-        let (process, incarnation) = credentials.map_or((0, Incarnation::NONE), |it| (it.process, it.incarnation));
-        Sighting { id, process, incarnation, address }
+        match credentials {
+            Some(&Credentials { process, incarnation, .. }) => Sighting { id, process, incarnation, address },
+            None => Sighting { id, process: 0, incarnation: Incarnation::NONE, address },
+        }
     }
 
     fn parse(text: &str) -> Option<Sighting> {
@@ -135,16 +137,22 @@ impl Notice {
         if message.kind != PacketKind::Ping || message.zxid != Message::NO_HEARTBEAT {
             return None;
         }
+
         if message.field(RESET).is_some() {
             return Some(Notice::Reset);
         }
         if let Some(id) = message.field(OBSERVER) {
             return Some(Notice::Observer(ServerId(id.parse().ok()?), Claim::of(message)?));
         }
-        let credentials = credentials_in(message).map(Notice::Credentials);
-        let sighting = message.field(SIGHTING).and_then(Sighting::parse).map(Notice::Sighting);
-        let renewal =
-            message.field(RENEW).map(|it| if it == "takeover" { Renewal::Takeover } else { Renewal::Incumbent });
-        credentials.or(sighting).or(renewal.map(Notice::Renew))
+        if let Some(credentials) = credentials_in(message) {
+            return Some(Notice::Credentials(credentials));
+        }
+        if let Some(sighting) = message.field(SIGHTING).and_then(Sighting::parse) {
+            return Some(Notice::Sighting(sighting));
+        }
+        match message.field(RENEW)? {
+            "takeover" => Some(Notice::Renew(Renewal::Takeover)),
+            _ => Some(Notice::Renew(Renewal::Incumbent)),
+        }
     }
 }

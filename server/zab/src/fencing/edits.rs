@@ -7,7 +7,7 @@
 //!
 //! **Invariant**: a leader that was deposed does not replace the record of its successor.
 
-use super::{Admission, Claim, Context, Decision};
+use super::{Claim, Context, Decision, Fencing};
 use crate::ensemble::{Ensemble, list};
 use crate::leadership::LinkId;
 use corral_proto::{ServerId, Zxid};
@@ -16,20 +16,23 @@ use std::collections::BTreeMap;
 impl Context<'_> {
     /// The other lists of voters that this leader has to respect.
     fn former_voters(&self) -> Vec<Ensemble> {
-        match self.membership.version() == Zxid::ZERO && !self.leadership.is_established() {
-            true => self.roster().voters.other_than(self.membership.ensemble()),
-            false => Vec::new(),
+        if self.membership.version() != Zxid::ZERO || self.leadership.is_established() {
+            return Vec::new();
         }
+        self.roster().voters.other_than(self.membership.ensemble())
     }
 }
 
-impl Admission {
+impl Fencing {
     /// Announces or establishes the voters of a leader to which a quorum of them is connected.
     pub(super) fn record_voters(&mut self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
-        let (voters, epoch, former) = (context.membership.ensemble(), context.own.history.0, context.former_voters());
-        let may_announce = !former.is_empty()
+        let voters = context.membership.ensemble();
+        let (epoch, _) = context.own.history;
+        let former_voters = context.former_voters();
+        let may_announce = !former_voters.is_empty()
             && self.can_establish(context, incumbents)
-            && former.iter().all(|it| self.may_take_over(context, incumbents, it, |_| true));
+            && former_voters.iter().all(|former| self.may_take_over(context, incumbents, former, |_| true));
+
         let record = &mut context.own.credentials.roster.voters;
         if may_announce {
             record.announce(voters, epoch);

@@ -8,7 +8,7 @@
 //! **Invariant**: a refused server gets no id, no epoch and no data, and its roster is not merged. Foreign data
 //! that is not refused is replaced like any stale history, once its server has forgotten its roster.
 
-use super::{Admission, Applicant, Claim, Context, Decision, Notice, State};
+use super::{Applicant, Claim, Context, Decision, Fencing, Notice, State};
 use crate::leadership::LinkId;
 use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History, IDS_MAX};
@@ -109,7 +109,7 @@ impl Applicant {
     }
 }
 
-impl Admission {
+impl Fencing {
     /// A voter without credentials looks for a leader. Its first packet will not show its history, but it votes for
     /// none that is older than its own.
     pub(crate) fn record_vote(&mut self, voter: ServerId, vote: Vote) {
