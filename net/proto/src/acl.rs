@@ -81,10 +81,12 @@ impl<'a> AclList<'a> {
         if start.starts_with(AclList::OPEN.encoded) {
             return Ok(AclList { encoded: d.bytes(AclList::OPEN.encoded.len())? });
         }
+
         let Some(count) = d.count()? else { return Ok(AclList { encoded: NULL }) };
         for _ in 0..count {
             Acl::decode(d)?;
         }
+
         let encoded = &start[..start.len() - d.rest().len()];
         // Every negative count other than -1 becomes 0, so that the empty list has one encoding.
         Ok(AclList { encoded: if count == 0 { &[0; 4] } else { encoded } })
@@ -127,7 +129,9 @@ impl Jute for AclList<'_> {
 pub fn encode_acls<'a>(entries: impl ExactSizeIterator<Item = Acl<'a>>) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_u32(entries.len() as u32);
-    entries.for_each(|acl| acl.encode(&mut out));
+    for acl in entries {
+        acl.encode(&mut out);
+    }
     out
 }
 

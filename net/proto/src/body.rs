@@ -163,8 +163,7 @@ pub struct ReconfigRequest<'a> {
 
 impl<'a> ReconfigRequest<'a> {
     pub(crate) fn decode(d: &mut Decoder<'a>) -> Result<ReconfigRequest<'a>, JuteError> {
-        let (joining, leaving, members) = (d.ustring()?, d.ustring()?, d.ustring()?);
-        Ok(ReconfigRequest { joining, leaving, members, version: d.long()? })
+        Ok(ReconfigRequest { joining: d.ustring()?, leaving: d.ustring()?, members: d.ustring()?, version: d.long()? })
     }
 }
 
@@ -175,7 +174,9 @@ impl Jute for ReconfigRequest<'_> {
     }
 
     fn encode<B: BufMut>(&self, out: &mut B) {
-        [self.joining, self.leaving, self.members].into_iter().for_each(|list| put_ustring(out, list));
+        put_ustring(out, self.joining);
+        put_ustring(out, self.leaving);
+        put_ustring(out, self.members);
         out.put_i64(self.version);
     }
 }

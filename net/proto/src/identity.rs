@@ -55,7 +55,8 @@ impl<'a> IdList<'a> {
         let count = d.count().expect("the list was checked when it was decoded").unwrap_or(0);
         let mut next = move || utf8_or_none(&mut d).expect("the list was checked when it was decoded");
         (0..count).filter_map(move |_| {
-            let (scheme, id) = (next(), next());
+            let scheme = next();
+            let id = next();
             scheme.zip(id)
         })
     }

@@ -111,8 +111,10 @@ impl ServerId {
     /// # Errors
     /// The number is negative. Apache's servers give such numbers to peers that did not say their own.
     pub(crate) fn introduced(number: i64) -> Result<ServerId, JuteError> {
-        let is_valid = number >= 0;
-        is_valid.then_some(ServerId(number)).ok_or(JuteError::Unknown { what: "server id", value: number as i32 })
+        if number < 0 {
+            return Err(JuteError::Unknown { what: "server id", value: number as i32 });
+        }
+        Ok(ServerId(number))
     }
 }
 

@@ -236,7 +236,8 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
     /// # Errors
     /// An operation is invalid or not of the type `T`, or the end marker is missing.
     pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
-        let (mut d, mut count) = (Decoder::new(body), 0);
+        let mut d = Decoder::new(body);
+        let mut count = 0;
         loop {
             let header = MultiHeader::decode(&mut d)?;
             if header.done {
@@ -302,9 +303,15 @@ impl<'a> OpResult<'a> {
         let mut results = Vec::new();
         loop {
             let MultiHeader { op, done, error } = MultiHeader::decode(d)?;
+            if done {
+                return Ok(results);
+            }
+
             let body = match (op, OpCode::from_code(op)) {
-                _ if done => return Ok(results),
-                (_, Some(Error)) => d.int().map(|_| Response::Empty)?,
+                (_, Some(Error)) => {
+                    let _repeated_code = d.int()?;
+                    Response::Empty
+                }
                 _ if error != 0 => Response::Empty,
                 (CHECK_NOT_EXISTS | REMOVE_RECURSIVE, _) | (_, Some(Check | Delete)) => Response::Empty,
                 (CREATE_IF_NOT_EXISTS, _) => Response::decode(Create, d)?,
@@ -347,9 +354,10 @@ impl Jute for OpResult<'_> {
 
     fn encode<B: BufMut>(&self, out: &mut B) {
         MultiHeader { op: self.op, done: false, error: self.error }.encode(out);
-        match self.op == OpCode::Error.code() {
-            true => out.put_i32(self.error),
-            false => self.body.encode(out),
+        if self.op == OpCode::Error.code() {
+            out.put_i32(self.error);
+        } else {
+            self.body.encode(out);
         }
     }
 }

@@ -10,6 +10,25 @@
 //!
 //! **Not here**: frame limits and sockets (`corral-net`), the meaning of requests (`corral-server`), files
 //! (`corral-engine`).
+//!
+//! # Example
+//!
+//! A client encodes a `getData` request, and a server decodes it without copying the path:
+//!
+//! ```
+//! use corral_proto::request::PathWatch;
+//! use corral_proto::{Decoder, Jute, OpCode, Request, RequestHeader, Xid};
+//!
+//! let request = Request::GetData(PathWatch { path: "/config", watch: true });
+//! let mut frame = RequestHeader { xid: Xid(1), op: request.op().code() }.to_vec();
+//! request.encode(&mut frame);
+//!
+//! let mut decoder = Decoder::new(&frame);
+//! let header = RequestHeader::decode(&mut decoder)?;
+//! let op = OpCode::from_code(header.op).expect("the operation is known");
+//! assert_eq!(Request::decode(op, decoder.rest())?, request);
+//! # Ok::<(), corral_proto::JuteError>(())
+//! ```
 
 pub mod ids;
 pub mod jute;

@@ -56,10 +56,13 @@ impl<'a> MultiOp<'a> {
             }
         };
         // As in Apache, a multi with a null access control list cannot be decoded. Only createTTL accepts it.
-        let with_list = |request: CreateRequest<'a>| match request.acl == AclList::NULL {
-            true => Err(JuteError::Null("the access control list")),
-            false => Ok(request),
+        let with_list = |request: CreateRequest<'a>| {
+            if request.acl == AclList::NULL {
+                return Err(JuteError::Null("the access control list"));
+            }
+            Ok(request)
         };
+
         Ok(match OpCode::from_code(op) {
             Some(OpCode::Create) => MultiOp::Create(with_list(create(d)?)?),
             Some(OpCode::Create2) => MultiOp::Create2(with_list(create(d)?)?),
@@ -69,7 +72,10 @@ impl<'a> MultiOp<'a> {
             Some(OpCode::SetData) => {
                 // A single setData with a null path is decoded and then refused with BadArguments. A multi
                 // with a null path cannot be decoded. Apache does the same.
-                { *d }.buffer()?.ok_or(JuteError::Null("the path"))?;
+                let mut lookahead = *d;
+                if lookahead.buffer()?.is_none() {
+                    return Err(JuteError::Null("the path"));
+                }
                 MultiOp::SetData(SetDataRequest::decode(d)?)
             }
             Some(OpCode::Check) => MultiOp::Check(PathVersion::decode(d)?),
@@ -281,7 +287,8 @@ impl<'a> MultiResult<'a> {
             if header.done {
                 return Ok(results);
             }
-            results.push(match OpCode::from_code(header.op) {
+
+            let result = match OpCode::from_code(header.op) {
                 Some(OpCode::Create) => MultiResult::Create { path: d.string("the path")? },
                 Some(OpCode::Create2) => MultiResult::Create2 { path: d.string("the path")?, stat: Stat::decode(d)? },
                 Some(OpCode::Delete) => MultiResult::Delete,
@@ -300,7 +307,8 @@ impl<'a> MultiResult<'a> {
                     }
                 }
                 _ => return Err(JuteError::Unknown { what: "result type of a multi", value: header.op }),
-            });
+            };
+            results.push(result);
         }
     }
 
@@ -318,6 +326,7 @@ impl<'a> MultiResult<'a> {
                 MultiResult::Error(error) => (OpCode::Error, error.map_or(0, ErrorCode::code)),
             };
             MultiHeader { op: op.code(), done: false, error }.encode(out);
+
             match result {
                 MultiResult::Create { path } => put_string(out, path),
                 MultiResult::Create2 { path, stat } => {
@@ -334,6 +343,7 @@ impl<'a> MultiResult<'a> {
                 MultiResult::Error(_) => out.put_i32(error),
             }
         }
+
         MultiHeader::DONE.encode(out);
     }
 

@@ -128,7 +128,9 @@ impl<'a> Request<'a> {
                 if op == OpCode::SetWatches {
                     return Ok(Request::SetWatches(request));
                 }
-                (request.persistent, request.recursive) = (list(d)?, list(d)?);
+
+                request.persistent = list(d)?;
+                request.recursive = list(d)?;
                 Request::SetWatches2(request)
             }
             OpCode::AddWatch => {

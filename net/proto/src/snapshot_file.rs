@@ -38,6 +38,7 @@ impl FileSum {
     pub fn end(mut self, last: Zxid, digest: TreeDigest) -> Vec<u8> {
         let zxid = last.0.to_be_bytes();
         let digest = [&zxid[..], &DIGEST_VERSION.to_be_bytes(), &digest.0.to_be_bytes()].concat();
+
         let mut end = self.seal();
         self.add(&end);
         for part in [&digest[..], &zxid] {

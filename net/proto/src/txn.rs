@@ -154,6 +154,7 @@ impl<'a> Txn<'a> {
                 parent_cversion: d.int()?,
             })
         };
+
         Ok(match OpCode::from_code(op) {
             Some(OpCode::Create) => Txn::Create(create(d, true)?),
             Some(OpCode::Create2) => Txn::Create2(create(d, true)?),
@@ -290,8 +291,14 @@ impl<'a> SubTxns<'a> {
     /// Returns true if a part failed. Nothing of the multi may be applied then.
     pub fn failed(&self) -> bool {
         let mut d = Decoder::new(self.raw);
-        let mut ops = (0..self.count).map_while(|_| d.int().ok().filter(|_| d.buffer().is_ok()));
-        ops.any(|op| op == OpCode::Error.code())
+        for _ in 0..self.count {
+            let Ok(op) = d.int() else { break };
+            let Ok(_body) = d.buffer() else { break };
+            if op == OpCode::Error.code() {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -340,17 +347,21 @@ impl<'a> TxnEntry<'a> {
         let whole = d.int().ok().map(|op| (op, d.rest()));
         let count = if matches!(whole, Some((op, _)) if op == OpCode::Multi.code()) { d.int().unwrap_or(0) } else { 0 };
         let parts = (0..count).map_while(move |_| Some((d.int().ok()?, d.buffer().ok()??)));
-        whole.into_iter().chain(parts).filter_map(|(op, body)| {
-            use OpCode::*;
-            let has_path = |op: &OpCode| {
-                matches!(
-                    op,
-                    Create | Create2 | CreateContainer | CreateTtl | Delete | DeleteContainer | SetData | SetAcl
-                )
-            };
-            Some((OpCode::from_code(op).filter(has_path)?, Decoder::new(body).buffer().ok()??))
-        })
+        whole.into_iter().chain(parts).filter_map(|(op, body)| peek_path(op, body))
     }
+}
+
+/// The operation and the path of an encoded txn body, if it creates, deletes or sets a node.
+#[inline]
+fn peek_path(op: i32, body: &[u8]) -> Option<(OpCode, &[u8])> {
+    use OpCode::*;
+    let op = OpCode::from_code(op)?;
+    if !matches!(op, Create | Create2 | CreateContainer | CreateTtl | Delete | DeleteContainer | SetData | SetAcl) {
+        return None;
+    }
+
+    let path = Decoder::new(body).buffer().ok()??;
+    Some((op, path))
 }
 
 /// Returns true if `rest` is a digest, and not a list of two empty strings.
@@ -360,8 +371,10 @@ fn is_digest(rest: &[u8]) -> bool {
 
 fn digest(rest: &[u8]) -> Option<TreeDigest> {
     let d = &mut Decoder::new(rest);
-    let is_known = d.int() == Ok(DIGEST_VERSION);
-    d.long().ok().filter(|_| is_known).map(|sum| TreeDigest(sum as u64))
+    if d.int() != Ok(DIGEST_VERSION) {
+        return None;
+    }
+    d.long().ok().map(|sum| TreeDigest(sum as u64))
 }
 
 impl Jute for TxnEntry<'_> {

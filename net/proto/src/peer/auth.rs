@@ -38,24 +38,29 @@ impl<'a> AuthPacket<'a> {
     /// # Errors
     /// The bytes are no such packet, or its token is too long.
     pub fn parse(bytes: &'a [u8]) -> Result<Parsed<AuthPacket<'a>>, JuteError> {
-        Parsed::of((|| {
-            let mut d = Decoder::new(bytes);
-            if d.bytes(AuthPacket::MAGIC.len())? != AuthPacket::MAGIC {
-                return Err(JuteError::Unknown { what: "begin of a packet for SASL", value: 0 });
-            }
-            let status = match d.int()? {
-                0 => AuthStatus::InProgress,
-                1 => AuthStatus::Success,
-                -1 => AuthStatus::Failed,
-                value => return Err(JuteError::Unknown { what: "status of SASL", value }),
-            };
-            let len = Decoder::new(d.rest()).int()?;
-            if usize::try_from(len).is_ok_and(|len| len > TOKEN_MAX) {
-                return Err(JuteError::BadLength(len));
-            }
-            let token = d.buffer()?;
-            Ok((AuthPacket { status, token }, bytes.len() - d.rest().len()))
-        })())
+        Parsed::of(AuthPacket::decode(bytes))
+    }
+
+    /// Decodes a packet, and returns it with its length.
+    fn decode(bytes: &'a [u8]) -> Result<(AuthPacket<'a>, usize), JuteError> {
+        let mut d = Decoder::new(bytes);
+        if d.bytes(AuthPacket::MAGIC.len())? != AuthPacket::MAGIC {
+            return Err(JuteError::Unknown { what: "begin of a packet for SASL", value: 0 });
+        }
+
+        let status = match d.int()? {
+            0 => AuthStatus::InProgress,
+            1 => AuthStatus::Success,
+            -1 => AuthStatus::Failed,
+            value => return Err(JuteError::Unknown { what: "status of SASL", value }),
+        };
+
+        let len = Decoder::new(d.rest()).int()?;
+        if usize::try_from(len).is_ok_and(|len| len > TOKEN_MAX) {
+            return Err(JuteError::BadLength(len));
+        }
+        let token = d.buffer()?;
+        Ok((AuthPacket { status, token }, bytes.len() - d.rest().len()))
     }
 }
 

@@ -30,24 +30,29 @@ impl<'a> Hello<'a> {
     /// # Errors
     /// An unknown protocol version, a negative server id, or an invalid list of addresses. Close the connection.
     pub fn parse(bytes: &'a [u8]) -> Result<Parsed<Hello<'a>>, JuteError> {
-        Parsed::of((|| {
-            let mut d = Decoder::new(bytes);
-            let version = d.long()?;
-            if version >= 0 {
-                return Ok((Hello { sid: ServerId(version), addresses: Vec::new() }, 8));
-            }
-            if version != ONE_ADDRESS && version != ADDRESSES {
-                return Err(JuteError::Unknown { what: "election protocol version", value: version as i32 });
-            }
-            let sid = ServerId::introduced(d.long()?)?;
-            let len = d.int()?;
-            if !usize::try_from(len).is_ok_and(|len| (1..=ADDRESSES_MAX).contains(&len)) {
-                return Err(JuteError::BadLength(len));
-            }
-            let list = str::from_utf8(d.bytes(len as usize)?).map_err(|_| JuteError::NotUtf8)?;
-            let addresses = if version == ADDRESSES { list.split('|').collect() } else { vec![list] };
-            Ok((Hello { sid, addresses }, bytes.len() - d.rest().len()))
-        })())
+        Parsed::of(Hello::decode(bytes))
+    }
+
+    /// Decodes the message, and returns it with its length.
+    fn decode(bytes: &'a [u8]) -> Result<(Hello<'a>, usize), JuteError> {
+        let mut d = Decoder::new(bytes);
+        let version = d.long()?;
+        if version >= 0 {
+            return Ok((Hello { sid: ServerId(version), addresses: Vec::new() }, 8));
+        }
+        if version != ONE_ADDRESS && version != ADDRESSES {
+            return Err(JuteError::Unknown { what: "election protocol version", value: version as i32 });
+        }
+
+        let sid = ServerId::introduced(d.long()?)?;
+        let len = d.int()?;
+        if !usize::try_from(len).is_ok_and(|len| (1..=ADDRESSES_MAX).contains(&len)) {
+            return Err(JuteError::BadLength(len));
+        }
+
+        let list = str::from_utf8(d.bytes(len as usize)?).map_err(|_| JuteError::NotUtf8)?;
+        let addresses = if version == ADDRESSES { list.split('|').collect() } else { vec![list] };
+        Ok((Hello { sid, addresses }, bytes.len() - d.rest().len()))
     }
 
     fn list_len(&self) -> usize {
@@ -63,8 +68,10 @@ impl Jute for Hello<'_> {
     /// Send the whole message with one write: Apache reads it with a single read.
     fn encode<B: BufMut>(&self, out: &mut B) {
         if self.addresses.is_empty() {
-            return out.put_i64(self.sid.0);
+            out.put_i64(self.sid.0);
+            return;
         }
+
         out.put_i64(if self.addresses.len() == 1 { ONE_ADDRESS } else { ADDRESSES });
         out.put_i64(self.sid.0);
         out.put_i32(self.list_len() as i32);

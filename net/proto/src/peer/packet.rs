@@ -119,22 +119,28 @@ impl<'a> Packet<'a> {
     /// The bytes are not a packet, or the data or the identities are longer than `data_max` bytes. Close the
     /// link.
     pub fn parse(bytes: &'a [u8], data_max: usize) -> Result<Parsed<Packet<'a>>, JuteError> {
-        Parsed::of((|| {
-            let mut d = Decoder::new(bytes);
-            let kind = PacketKind::from_number(d.int()?);
-            let zxid = Zxid(d.long()?);
-            let len = { d }.int()?;
-            if usize::try_from(len).is_ok_and(|len| len > data_max) {
-                return Err(JuteError::BadLength(len));
-            }
-            let data = d.buffer()?;
-            let left = d.rest().len();
-            let auth = match IdList::decode(&mut d) {
-                Err(JuteError::Truncated { .. }) if left > data_max => return Err(JuteError::BadLength(left as i32)),
-                decoded => decoded?,
-            };
-            Ok((Packet { kind, zxid, data, auth }, bytes.len() - d.rest().len()))
-        })())
+        Parsed::of(Packet::decode(bytes, data_max))
+    }
+
+    /// Decodes a packet, and returns it with its length.
+    fn decode(bytes: &'a [u8], data_max: usize) -> Result<(Packet<'a>, usize), JuteError> {
+        let mut d = Decoder::new(bytes);
+        let kind = PacketKind::from_number(d.int()?);
+        let zxid = Zxid(d.long()?);
+
+        let mut lookahead = d;
+        let len = lookahead.int()?;
+        if usize::try_from(len).is_ok_and(|len| len > data_max) {
+            return Err(JuteError::BadLength(len));
+        }
+        let data = d.buffer()?;
+
+        let left = d.rest().len();
+        let auth = match IdList::decode(&mut d) {
+            Err(JuteError::Truncated { .. }) if left > data_max => return Err(JuteError::BadLength(left as i32)),
+            decoded => decoded?,
+        };
+        Ok((Packet { kind, zxid, data, auth }, bytes.len() - d.rest().len()))
     }
 }
 

@@ -129,12 +129,11 @@ impl Parser {
     /// # Errors
     /// The bytes are not a snapshot, or a piece is too long.
     pub fn next<'a>(&mut self, bytes: &'a [u8]) -> Result<Parsed<SnapshotRecord<'a>>, JuteError> {
-        let parsed = Parsed::of((|| {
-            let mut d = Decoder::new(bytes);
-            let piece = self.piece(&mut d)?;
-            Ok((piece, bytes.len() - d.rest().len()))
-        })())?;
-        match parsed {
+        let mut d = Decoder::new(bytes);
+        let decoded = self.piece(&mut d);
+        let used = bytes.len() - d.rest().len();
+
+        match Parsed::of(decoded.map(|piece| (piece, used)))? {
             Parsed::Complete((piece, expected), used) => {
                 self.expected = expected;
                 Ok(Parsed::Complete(piece, used))
@@ -151,6 +150,7 @@ impl Parser {
         };
         let sessions = |left: u32| if left == 0 { Expected::AclCount } else { Expected::Sessions(left) };
         let acls = |left: u32| if left == 0 { Expected::Nodes } else { Expected::Acls(left) };
+
         Ok(match self.expected {
             Expected::SessionCount => {
                 let count = count(d)?;
@@ -165,7 +165,8 @@ impl Parser {
             Expected::Nodes => match d.string("the path")? {
                 END => (SnapshotRecord::NodesEnd, Expected::Signature),
                 path => {
-                    let (data, acl) = (d.buffer()?, d.long()?);
+                    let data = d.buffer()?;
+                    let acl = d.long()?;
                     (SnapshotRecord::Node { path, data, acl, stat: StatPersisted::decode(d)? }, Expected::Nodes)
                 }
             },

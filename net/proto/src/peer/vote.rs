@@ -88,7 +88,10 @@ impl<'a> Notification<'a> {
             .into_iter()
             .find(|known| *known as i32 == state)
             .ok_or(JuteError::Unknown { what: "peer state", value: state })?;
-        let (leader, zxid, round) = (ServerId(d.long()?), Zxid(d.long()?), d.long()?);
+        let leader = ServerId(d.long()?);
+        let zxid = Zxid(d.long()?);
+        let round = d.long()?;
+
         let epoch = if body.len() == LEN_OLDEST { i64::from(zxid.epoch()) } else { d.long()? };
         let version = if body.len() == LEN_OLDEST || body.len() == LEN_OLD { 0 } else { d.int()? };
         let config = match version {
