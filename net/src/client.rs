@@ -168,11 +168,14 @@ impl Session {
 
     /// Stores what the server granted in its handshake reply.
     fn store_grant(&mut self, address: SocketAddr, frame: &[u8]) -> Result<(), ClientError> {
-        let answer = ConnectResponse::decode(frame).map_err(|why| invalid_reply(address, why))?;
-        if answer.timeout_ms <= 0 {
+        let response = ConnectResponse::decode(frame).map_err(|why| invalid_reply(address, why))?;
+        if response.timeout_ms <= 0 {
             return Err(ClientError::SessionExpired { address });
         }
-        (self.id, self.password, self.timeout_ms) = (answer.session_id, answer.password, answer.timeout_ms);
+
+        self.id = response.session_id;
+        self.password = response.password;
+        self.timeout_ms = response.timeout_ms;
         Ok(())
     }
 
@@ -223,6 +226,35 @@ enum Phase {
     Ready,
 }
 
+impl Phase {
+    /// Handles a frame of the handshake or the login, and appends the next packet to `out`.
+    fn advance(
+        &mut self,
+        address: SocketAddr,
+        session: &mut Session,
+        frame: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ClientError> {
+        match self {
+            Phase::Handshake(initiator) => {
+                let initiator = initiator.take();
+                session.store_grant(address, frame)?;
+                *self = match initiator {
+                    Some(initiator) => Phase::LoggingIn(PendingLogin::begin(address, initiator, out)?),
+                    None => Phase::Ready,
+                };
+            }
+            Phase::LoggingIn(login) => {
+                if login.take(frame, out)? {
+                    *self = Phase::Ready;
+                }
+            }
+            Phase::Ready => {}
+        }
+        Ok(())
+    }
+}
+
 /// A connection that never blocks, registered with a mio poll under the caller's token. (If it logs in with Kerberos, it
 /// may wait for a ticket once.)
 ///
@@ -257,9 +289,11 @@ impl Connection {
         let failed = |source| ClientError::Connect { address, source };
         let mut stream = endpoint.start().map_err(failed)?;
         registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE).map_err(failed)?;
+
         let mut queued = Vec::new();
         session.put_request(&mut queued);
-        let (frames, phase) = (Frames::new(REPLY_LIMIT), Phase::Handshake(endpoint.login()));
+        let frames = Frames::new(REPLY_LIMIT);
+        let phase = Phase::Handshake(endpoint.login());
         Ok(Connection { address, stream, session, phase, queued, written: 0, frames, last_xid: Xid(0) })
     }
 
@@ -295,14 +329,14 @@ impl Connection {
     /// Queues a `setWatches2` request with a persistent watch on `path` and all nodes below it. The reply has
     /// [`Xid::SET_WATCHES`].
     pub fn watch_tree(&mut self, path: &str) {
-        let (mut encoded, none) = (Vec::new(), StrList::EMPTY);
+        let mut encoded = Vec::new();
         put_string(&mut encoded, path);
         let watches = SetWatchesRequest {
             relative_zxid: self.session.last_zxid_seen,
-            data: none,
-            exist: none,
-            child: none,
-            persistent: none,
+            data: StrList::EMPTY,
+            exist: StrList::EMPTY,
+            child: StrList::EMPTY,
+            persistent: StrList::EMPTY,
             recursive: StrList::from_encoded(1, &encoded),
         };
         put_request(&mut self.queued, Xid::SET_WATCHES, &Request::SetWatches2(watches));
@@ -327,6 +361,7 @@ impl Connection {
                 Err(error) => return Err(self.broken(error)),
             }
         }
+
         self.queued.clear();
         self.written = 0;
         Ok(())
@@ -355,50 +390,45 @@ impl Connection {
             Err(error) if would_block(&error) => return Ok(0),
             Err(error) => return Err(self.broken(error)),
         };
+
         let Connection { address, session, phase, frames, queued, .. } = self;
-        let mut failed = None;
-        let fed = frames.feed(&scratch[..size], |frame| {
-            let taken = match phase {
-                Phase::Ready => session.reply(*address, frame).map(|(header, body)| each(header, body)),
-                Phase::LoggingIn(login) => match login.take(frame, queued) {
-                    Ok(true) => {
-                        *phase = Phase::Ready;
-                        Ok(())
-                    }
-                    other => other.map(drop),
-                },
-                Phase::Handshake(login) => {
-                    let login = login.take();
-                    let begin = |initiator| PendingLogin::begin(*address, initiator, queued).map(Phase::LoggingIn);
-                    let next =
-                        session.store_grant(*address, frame).and_then(|()| login.map_or(Ok(Phase::Ready), begin));
-                    next.map(|next| *phase = next)
-                }
-            };
-            match taken {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
-                }
+        let mut on_frame = |frame: &[u8]| {
+            if !matches!(phase, Phase::Ready) {
+                return phase.advance(*address, session, frame, queued);
             }
+            let (header, body) = session.reply(*address, frame)?;
+            each(header, body);
+            Ok(())
+        };
+
+        let mut result = Ok(size);
+        let fed = frames.feed(&scratch[..size], |frame| {
+            if let Err(error) = on_frame(frame) {
+                result = Err(error);
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
         });
         if let Err(error) = fed {
             return Err(invalid_length(*address, error));
         }
+
         if matches!(phase, Phase::Ready) {
             frames.remove_limit();
         }
-        failed.map_or(Ok(size), Err)
+        result
     }
 
     fn broken(&self, source: io::Error) -> ClientError {
         let address = self.address;
-        match (!matches!(self.phase, Phase::Handshake(_)), source.kind()) {
-            (true, _) => ClientError::Broken { address, source },
+        if !matches!(self.phase, Phase::Handshake(_)) {
+            return ClientError::Broken { address, source };
+        }
+
+        match source.kind() {
             // The server accepted the connection and then closed it without a handshake reply.
-            (false, ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => ClientError::HandshakeRejected { address },
-            (false, _) => ClientError::Connect { address, source },
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => ClientError::HandshakeRejected { address },
+            _ => ClientError::Connect { address, source },
         }
     }
 }
@@ -441,12 +471,25 @@ impl BlockingClient {
         timeout: Duration,
     ) -> Result<BlockingClient, ClientError> {
         let endpoint = endpoint.into();
-        let address = endpoint.address;
-        let stream = BufReader::new(open(&endpoint, timeout)?);
-        let (out, frame, events) = (Vec::new(), Vec::new(), VecDeque::new());
-        let mut client = BlockingClient { address, stream, session, out, frame, last_xid: Xid(0), events };
-        client.session.put_request(&mut client.out);
-        let turned_away = |error| match error {
+        let mut client = BlockingClient {
+            address: endpoint.address,
+            stream: BufReader::new(open(&endpoint, timeout)?),
+            session,
+            out: Vec::new(),
+            frame: Vec::new(),
+            last_xid: Xid(0),
+            events: VecDeque::new(),
+        };
+
+        client.handshake()?;
+        if let Some(initiator) = endpoint.login() {
+            client.log_in(initiator)?;
+        }
+        Ok(client)
+    }
+
+    fn handshake(&mut self) -> Result<(), ClientError> {
+        let handshake_error = |error| match error {
             ClientError::Closed { address } => ClientError::HandshakeRejected { address },
             // TLS has failed.
             ClientError::Broken { address, source } if source.kind() == ErrorKind::InvalidData => {
@@ -454,19 +497,22 @@ impl BlockingClient {
             }
             other => other,
         };
-        client.write().and_then(|()| client.read()).map_err(turned_away)?;
-        client.session.store_grant(address, &client.frame)?;
-        if let Some(initiator) = endpoint.login() {
-            let mut login = PendingLogin::begin(address, initiator, &mut client.out)?;
-            loop {
-                client.write()?;
-                client.read()?;
-                if login.take(&client.frame, &mut client.out)? {
-                    break;
-                }
+
+        self.session.put_request(&mut self.out);
+        self.write().map_err(handshake_error)?;
+        self.read().map_err(handshake_error)?;
+        self.session.store_grant(self.address, &self.frame)
+    }
+
+    fn log_in(&mut self, initiator: Initiator) -> Result<(), ClientError> {
+        let mut login = PendingLogin::begin(self.address, initiator, &mut self.out)?;
+        loop {
+            self.write()?;
+            self.read()?;
+            if login.take(&self.frame, &mut self.out)? {
+                return Ok(());
             }
         }
-        Ok(client)
     }
 
     /// The server's address.
@@ -485,11 +531,13 @@ impl BlockingClient {
     /// [`ClientError::Refused`] if the reply has an error code. The client can still be used then, but not
     /// after any other error.
     pub fn request(&mut self, request: &Request<'_>) -> Result<Response<'_>, ClientError> {
-        let (address, op) = (self.address, request.op());
+        let address = self.address;
+        let op = request.op();
         let header = self.exchange(std::slice::from_ref(request), |_, _, _| {})?;
         if header.error != 0 {
             return Err(ClientError::Refused { address, op, code: header.error });
         }
+
         Response::decode(op, &mut Decoder::new(&self.frame[ReplyHeader::LEN..]))
             .map_err(|why| invalid_reply(address, why))
     }
@@ -551,19 +599,20 @@ impl BlockingClient {
             put_request(&mut self.out, xid, request);
         }
         self.write()?;
+
         let mut last = ReplyHeader { xid: first, zxid: Zxid::ZERO, error: 0 };
-        let mut expected = first;
+        let mut sent_xid = first;
         for (index, request) in requests.iter().enumerate() {
-            next_xid(&mut expected);
-            let asked = if request.op() == OpCode::Ping { Xid::PING } else { expected };
+            next_xid(&mut sent_xid);
+            let expected = if request.op() == OpCode::Ping { Xid::PING } else { sent_xid };
             last = loop {
                 let header = self.reply()?;
                 if header.xid != Xid::NOTIFICATION {
                     break header;
                 }
             };
-            if last.xid != asked {
-                return Err(self.unexpected(last.xid, &format!("xid {}", asked.0)));
+            if last.xid != expected {
+                return Err(self.unexpected(last.xid, &format!("xid {}", expected.0)));
             }
             each(index, last, &self.frame[ReplyHeader::LEN..]);
         }
@@ -600,6 +649,7 @@ impl BlockingClient {
         let Some(size) = usize::try_from(len).ok().filter(|size| *size <= REPLY_LIMIT) else {
             return Err(invalid_length(self.address, FrameError { len, limit: REPLY_LIMIT }));
         };
+
         self.frame.clear();
         // `take` instead of a buffer of `size` bytes: memory grows with the bytes received, not with the
         // claimed length.
@@ -616,12 +666,12 @@ impl BlockingClient {
 pub fn four_letter_word(endpoint: impl Into<Endpoint>, word: &str, timeout: Duration) -> Result<String, ClientError> {
     let endpoint = endpoint.into();
     let mut stream = open(&endpoint, timeout)?;
-    let mut answer = Vec::new();
-    stream
-        .write_all(word.as_bytes())
-        .and_then(|()| stream.read_to_end(&mut answer))
-        .map_err(|source| ClientError::read(endpoint.address, source))?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let failed = |source| ClientError::read(endpoint.address, source);
+    stream.write_all(word.as_bytes()).map_err(failed)?;
+
+    let mut reply = Vec::new();
+    stream.read_to_end(&mut reply).map_err(failed)?;
+    Ok(String::from_utf8_lossy(&reply).into_owned())
 }
 
 fn open(endpoint: &Endpoint, timeout: Duration) -> Result<Stream<TcpStream>, ClientError> {
@@ -655,9 +705,9 @@ mod tests {
         let mut hello = Vec::new();
         session.put_request(&mut hello);
         assert_eq!(hello.len(), 49);
-        let answer =
+        let response =
             ConnectResponse { timeout_ms: 4_000, session_id: SessionId(5), password: [9; 16], read_only: None };
-        session.store_grant(ADDRESS, &answer.to_vec()).unwrap();
+        session.store_grant(ADDRESS, &response.to_vec()).unwrap();
         assert_eq!((session.id, session.timeout_ms, session.password), (SessionId(5), 4_000, [9; 16]));
         let refused = session.store_grant(ADDRESS, &ConnectResponse::REFUSED.to_vec()).unwrap_err();
         assert_eq!(refused.kind(), "session_expired");

@@ -40,8 +40,10 @@ impl ClientSecurity {
             Some(config) => Endpoint::with_tls(address, host, config)?,
             None => address.into(),
         };
-        let server = |login: &ClientLogin| login.server.replace("_HOST", name_of(host, address.port()));
-        endpoint.login = self.login.as_ref().map(|login| (login.clone(), server(login)));
+        if let Some(login) = &self.login {
+            let server = login.server.replace("_HOST", name_of(host, address.port()));
+            endpoint.login = Some((login.clone(), server));
+        }
         Ok(endpoint)
     }
 }

@@ -86,6 +86,7 @@ impl Frames {
             self.kept.extend_from_slice(&chunk[used..]);
             return Ok(flow);
         }
+
         self.kept.extend_from_slice(chunk);
         let (used, flow) = split(&self.kept, self.limit, &mut each)?;
         if used == self.kept.len() {

@@ -20,6 +20,7 @@ pub fn listen(address: SocketAddr, shared: bool, backlog: i32) -> io::Result<Tcp
     if !address.ip().is_unspecified() {
         return bind(address, shared, backlog);
     }
+
     let all = |ip: IpAddr| bind(SocketAddr::new(ip, address.port()), shared, backlog);
     match all(Ipv6Addr::UNSPECIFIED.into()) {
         Err(error) if is_foreign(&error) => all(Ipv4Addr::UNSPECIFIED.into()),
@@ -36,6 +37,7 @@ fn bind(address: SocketAddr, shared: bool, backlog: i32) -> io::Result<TcpListen
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
+
     socket.bind(&address.into())?;
     socket.listen(if backlog < 0 { BACKLOG } else { backlog })?;
     Ok(TcpListener::from_std(socket.into()))
@@ -53,7 +55,9 @@ pub struct Listener(Vec<TcpListener>);
 impl Drop for Listener {
     /// Frees the port at once. Closing the sockets would not while a child process shares them, between `fork` and `exec`.
     fn drop(&mut self) {
-        self.0.iter().for_each(|socket| _ = SockRef::from(socket).shutdown(Shutdown::Both));
+        for socket in &self.0 {
+            let _ = SockRef::from(socket).shutdown(Shutdown::Both);
+        }
     }
 }
 
@@ -61,19 +65,25 @@ impl Listener {
     /// Listens on those of the `addresses` that this machine has. Those with port 0 all get the same free port. For the
     /// other parameters see [`listen`].
     pub fn new(addresses: &[SocketAddr], shared: bool, backlog: i32) -> io::Result<Listener> {
-        let (mut sockets, mut port, mut missing) = (Vec::new(), None, ErrorKind::AddrNotAvailable.into());
-        let is_new = |(at, address): &(usize, &SocketAddr)| !addresses[..*at].contains(address);
-        for (_, address) in addresses.iter().enumerate().filter(is_new) {
-            let address = SocketAddr::new(address.ip(), port.filter(|_| address.port() == 0).unwrap_or(address.port()));
-            match listen(address, shared, backlog) {
+        let mut sockets = Vec::new();
+        let mut bound_port = 0;
+        let mut missing = ErrorKind::AddrNotAvailable.into();
+        for (index, address) in addresses.iter().enumerate() {
+            if addresses[..index].contains(address) {
+                continue;
+            }
+
+            let port = if address.port() == 0 { bound_port } else { address.port() };
+            match listen(SocketAddr::new(address.ip(), port), shared, backlog) {
                 Ok(socket) => {
-                    port = Some(socket.local_addr()?.port());
+                    bound_port = socket.local_addr()?.port();
                     sockets.push(socket);
                 }
                 Err(error) if is_foreign(&error) && addresses.len() > 1 => missing = error,
                 Err(error) => return Err(error),
             }
         }
+
         if sockets.is_empty() { Err(missing) } else { Ok(Listener(sockets)) }
     }
 

@@ -11,13 +11,19 @@ use std::net::{IpAddr, ToSocketAddrs};
 /// The canonical name of a host, as Java finds it: the name that the DNS has for its first address, if that name leads back to
 /// the address. Otherwise it is `host` itself. This waits for the DNS.
 pub fn canonical_name(host: &str) -> String {
-    let addresses =
-        |name: &str| -> Vec<IpAddr> { (name, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip()).collect() };
     // Java prefers IPv4.
-    let address = addresses(host).into_iter().min_by_key(IpAddr::is_ipv6);
-    let name = address
-        .and_then(|address| dns_lookup::lookup_addr(&address).ok().filter(|name| addresses(name).contains(&address)));
-    name.unwrap_or_else(|| host.to_owned())
+    if let Some(address) = addresses_of(host).min_by_key(IpAddr::is_ipv6)
+        && let Ok(name) = dns_lookup::lookup_addr(&address)
+        && addresses_of(&name).any(|resolved| resolved == address)
+    {
+        return name;
+    }
+    host.to_owned()
+}
+
+/// The addresses of a host. There are none if the lookup fails.
+fn addresses_of(host: &str) -> impl Iterator<Item = IpAddr> + use<> {
+    (host, 0).to_socket_addrs().unwrap_or_default().map(|address| address.ip())
 }
 
 /// Every program calls this first. In a static one, host names then come only from /etc/hosts and the DNS. In others it changes

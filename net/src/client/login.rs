@@ -50,11 +50,12 @@ impl PendingLogin {
             );
             return Err(ClientError::Login { address, why });
         }
-        let Response::Sasl(token) =
-            Response::decode(OpCode::Sasl, &mut d).map_err(|why| invalid_reply(address, why))?
-        else {
+
+        let response = Response::decode(OpCode::Sasl, &mut d).map_err(|why| invalid_reply(address, why))?;
+        let Response::Sasl(token) = response else {
             unreachable!("the variant follows from the operation");
         };
+
         match token {
             None if !self.initiator.is_done() => {
                 let why = "the server does not use SASL, or rejected the login and continues without authentication";

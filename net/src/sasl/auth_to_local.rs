@@ -76,7 +76,8 @@ impl NameRules {
     /// The first rule that is none, and why.
     pub fn parse(text: &str) -> Result<NameRules, String> {
         let form = Regex::new(RULE).expect("the expression is valid");
-        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        let mut rules = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let found = form.captures(rest).ok_or_else(|| format!("{rest:?} does not begin with a rule"))?;
             let whole = found.get(0).expect("there is always the whole match").as_str();
@@ -97,10 +98,18 @@ impl NameRules {
         let Some(mut name) = short.filter(|name| parts.realm.is_none() || !name.contains(['/', '@'])) else {
             return principal.to_owned();
         };
-        for (mark, part, is_removed) in [("/", parts.host, self.removes_host), ("@", parts.realm, self.removes_realm)] {
-            if let Some(part) = part.filter(|_| !is_removed) {
-                name.extend([mark, part]);
-            }
+
+        if !self.removes_host
+            && let Some(host) = parts.host
+        {
+            name.push('/');
+            name.push_str(host);
+        }
+        if !self.removes_realm
+            && let Some(realm) = parts.realm
+        {
+            name.push('@');
+            name.push_str(realm);
         }
         name
     }
@@ -113,17 +122,18 @@ impl Rule {
         let parts = parts.parse().map_err(|_| "the number of parts is too large".to_owned())?;
         let expression =
             |text: &str| Regex::new(text).map_err(|why| format!("the expression {text:?} is not supported: {why}"));
-        let change = |from: &str| {
-            let from = expression(from)?;
-            let to = pieces(group(6).unwrap_or_default(), from.captures_len() - 1)?;
-            Ok::<_, String>(Change { from, to, everywhere: group(7).is_some() })
+
+        let format = pieces(group(3).unwrap_or_default(), parts)?;
+        let only = group(4).map(|only| expression(&format!("^(?:{only})$"))).transpose()?;
+        let change = match group(5) {
+            Some(from) => {
+                let from = expression(from)?;
+                let to = pieces(group(6).unwrap_or_default(), from.captures_len() - 1)?;
+                Some(Change { from, to, everywhere: group(7).is_some() })
+            }
+            None => None,
         };
-        Ok(Rule::Form {
-            parts,
-            format: pieces(group(3).unwrap_or_default(), parts)?,
-            only: group(4).map(|only| expression(&format!("^(?:{only})$"))).transpose()?,
-            change: group(5).map(change).transpose()?,
-        })
+        Ok(Rule::Form { parts, format, only, change })
     }
 
     fn apply(&self, principal: &Principal<'_>, default_realm: &str) -> Option<String> {
@@ -135,11 +145,13 @@ impl Rule {
         if parts != 1 + usize::from(host.is_some()) {
             return None;
         }
+
         let known = [realm.unwrap_or_default(), service, host.unwrap_or_default()];
         let name = join(format, |number| known.get(number).copied().unwrap_or_default());
         if only.as_ref().is_some_and(|only| !only.is_match(&name)) {
             return None;
         }
+
         let Some(Change { from, to, everywhere }) = change else { return Some(name) };
         let replace = |found: &Captures<'_>| join(to, |group| found.get(group).map_or("", |group| group.as_str()));
         // 0 means everywhere.
@@ -149,7 +161,8 @@ impl Rule {
 
 /// Splits a text at its `$n`, where `n` is at most `max`. A backslash takes the meaning from the next character.
 fn pieces(text: &str, max: usize) -> Result<Vec<Piece>, String> {
-    let (mut pieces, mut plain) = (Vec::new(), String::new());
+    let mut pieces = Vec::new();
+    let mut plain = String::new();
     let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
@@ -159,11 +172,13 @@ fn pieces(text: &str, max: usize) -> Result<Vec<Piece>, String> {
                 let number = digits.parse().ok().filter(|number| *number <= max);
                 let number =
                     number.ok_or_else(|| format!("${digits} is out of range; the highest reference is ${max}"))?;
-                pieces.extend([Piece::Text(std::mem::take(&mut plain)), Piece::Numbered(number)]);
+                pieces.push(Piece::Text(std::mem::take(&mut plain)));
+                pieces.push(Piece::Numbered(number));
             }
             _ => plain.push(c),
         }
     }
+
     pieces.push(Piece::Text(plain));
     Ok(pieces)
 }

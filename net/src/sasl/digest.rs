@@ -57,12 +57,14 @@ pub fn directives(token: &[u8]) -> Result<Vec<Directive>, &'static str> {
         if rest.is_empty() {
             return Ok(found);
         }
+
         let end = rest.iter().position(|byte| *byte == b'=').ok_or("a name has no value")?;
         let name = rest[..end].trim_ascii_end();
         if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b',')) {
             return Err("a value has no name");
         }
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+
         let (value, after) = value(rest[end + 1..].trim_ascii_start())?;
         rest = after.trim_ascii_start();
         if !rest.is_empty() && rest[0] != b',' {
@@ -79,7 +81,9 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), &'static str> {
         let (value, rest) = text.split_at(end);
         return Ok((value.to_vec(), rest));
     };
-    let (mut value, mut bytes) = (Vec::new(), quoted.iter());
+
+    let mut value = Vec::new();
+    let mut bytes = quoted.iter();
     loop {
         match bytes.next() {
             Some(b'"') => return Ok((value, bytes.as_slice())),
@@ -110,7 +114,7 @@ impl Directives {
     }
 
     /// The value of a directive that must be there once.
-    fn need(&self, name: &str) -> Result<&[u8], Refused> {
+    fn require(&self, name: &str) -> Result<&[u8], Refused> {
         self.get(name)?.ok_or_else(|| Refused::new(format!("invalid DIGEST-MD5 token: {name} is missing")))
     }
 }
@@ -156,8 +160,8 @@ impl Exchange<'_> {
         let mut session: Vec<&[u8]> = vec![&self.secret, self.nonce, self.cnonce];
         session.extend(self.authzid);
         let session = hex(hash(&session));
-        let what = hex(hash(&[method.as_bytes(), self.uri]));
-        hex(hash(&[session.as_bytes(), self.nonce, FIRST, self.cnonce, b"auth", what.as_bytes()]))
+        let request = hex(hash(&[method.as_bytes(), self.uri]));
+        hex(hash(&[session.as_bytes(), self.nonce, FIRST, self.cnonce, b"auth", request.as_bytes()]))
     }
 
     fn client_proof(&self) -> String {
@@ -227,12 +231,13 @@ impl Acceptor {
             // What a client sends first has no meaning: it would continue an earlier login, which is never possible.
             Phase::New => {
                 self.phase = Phase::Waiting;
-                let (realm, nonce) = (self.users.names.realm, &self.nonce);
+                let realm = self.users.names.realm;
+                let nonce = &self.nonce;
                 let challenge = format!("realm=\"{realm}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
                 Ok(Step::Continue(challenge.into_bytes()))
             }
             Phase::Waiting => {
-                let done = self.judge(token)?;
+                let done = self.verify_response(token)?;
                 self.phase = Phase::Done;
                 Ok(done)
             }
@@ -240,7 +245,7 @@ impl Acceptor {
         }
     }
 
-    fn judge(&self, response: &[u8]) -> Result<Step, Refused> {
+    fn verify_response(&self, response: &[u8]) -> Result<Step, Refused> {
         let given = Directives::parse(response, RESPONSE_MAX)?;
         let Names { protocol, realm } = self.users.names;
         let is_utf_8 = match given.get("charset")? {
@@ -248,31 +253,36 @@ impl Acceptor {
             Some(charset) if charset.eq_ignore_ascii_case(b"utf-8") => true,
             Some(_) => return Err(Refused::new("it uses a charset other than utf-8")),
         };
-        let user = match (given.need("username")?, is_utf_8) {
-            (bytes, true) => String::from_utf8_lossy(bytes).into_owned(),
-            (bytes, false) => bytes.iter().copied().map(char::from).collect(),
+        let username = given.require("username")?;
+        let user = if is_utf_8 {
+            String::from_utf8_lossy(username).into_owned()
+        } else {
+            username.iter().copied().map(char::from).collect()
         };
-        let uri = given.need("digest-uri")?;
+
+        let uri = given.require("digest-uri")?;
         if !uri.eq_ignore_ascii_case(format!("{protocol}/{realm}").as_bytes()) {
             return Err(Refused::new(format!("its digest-uri is not {protocol}/{realm}")));
         }
         for (name, wanted) in [("realm", realm.as_bytes()), ("nonce", self.nonce.as_bytes()), ("nc", FIRST)] {
-            if given.need(name)? != wanted {
+            if given.require(name)? != wanted {
                 return Err(Refused::new(format!("its {name} does not match the challenge")));
             }
         }
         if given.get("qop")?.is_some_and(|qop| qop != b"auth") {
             return Err(Refused::new("it requires SASL encryption, which is not supported; use TLS"));
         }
+
         let known = self.users.secrets.get(&user);
         let exchange = Exchange {
             secret: known.copied().unwrap_or_default(),
             nonce: self.nonce.as_bytes(),
-            cnonce: given.need("cnonce")?,
+            cnonce: given.require("cnonce")?,
             uri,
             authzid: given.get("authzid")?,
         };
-        let is_right = is_equal(&exchange.client_proof(), given.need("response")?);
+
+        let is_right = is_equal(&exchange.client_proof(), given.require("response")?);
         let reply = format!("rspauth={}", exchange.server_proof());
         if !is_right || known.is_none() {
             let shown: String = user.chars().take(SHOWN_MAX).collect();
@@ -302,11 +312,11 @@ impl fmt::Debug for User {
 
 impl User {
     pub(super) fn new(login: &Login, names: Names) -> Result<User, SaslError> {
-        let need = |option| {
+        let require = |option| {
             let missing = || login.error(format!("there is no {option}; add {option}=\"…\""));
             login.option(option).map(str::to_owned).ok_or_else(missing)
         };
-        Ok(User { names, name: need("username")?, password: need("password")? })
+        Ok(User { names, name: require("username")?, password: require("password")? })
     }
 
     pub(super) fn begin(&self, nonce: Nonce) -> Initiator {
@@ -339,7 +349,7 @@ impl Initiator {
             }
             Phase::Waiting => {
                 let given = Directives::parse(token, CHALLENGE_MAX)?;
-                if !is_equal(&self.expected, given.need("rspauth")?) {
+                if !is_equal(&self.expected, given.require("rspauth")?) {
                     return Err(Refused::new("the server has not proved that it knows the password"));
                 }
                 self.phase = Phase::Done;
@@ -357,14 +367,15 @@ impl Initiator {
 
     fn respond(&mut self, challenge: &[u8]) -> Result<Vec<u8>, Refused> {
         let given = Directives::parse(challenge, CHALLENGE_MAX)?;
-        let nonce = given.need("nonce")?;
-        if given.need("algorithm")? != b"md5-sess" {
+        let nonce = given.require("nonce")?;
+        if given.require("algorithm")? != b"md5-sess" {
             return Err(Refused::new("the server uses an algorithm other than md5-sess"));
         }
         if given.get("qop")?.is_some_and(|all| !all.split(|byte| *byte == b',').any(|qop| qop.trim_ascii() == b"auth"))
         {
             return Err(Refused::new("the server requires SASL encryption, which is not supported; use TLS"));
         }
+
         let User { names: Names { protocol, realm }, name, password } = &self.user;
         // A server may offer several realms. The first one is its own.
         let offered = given.0.iter().find(|directive| directive.name == "realm");
@@ -377,17 +388,20 @@ impl Initiator {
             uri: uri.as_bytes(),
             authzid: None,
         };
+
         let mut response = b"charset=utf-8,username=".to_vec();
         put_quoted(&mut response, name.as_bytes());
         response.extend_from_slice(b",realm=");
         put_quoted(&mut response, realm_here.as_bytes());
         response.extend_from_slice(b",nonce=");
         put_quoted(&mut response, nonce);
-        let (cnonce, proof) = (&self.cnonce, exchange.client_proof());
+        let cnonce = &self.cnonce;
+        let proof = exchange.client_proof();
         response.extend_from_slice(
             format!(",nc=00000001,cnonce=\"{cnonce}\",digest-uri=\"{uri}\",maxbuf=65536,response={proof},qop=auth")
                 .as_bytes(),
         );
+
         self.expected = exchange.server_proof();
         Ok(response)
     }

@@ -87,12 +87,14 @@ impl Parser<'_> {
                 Token::Mark(mark) => return Err(format!("expected a section name, found {mark:?}")),
             };
             let location = format!("{path}:{}: section {name}", self.tokens.line);
+
             self.mark('{', "after the section name")?;
             let mut modules = Vec::new();
             while let Some(class) = self.text_or('}', "a login module")? {
                 modules.push(self.module(class)?);
             }
             self.mark(';', "after the section's closing }")?;
+
             if sections.contains_key(&name) {
                 return Err(format!("duplicate section {name}"));
             }
@@ -105,6 +107,7 @@ impl Parser<'_> {
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
             return Err(format!("no valid flag after the login module; allowed: {}", FLAGS.join(", ")));
         }
+
         let mut options = BTreeMap::new();
         while let Some(name) = self.text_or(';', "an option, or ; after the last one")? {
             self.mark('=', "after the option name")?;
@@ -148,14 +151,20 @@ fn is_word(c: char) -> bool {
 
 impl Tokens<'_> {
     fn take(&mut self) -> Option<char> {
-        self.rest.next().inspect(|c| self.line += usize::from(*c == '\n'))
+        let c = self.rest.next()?;
+        if c == '\n' {
+            self.line += 1;
+        }
+        Some(c)
     }
 
     fn token(&mut self) -> Result<Token, String> {
         loop {
             let Some(c) = self.rest.peek().copied() else { return Ok(Token::End) };
             match c {
-                '\0'..=' ' => _ = self.take(),
+                '\0'..=' ' => {
+                    self.take();
+                }
                 '/' => self.comment()?,
                 '{' | '}' | ';' | '=' => {
                     self.take();
@@ -183,6 +192,7 @@ impl Tokens<'_> {
             while self.rest.next_if(|c| *c != '\n').is_some() {}
             return Ok(());
         }
+
         let begun = self.line;
         let mut last = ' ';
         while let Some(c) = self.take() {
@@ -223,7 +233,8 @@ impl Tokens<'_> {
             '0'..='7' => {
                 let mut code = c.to_digit(8).unwrap_or_default();
                 // At most \377.
-                for _ in 0..if c <= '3' { 2 } else { 1 } {
+                let more_digits = if c <= '3' { 2 } else { 1 };
+                for _ in 0..more_digits {
                     let Some(digit) = self.rest.next_if(|c| c.is_digit(8)).and_then(|c| c.to_digit(8)) else { break };
                     code = code * 8 + digit;
                 }
@@ -236,10 +247,12 @@ impl Tokens<'_> {
 
 /// Replaces each `${name}` by the property, as Java does. `${{…}}` stays.
 fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
-    let (mut expanded, mut rest) = (String::new(), value);
+    let mut expanded = String::new();
+    let mut rest = value;
     while let Some((before, after)) = rest.split_once("${") {
         let end = if after.starts_with('{') { after.find("}}").map(|at| at + 1) } else { after.find('}') };
         let Some(end) = end else { break };
+
         expanded.push_str(before);
         match &after[..end] {
             "/" => expanded.push('/'),
@@ -251,6 +264,7 @@ fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Stri
         }
         rest = &after[end + 1..];
     }
+
     expanded.push_str(rest);
     Ok(expanded)
 }

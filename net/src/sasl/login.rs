@@ -47,10 +47,10 @@ impl Login {
     /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any other module,
     /// such as Kafka's, only carries the names and passwords.
     pub(super) fn is_kerberos(&self) -> Result<bool, SaslError> {
-        match self.modules.is_empty() {
-            true => Err(self.error("it has no login module")),
-            false => Ok(self.modules.iter().any(|module| module.class.ends_with(KERBEROS))),
+        if self.modules.is_empty() {
+            return Err(self.error("it has no login module"));
         }
+        Ok(self.modules.iter().any(|module| module.class.ends_with(KERBEROS)))
     }
 
     /// A warning if the section has passwords that nobody can use.
@@ -78,7 +78,13 @@ impl Login {
     /// Replaces the password of a user. Returns false if the section does not have this user.
     pub fn set_password(&mut self, user: &str, password: &str) -> bool {
         let option = format!("{USER}{user}");
-        let known = self.modules.iter_mut().filter_map(|module| module.options.get_mut(&option));
-        known.map(|old| *old = password.to_owned()).count() > 0
+        let mut is_known = false;
+        for module in &mut self.modules {
+            if let Some(stored) = module.options.get_mut(&option) {
+                *stored = password.to_owned();
+                is_known = true;
+            }
+        }
+        is_known
     }
 }

@@ -118,10 +118,12 @@ impl Acceptors {
     /// # Errors
     /// As for [`Acceptors::new`].
     pub fn with_replay_cache(login: &Login, names: Names, cache: Option<&Path>) -> Result<Acceptors, SaslError> {
-        Ok(Acceptors(match login.is_kerberos()? {
-            false => Mechanism::Digest(digest::Users::new(login, names)?),
-            true => Mechanism::Kerberos(gssapi::KeyTab::new(login, cache)?),
-        }))
+        let mechanism = if login.is_kerberos()? {
+            Mechanism::Kerberos(gssapi::KeyTab::new(login, cache)?)
+        } else {
+            Mechanism::Digest(digest::Users::new(login, names)?)
+        };
+        Ok(Acceptors(mechanism))
     }
 
     /// Begins an exchange. The nonce must be new and not to be guessed ([`fresh_nonce`]).
@@ -175,10 +177,12 @@ impl Initiators {
     /// # Errors
     /// The section is not for this side, or the library is missing.
     pub fn new(login: &Login, names: Names) -> Result<Initiators, SaslError> {
-        Ok(Initiators(match login.is_kerberos()? {
-            false => Mechanism::Digest(digest::User::new(login, names)?),
-            true => Mechanism::Kerberos(gssapi::Tickets::new(login)?),
-        }))
+        let mechanism = if login.is_kerberos()? {
+            Mechanism::Kerberos(gssapi::Tickets::new(login)?)
+        } else {
+            Mechanism::Digest(digest::User::new(login, names)?)
+        };
+        Ok(Initiators(mechanism))
     }
 
     /// Begins an exchange. The nonce must be new ([`fresh_nonce`]).

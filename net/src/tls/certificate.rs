@@ -53,11 +53,17 @@ pub(super) struct Usage {
 
 impl Usage {
     fn of(certificate: &X509Certificate<'_>) -> Usage {
-        let has_bit =
-            |bit: fn(&KeyUsage) -> bool| certificate.key_usage().is_ok_and(|it| it.is_none_or(|it| bit(it.value)));
-        let has_purpose = |purpose: fn(&ExtendedKeyUsage<'_>) -> bool| {
-            certificate.extended_key_usage().is_ok_and(|it| it.is_none_or(|it| it.value.any || purpose(it.value)))
+        let has_bit = |bit: fn(&KeyUsage) -> bool| match certificate.key_usage() {
+            Ok(Some(usage)) => bit(usage.value),
+            Ok(None) => true,
+            Err(_) => false,
         };
+        let has_purpose = |purpose: fn(&ExtendedKeyUsage<'_>) -> bool| match certificate.extended_key_usage() {
+            Ok(Some(usage)) => usage.value.any || purpose(usage.value),
+            Ok(None) => true,
+            Err(_) => false,
+        };
+
         Usage {
             signs: has_bit(KeyUsage::digital_signature),
             signs_certificates: has_bit(KeyUsage::key_cert_sign),
@@ -92,24 +98,16 @@ impl Certificate {
         if !rest.is_empty() {
             return None;
         }
+
         let name = |raw: &[u8]| der::split(raw).map(|(name, _)| name.content.to_vec());
-        let (subject_name, issuer_name) = (name(parsed.subject().as_raw())?, name(parsed.issuer().as_raw())?);
+        let subject_name = name(parsed.subject().as_raw())?;
+        let issuer_name = name(parsed.issuer().as_raw())?;
         let is_version_1 = parsed.version() == X509Version::V1;
-        let host = |name: &GeneralName<'_>| match *name {
-            GeneralName::DNSName(name) => Some(name.to_owned()),
-            GeneralName::IPAddress(bytes) => {
-                let address =
-                    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from));
-                Some(address.map_or_else(|_| "?".to_owned(), |address| address.to_string()))
-            }
-            // It counts as a host that nobody has, so that the common name does not take its place.
-            GeneralName::Invalid(..) => Some("?".to_owned()),
-            _ => None,
-        };
         let alternative_hosts = match parsed.subject_alternative_name() {
-            Ok(names) => names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect(),
+            Ok(names) => names.iter().flat_map(|names| &names.value.general_names).filter_map(host_of).collect(),
             Err(_) => vec!["?".to_owned()],
         };
+
         Some(Certificate {
             der: CertificateDer::from(encoded.to_vec()),
             subject: distinguished_name::text(&subject_name)?,
@@ -129,15 +127,31 @@ impl Certificate {
 
     /// The hosts for which it is: those that it lists, or else its common name.
     pub(super) fn hosts(&self) -> Vec<String> {
-        match self.alternative_hosts.is_empty() {
-            true => self.common_name.iter().cloned().collect(),
-            false => self.alternative_hosts.clone(),
+        if self.alternative_hosts.is_empty() {
+            self.common_name.iter().cloned().collect()
+        } else {
+            self.alternative_hosts.clone()
         }
     }
 
     /// Returns true if it names the issuer as its subject.
     pub(super) fn is_self_issued(&self) -> bool {
         self.subject_name == self.issuer_name
+    }
+}
+
+/// The host in a subject alternative name. `None` for other kinds of names.
+fn host_of(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let v6 = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
+            Some(v4.or(v6).map_or_else(|_| "?".to_owned(), |address| address.to_string()))
+        }
+        // It counts as a host that nobody has, so that the common name does not take its place.
+        GeneralName::Invalid(..) => Some("?".to_owned()),
+        _ => None,
     }
 }
 

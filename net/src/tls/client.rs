@@ -33,12 +33,13 @@ impl ClientOptions {
     /// A file cannot be used, or the certificate is outside its dates.
     pub fn load(&self, now: i64) -> Result<Arc<ClientConfig>, TlsError> {
         let trust = Trust::read(&self.trust_store, None, &mut Vec::new())?;
-        let own = self.key_store.as_ref().map(|store| {
-            let own = OwnKey::choose(&store.read()?, now);
-            own.map_err(|why| store.error(why))
-        });
+        let own = match &self.key_store {
+            Some(store) => Some(OwnKey::choose(&store.read()?, now).map_err(|why| store.error(why))?),
+            None => None,
+        };
+
         let name_check = self.checks_name.then_some("zookeeper.ssl.hostnameVerification");
-        client_config(&self.offer, own.transpose()?.as_ref(), Servers { trust, name_check })
+        client_config(&self.offer, own.as_ref(), Servers { trust, name_check })
     }
 }
 

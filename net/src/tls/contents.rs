@@ -24,7 +24,7 @@ pub(super) enum Unreadable {
 }
 
 impl Unreadable {
-    pub(super) fn damaged() -> Unreadable {
+    pub(super) fn corrupt() -> Unreadable {
         Unreadable::Other("it is corrupt or truncated".into())
     }
 }

@@ -23,7 +23,11 @@ pub(super) struct Element<'a> {
 pub(super) fn split(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
     let (&tag, rest) = bytes.split_first()?;
     // Tags of several bytes do not occur in certificates and keys.
-    let (&first, rest) = rest.split_first().filter(|_| tag & 0x1f != 0x1f)?;
+    if tag & 0x1f == 0x1f {
+        return None;
+    }
+
+    let (&first, rest) = rest.split_first()?;
     let (len, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
         0x81..=0x84 => {
@@ -32,6 +36,7 @@ pub(super) fn split(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
         }
         _ => return None,
     };
+
     let (content, rest) = rest.split_at_checked(len)?;
     Some((Element { tag, content, whole: &bytes[..bytes.len() - rest.len()] }, rest))
 }
@@ -49,7 +54,11 @@ pub(super) fn elements(mut bytes: &[u8]) -> Option<Vec<Element<'_>>> {
 
 /// Splits the content of the SEQUENCE that `bytes` start with.
 pub(super) fn sequence(bytes: &[u8]) -> Option<Vec<Element<'_>>> {
-    split(bytes).filter(|(element, _)| element.tag == SEQUENCE).and_then(|(element, _)| elements(element.content))
+    let (element, _) = split(bytes)?;
+    if element.tag != SEQUENCE {
+        return None;
+    }
+    elements(element.content)
 }
 
 /// Builds an element from the parts of its content.
@@ -64,7 +73,10 @@ pub(super) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
         bytes.push(0x80 | digits.len() as u8);
         bytes.extend_from_slice(digits);
     }
-    parts.iter().for_each(|part| bytes.extend_from_slice(part));
+
+    for part in parts {
+        bytes.extend_from_slice(part);
+    }
     bytes
 }
 

@@ -67,21 +67,26 @@ pub(super) fn text(name: &[u8]) -> Option<String> {
                 text.push('+');
             }
             let (id, value) = split(attribute)?;
-            match KEYWORDS.iter().find(|(known, _)| *known == id) {
-                Some((_, keyword)) if TEXTS.contains(&value.tag) => {
-                    text.push_str(keyword);
-                    text.push('=');
-                    put_value(&mut text, &String::from_utf8_lossy(value.content));
-                }
-                known => {
-                    text.push_str(known.map_or(id.as_str(), |(_, keyword)| keyword));
-                    text.push_str("=#");
-                    value.whole.iter().for_each(|byte| write!(text, "{byte:02x}").expect("a string takes all"));
-                }
-            }
+            put_attribute(&mut text, &id, &value);
         }
     }
     Some(text)
+}
+
+/// Appends an attribute as text if it has a keyword and a string type, and otherwise in hexadecimal.
+fn put_attribute(text: &mut String, id: &str, value: &Element<'_>) {
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
+    text.push_str(keyword.unwrap_or(id));
+    text.push('=');
+
+    if keyword.is_some() && TEXTS.contains(&value.tag) {
+        put_value(text, &String::from_utf8_lossy(value.content));
+    } else {
+        text.push('#');
+        for byte in value.whole {
+            write!(text, "{byte:02x}").expect("a string takes all");
+        }
+    }
 }
 
 /// Returns the last common name.
@@ -130,6 +135,7 @@ fn put_value(text: &mut String, value: &str) {
     let is_blank = |c: char| matches!(c, ' ' | '\r');
     let start = value.len() - value.trim_start_matches(is_blank).len();
     let end = value.trim_end_matches(is_blank).len();
+
     for (offset, c) in value.char_indices() {
         if c == '\0' {
             text.push_str("\\00");
@@ -144,8 +150,12 @@ fn put_value(text: &mut String, value: &str) {
 
 /// Returns true if a Java server reads the text as a name, which is what it asks of the id in an ACL.
 pub fn is_valid(text: &str) -> bool {
+    if text.is_empty() {
+        return true;
+    }
+
     let mut rest = text.chars().peekable();
-    while !text.is_empty() {
+    loop {
         if !skip_attribute(&mut rest) {
             return false;
         }
@@ -154,7 +164,6 @@ pub fn is_valid(text: &str) -> bool {
             Some(separator) => debug_assert!(ends(Some(&separator))),
         }
     }
-    true
 }
 
 fn ends(next: Option<&char>) -> bool {
@@ -171,41 +180,54 @@ fn skip_attribute(rest: &mut Peekable<Chars<'_>>) -> bool {
     if rest.next().is_none() || !is_keyword(keyword.trim()) {
         return false;
     }
-    while rest.next_if(is_space).is_some() {}
+
+    skip_spaces(rest);
     match rest.peek() {
-        Some('#') => {
-            rest.next();
-            let mut digits = 0;
-            while rest.next_if(char::is_ascii_hexdigit).is_some() {
-                digits += 1;
-            }
-            while rest.next_if(is_space).is_some() {}
-            digits > 0 && digits % 2 == 0 && ends(rest.peek())
-        }
-        Some('"') => {
-            rest.next();
-            loop {
-                match rest.next() {
-                    Some('"') => break,
-                    Some('\\') if !skip_escaped(rest) => return false,
-                    Some(_) => {}
-                    None => return false,
-                }
-            }
-            while rest.next_if(is_space).is_some() {}
-            ends(rest.peek())
-        }
-        _ => {
-            while !ends(rest.peek()) {
-                match rest.next() {
-                    Some('\\') if !skip_escaped(rest) => return false,
-                    Some('<' | '>' | '"') => return false,
-                    _ => {}
-                }
-            }
-            true
+        Some('#') => skip_hex_value(rest),
+        Some('"') => skip_quoted_value(rest),
+        _ => skip_plain_value(rest),
+    }
+}
+
+fn skip_spaces(rest: &mut Peekable<Chars<'_>>) {
+    while rest.next_if(is_space).is_some() {}
+}
+
+fn skip_hex_value(rest: &mut Peekable<Chars<'_>>) -> bool {
+    rest.next();
+    let mut digits = 0;
+    while rest.next_if(char::is_ascii_hexdigit).is_some() {
+        digits += 1;
+    }
+
+    skip_spaces(rest);
+    digits > 0 && digits % 2 == 0 && ends(rest.peek())
+}
+
+fn skip_quoted_value(rest: &mut Peekable<Chars<'_>>) -> bool {
+    rest.next();
+    loop {
+        match rest.next() {
+            Some('"') => break,
+            Some('\\') if !skip_escaped(rest) => return false,
+            Some(_) => {}
+            None => return false,
         }
     }
+
+    skip_spaces(rest);
+    ends(rest.peek())
+}
+
+fn skip_plain_value(rest: &mut Peekable<Chars<'_>>) -> bool {
+    while !ends(rest.peek()) {
+        match rest.next() {
+            Some('\\') if !skip_escaped(rest) => return false,
+            Some('<' | '>' | '"') => return false,
+            _ => {}
+        }
+    }
+    true
 }
 
 /// Skips what follows a backslash: two hexadecimal digits, or a character that needs it.
@@ -221,10 +243,13 @@ fn is_keyword(keyword: &str) -> bool {
     if READ_KEYWORDS.iter().any(|known| known.eq_ignore_ascii_case(keyword)) {
         return true;
     }
+
     let has_prefix = keyword.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("OID."));
-    let number = |digits: &str| digits.parse::<u128>().ok().filter(|_| !digits.starts_with('+'));
-    let numbers: Option<Vec<_>> = keyword[if has_prefix { 4 } else { 0 }..].split('.').map(number).collect();
-    numbers.is_some_and(|numbers| numbers.len() > 1 && (numbers[0] == 2 || numbers[0] < 2 && numbers[1] < 40))
+    let oid = if has_prefix { &keyword[4..] } else { keyword };
+    let parse_arc = |digits: &str| if digits.starts_with('+') { None } else { digits.parse::<u128>().ok() };
+    let arcs: Option<Vec<_>> = oid.split('.').map(parse_arc).collect();
+    let Some(&[first, second, ..]) = arcs.as_deref() else { return false };
+    first == 2 || first < 2 && second < 40
 }
 
 #[cfg(test)]

@@ -52,20 +52,33 @@ impl Hosts {
 /// The name constraints of its CAs apply to that, too (`leaf`).
 pub(super) fn is_for(certificate: &Certificate, host: &str) -> bool {
     let Ok(name) = ServerName::try_from(host) else { return false };
-    let Some(common) = certificate.common_name.as_ref().filter(|_| certificate.alternative_hosts.is_empty()) else {
-        let is_listed = |leaf: Leaf<'_>| {
-            ParsedCertificate::try_from(&leaf.normalized).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
-        };
-        // The normalized copy lists the common name, too, if there is no host of its kind.
-        let has_kind = |listed: &String| listed.parse::<IpAddr>().is_ok() == matches!(name, ServerName::IpAddress(_));
-        return certificate.alternative_hosts.iter().any(has_kind)
-            && Leaf::new(certificate, true).is_some_and(is_listed);
-    };
+    match &certificate.common_name {
+        Some(common) if certificate.alternative_hosts.is_empty() => matches_common_name(common, &name),
+        _ => matches_alternative_name(certificate, &name),
+    }
+}
+
+fn matches_alternative_name(certificate: &Certificate, name: &ServerName<'_>) -> bool {
+    // The normalized copy lists the common name, too, if there is no host of its kind.
+    let has_kind = |listed: &String| listed.parse::<IpAddr>().is_ok() == matches!(name, ServerName::IpAddress(_));
+    if !certificate.alternative_hosts.iter().any(has_kind) {
+        return false;
+    }
+
+    let Some(leaf) = Leaf::new(certificate, true) else { return false };
+    ParsedCertificate::try_from(&leaf.normalized).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
+}
+
+fn matches_common_name(common: &str, name: &ServerName<'_>) -> bool {
     let text = name.to_str();
+    if common.eq_ignore_ascii_case(&text) {
+        return true;
+    }
+
     // A wildcard stands for the first label of a name, never for a part of an address.
-    let domain = text.split_once('.').filter(|_| matches!(name, ServerName::DnsName(_))).map(|(_, domain)| domain);
-    common.eq_ignore_ascii_case(&text)
-        || common.strip_prefix("*.").zip(domain).is_some_and(|(own, domain)| own.eq_ignore_ascii_case(domain))
+    let Some(wildcard_domain) = common.strip_prefix("*.") else { return false };
+    let Some((_, domain)) = text.split_once('.') else { return false };
+    matches!(name, ServerName::DnsName(_)) && wildcard_domain.eq_ignore_ascii_case(domain)
 }
 
 #[cfg(test)]

@@ -22,10 +22,11 @@ const TRUSTED: u32 = 2;
 /// Reads a file. Without a password, keys cannot be read, and nobody notices if the file was changed.
 pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unreadable> {
     let password: Option<Vec<u8>> = password.map(|text| text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-    let (body, expected) = file.split_last_chunk::<HASH>().ok_or_else(Unreadable::damaged)?;
+    let (body, expected) = file.split_last_chunk::<HASH>().ok_or_else(Unreadable::corrupt)?;
     if password.as_ref().is_some_and(|password| hash(&[password, PEPPER, body]) != *expected) {
         return Err(Unreadable::Password);
     }
+
     let mut fields = Fields(&body[MAGIC.len().min(body.len())..]);
     let has_types = fields.number()? > 1;
     let mut contents = Contents::default();
@@ -33,6 +34,7 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
         let kind = fields.number()?;
         fields.text()?;
         fields.take(8)?; // the time at which the entry was made
+
         match kind {
             PRIVATE_KEY => {
                 let password = password.as_ref().ok_or(Unreadable::Password)?;
@@ -42,10 +44,13 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
                     Unreadable::Other(why.into())
                 })?;
                 contents.keys.push(PrivatePkcs8KeyDer::from(key).into());
+
                 for index in 0..fields.number()? {
                     let certificate = certificate(fields.certificate(has_types)?)?;
                     // A key's own certificate counts as trusted, those of its issuers do not.
-                    contents.trusted.extend((index == 0).then(|| certificate.clone()));
+                    if index == 0 {
+                        contents.trusted.push(certificate.clone());
+                    }
                     contents.certificates.push(certificate);
                 }
             }
@@ -54,7 +59,7 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
                 contents.trusted.push(certificate.clone());
                 contents.certificates.push(certificate);
             }
-            _ => return Err(Unreadable::damaged()),
+            _ => return Err(Unreadable::corrupt()),
         }
     }
     Ok(contents)
@@ -65,12 +70,14 @@ fn open_key(info: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     let [_, protected]: [der::Element<'_>; 2] = der::sequence(info)?.try_into().ok()?;
     let (salt, rest) = protected.content.split_first_chunk::<HASH>()?;
     let (body, expected) = rest.split_last_chunk::<HASH>()?;
+
     let mut key = Vec::with_capacity(body.len());
     let mut stream = hash(&[password, salt]);
     for part in body.chunks(HASH) {
         key.extend(part.iter().zip(stream).map(|(byte, mask)| byte ^ mask));
         stream = hash(&[password, &stream]);
     }
+
     (hash(&[password, &key]) == *expected).then_some(key)
 }
 
@@ -83,7 +90,7 @@ struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], Unreadable> {
-        let (field, rest) = self.0.split_at_checked(len).ok_or_else(Unreadable::damaged)?;
+        let (field, rest) = self.0.split_at_checked(len).ok_or_else(Unreadable::corrupt)?;
         self.0 = rest;
         Ok(field)
     }

@@ -37,8 +37,10 @@ const EMAIL_ATTRIBUTE: &str = "1.2.840.113549.1.9.1=";
 #[derive(Debug)]
 pub(super) struct Leaf<'a> {
     pub(super) normalized: CertificateDer<'static>,
-    /// The signed parts of the copy and of the original.
-    bodies: (Vec<u8>, &'a [u8]),
+    /// The signed part of the copy.
+    body: Vec<u8>,
+    /// The signed part of the original.
+    original_body: &'a [u8],
 }
 
 impl<'a> Leaf<'a> {
@@ -53,16 +55,18 @@ impl<'a> Leaf<'a> {
             Some(field) => der::sequence(field.content)?,
             None => Vec::new(),
         };
+
         let host = original.common_name.as_deref().and_then(|name| as_host(name, is_of_host));
         // The validator refuses any address below such constraints, so its text does not matter.
         let email = original.subject.contains(EMAIL_ATTRIBUTE).then(|| element(EMAIL, &[b"@"]));
         let extensions = extensions(&listed, host, email)?;
         let extensions = (!extensions.is_empty()).then(|| element(EXTENSIONS, &[&element(SEQUENCE, &[&extensions])]));
+
         let fields = fields.iter().map(|field| field.whole);
         let parts: Vec<&[u8]> = [VERSION_3].into_iter().chain(fields).chain(extensions.as_deref()).collect();
         let body = element(SEQUENCE, &parts);
         let normalized = element(SEQUENCE, &[&body, algorithm.whole, signature.whole]).into();
-        Some(Leaf { normalized, bodies: (body, signed.whole) })
+        Some(Leaf { normalized, body, original_body: signed.whole })
     }
 
     /// A signature algorithm that verifies the original when it is asked for the copy.
@@ -75,12 +79,14 @@ impl<'a> Leaf<'a> {
 /// match a host here, which includes wildcards and underscores.
 fn as_host(name: &str, is_of_host: bool) -> Option<Vec<u8>> {
     let consists_of = |text: &str, more: &[u8]| {
-        !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || more.contains(&it))
+        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte))
     };
-    let is_dns_name = match is_of_host {
-        true => consists_of(name, b".-_*"),
-        false => name.split('.').all(|label| consists_of(label, b"-") && !label.starts_with('-')),
+    let is_dns_name = if is_of_host {
+        consists_of(name, b".-_*")
+    } else {
+        name.split('.').all(|label| consists_of(label, b"-") && !label.starts_with('-'))
     };
+
     match name.parse() {
         Ok(IpAddr::V4(address)) => Some(element(IP_ADDRESS, &[&address.octets()])),
         Ok(IpAddr::V6(address)) => Some(element(IP_ADDRESS, &[&address.octets()])),
@@ -93,6 +99,7 @@ fn as_host(name: &str, is_of_host: bool) -> Option<Vec<u8>> {
 fn extensions(listed: &[Element<'_>], mut host: Option<Vec<u8>>, mut email: Option<Vec<u8>>) -> Option<Vec<u8>> {
     let with_names =
         |names: &[&[u8]]| element(SEQUENCE, &[ALTERNATIVE_NAMES, &element(OCTET_STRING, &[&element(SEQUENCE, names)])]);
+
     let mut copied = Vec::new();
     for extension in listed {
         let parts = der::sequence(extension.whole)?;
@@ -108,8 +115,11 @@ fn extensions(listed: &[Element<'_>], mut host: Option<Vec<u8>>, mut email: Opti
             _ => copied.extend(extension.whole),
         }
     }
+
     let added: Vec<&[u8]> = host.iter().chain(&email).map(Vec::as_slice).collect();
-    copied.extend(added.first().into_iter().flat_map(|_| with_names(&added)));
+    if !added.is_empty() {
+        copied.extend(with_names(&added));
+    }
     Some(copied)
 }
 
@@ -122,8 +132,8 @@ pub(super) struct OverOriginal<'a> {
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let (copy, original) = &self.leaf.bodies;
-        self.algorithm.verify_signature(key, if message == copy { original } else { message }, signature)
+        let message = if message == self.leaf.body { self.leaf.original_body } else { message };
+        self.algorithm.verify_signature(key, message, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

@@ -44,12 +44,12 @@ impl<C> Loaded<C> {
         let issuers: Vec<_> = own.chain[1..].iter().map(|issuer| issuer.der.clone()).collect();
         let trusted =
             trust.map_or(Ok(()), |trust| trust.verify(certificate, &issuers, Purpose::Server, false, unix_time(now)));
-        let (subject, not_after) = (certificate.subject.clone(), last_second(&own.chain));
         let trust_store = trust.map_or(Vec::new(), |trust| trust.certificates.clone());
+
         Loaded {
             config,
-            subject,
-            not_after,
+            subject: certificate.subject.clone(),
+            not_after: last_second(&own.chain),
             warnings,
             key_store: key_store.clone(),
             own: own.clone(),
@@ -64,23 +64,25 @@ impl<C> Loaded<C> {
     /// # Errors
     /// Others would probably reject the new certificate.
     pub fn may_replace(&self, old: &Loaded<C>) -> Result<(), TlsError> {
-        let (certificate, old_certificate) = (&self.own.chain[0], &old.own.chain[0]);
+        let certificate = &self.own.chain[0];
+        let old_certificate = &old.own.chain[0];
         if certificate == old_certificate {
             return Ok(());
         }
-        let (hosts, old_hosts) = (certificate.hosts(), old_certificate.hosts());
+
+        let hosts = certificate.hosts();
+        let old_hosts = old_certificate.hosts();
         let shares_a_host = old_certificate.alternative_hosts.is_empty()
             || old_hosts.iter().any(|host| hosts.contains(host) || is_for(certificate, host))
             || hosts.iter().any(|host| is_for(old_certificate, host));
+
         let why = match (&self.trusted, &old.trusted) {
             (Err(why), Ok(())) => why.clone(),
             _ if !shares_a_host => format!("matches none of the old certificate's hosts ({})", old_hosts.join(", ")),
             _ => return Ok(()),
         };
-        let subject = &self.subject;
-        Err(self
-            .key_store
-            .error(format!("the new certificate of {subject} {why}; if that is intended, restart the server")))
+        let message = format!("the new certificate of {} {why}; if that is intended, restart the server", self.subject);
+        Err(self.key_store.error(message))
     }
 }
 

@@ -58,7 +58,8 @@ impl Offer {
 
 /// Splits a list into what is found and the names that are not.
 fn select<T>(names: &str, find: impl Fn(&str) -> Option<T>) -> (Vec<T>, Vec<&str>) {
-    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unknown = Vec::new();
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         match find(name) {
             Some(known) => found.push(known),

@@ -30,7 +30,9 @@ impl OwnKey {
         if certificates.is_empty() {
             return Err("it has no certificate; a key store holds the key and its certificate".into());
         }
-        let (mut outdated, mut unusable) = (None, None);
+
+        let mut outdated = None;
+        let mut unusable = None;
         for key in keys {
             let key = match provider().key_provider.load_private_key(key.clone_key()) {
                 Ok(key) => key,
@@ -39,15 +41,19 @@ impl OwnKey {
                     continue;
                 }
             };
+
             let public = key.public_key().and_then(|info| PublicKey::parse(info.as_ref())).map(|key| key.bits);
-            for certificate in certificates.iter().filter(|it| Some(&it.public_key.bits) == public.as_ref()) {
+            for certificate in
+                certificates.iter().filter(|candidate| Some(&candidate.public_key.bits) == public.as_ref())
+            {
                 let chain = chain(certificate, certificates, now);
                 match check_dates(&chain, now) {
                     Ok(()) => return Ok(OwnKey { chain, key }),
-                    Err(why) => _ = outdated.get_or_insert(why),
+                    Err(why) => outdated = outdated.or(Some(why)),
                 }
             }
         }
+
         Err(outdated.or(unusable).unwrap_or_else(|| "none of its certificates belongs to its private key".into()))
     }
 
@@ -63,10 +69,9 @@ fn chain(own: &Certificate, certificates: &[Certificate], now: i64) -> Vec<Certi
     let mut chain = vec![own.clone()];
     while let Some(last) = chain.last().filter(|last| !last.is_self_issued()) {
         let is_issuer = |other: &&Certificate| other.subject_name == last.issuer_name && !chain.contains(other);
-        match certificates.iter().filter(is_issuer).min_by_key(|it| !(it.not_before..=it.not_after).contains(&now)) {
-            Some(issuer) => chain.push(issuer.clone()),
-            None => break,
-        }
+        let is_outdated = |issuer: &&Certificate| !(issuer.not_before..=issuer.not_after).contains(&now);
+        let Some(issuer) = certificates.iter().filter(is_issuer).min_by_key(is_outdated) else { break };
+        chain.push(issuer.clone());
     }
     chain
 }
@@ -89,8 +94,8 @@ fn check_dates(chain: &[Certificate], now: i64) -> Result<(), String> {
         }
         if now < *not_before {
             let day = date(*not_before);
-            let todo = "wait, or check this machine's clock";
-            return Err(format!("the certificate of {subject} is not valid before {day}; {todo}"));
+            let advice = "wait, or check this machine's clock";
+            return Err(format!("the certificate of {subject} is not valid before {day}; {advice}"));
         }
     }
     Ok(())

@@ -81,6 +81,7 @@ impl Stores for PeerOptions {
         let mut warnings = Vec::new();
         let trust = Trust::read(trust_store, self.revoked.as_ref(), &mut warnings)?;
         let config = self.configs(&own, &trust, true)?;
+
         let tested = match &self.member {
             Some(member) => self.test_as_member(member, &own, trust.clone(), now),
             None => self_test::as_any_client(offer, &own, PortKind::Admin, now),
@@ -90,7 +91,8 @@ impl Stores for PeerOptions {
     }
 
     fn load_revocations(&self, old: &Loaded<PeerConfigs>, now: i64) -> Option<Loaded<PeerConfigs>> {
-        let (lists, mut warnings) = (self.revoked.as_ref()?, Vec::new());
+        let lists = self.revoked.as_ref()?;
+        let mut warnings = Vec::new();
         let trust = Trust::new(old.trust_store.clone(), &self.trust_store, Some(lists), &mut warnings).ok()?;
         let config = self.configs(&old.own, &trust, true).ok()?;
         Some(Loaded::new(config, &self.key_store, &old.own, Some(&trust), warnings, now))
@@ -106,8 +108,10 @@ impl PeerOptions {
             ServerConfig::new(&self.offer, own, clients)
         };
         let name_check = (self.checks_name && checks_hosts).then_some("ssl.quorum.hostnameVerification");
+        let hosts = if checks_hosts { self.hosts.clone() } else { None };
+
         Ok(PeerConfigs {
-            accepts: accepts(self.client_auth, self.hosts.clone().filter(|_| checks_hosts))?,
+            accepts: accepts(self.client_auth, hosts)?,
             dials: client_config(&self.offer, Some(own), Servers { trust: trust.clone(), name_check })?,
             operators: accepts(self.operator_auth, None)?,
         })
@@ -117,19 +121,22 @@ impl PeerOptions {
     fn test_as_member(&self, member: &MemberHosts, own: &OwnKey, mut trust: Trust, now: i64) -> Result<(), String> {
         let leaf = &own.chain[0];
         // A trust store that pins each of the others need not have this member. Theirs have it.
-        let is_pin = |pinned: &Certificate, host: &str| match self.checks_name {
-            true => is_for(pinned, host) && (!pinned.is_ca || leaf.is_self_issued()),
-            false => !pinned.is_ca || leaf.is_self_issued() && trust.certificates.len() >= member.others.len(),
+        let is_pin = |pinned: &Certificate, host: &str| {
+            if self.checks_name {
+                is_for(pinned, host) && (!pinned.is_ca || leaf.is_self_issued())
+            } else {
+                !pinned.is_ca || leaf.is_self_issued() && trust.certificates.len() >= member.others.len()
+            }
         };
         if member.others.iter().all(|host| trust.certificates.iter().any(|pinned| is_pin(pinned, host))) {
             trust.certificates.push(leaf.clone());
         }
+
         let configs = self.configs(own, &trust, member.own.is_some()).map_err(|error| error.0)?;
-        let connected =
-            self_test::connect(&configs.accepts, &configs.dials, member.own.as_deref().unwrap_or("localhost"), now);
-        connected
-            .map(drop)
-            .map_err(|error| format!("other members would reject this one: {}", PortKind::Quorum.explain(&error)))
+        let host = member.own.as_deref().unwrap_or("localhost");
+        self_test::connect(&configs.accepts, &configs.dials, host, now)
+            .map_err(|error| format!("other members would reject this one: {}", PortKind::Quorum.explain(&error)))?;
+        Ok(())
     }
 }
 

@@ -32,6 +32,7 @@ pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Contents, Unre
             _ => {}
         }
     }
+
     contents.trusted = contents.certificates.clone();
     Ok(contents)
 }
@@ -46,5 +47,5 @@ fn parts(file: &[u8]) -> Result<Vec<Pem>, Unreadable> {
     let parts = pem::parse_many(file).map_err(|error| Unreadable::Other(format!("it is corrupt: {error}")))?;
     // The parser ends at a part without an end.
     let begun = file.windows(BEGIN.len()).filter(|bytes| *bytes == BEGIN).count();
-    if parts.len() == begun { Ok(parts) } else { Err(Unreadable::damaged()) }
+    if parts.len() == begun { Ok(parts) } else { Err(Unreadable::corrupt()) }
 }

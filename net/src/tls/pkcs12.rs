@@ -27,6 +27,7 @@ pub(super) fn read(file: &[u8], password: &str) -> Result<Contents, Unreadable> 
         }
         contents.certificates.push(certificate);
     }
+
     let keys = archive.keys.iter().map(|bag| PrivatePkcs8KeyDer::from(bag.key.as_der().to_vec()).into());
     contents.keys.extend(keys);
     Ok(contents)
@@ -39,8 +40,9 @@ pub(super) fn open_key(info: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer
     let list = |only: &[u8]| element(OCTET_STRING, &[&element(SEQUENCE, &[only])]);
     let safe = within(DATA, &list(&within(ENCRYPTED_KEY, info)));
     let store = element(SEQUENCE, &[&[2, 1, 3], &within(DATA, &list(&safe))]);
+
     let archive = Pkcs12Archive::from_pkcs12(&store, password).map_err(unreadable)?;
-    let key = archive.keys.first().ok_or_else(Unreadable::damaged)?;
+    let key = archive.keys.first().ok_or_else(Unreadable::corrupt)?;
     Ok(PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()))
 }
 
@@ -49,7 +51,7 @@ fn unreadable(error: Error) -> Unreadable {
         Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) | Error::InvalidPrivateKey => {
             Unreadable::Password
         }
-        Error::DerError(_) | Error::X509Error(_) | Error::InvalidLength => Unreadable::damaged(),
+        Error::DerError(_) | Error::X509Error(_) | Error::InvalidLength => Unreadable::corrupt(),
         other => Unreadable::Other(format!("it cannot be read ({other}); write it again with a current `keytool`")),
     }
 }

@@ -44,14 +44,17 @@ fn with_more_records(suite: SupportedCipherSuite) -> SupportedCipherSuite {
 #[derive(Debug)]
 struct Secp521r1;
 
-struct Secp521r1Exchange(EphemeralPrivateKey, PublicKey);
+struct Secp521r1Exchange {
+    private: EphemeralPrivateKey,
+    public: PublicKey,
+}
 
 impl SupportedKxGroup for Secp521r1 {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let failed = |_| Error::FailedToGetRandomBytes;
         let private = EphemeralPrivateKey::generate(&ECDH_P521, &SystemRandom::new()).map_err(failed)?;
         let public = private.compute_public_key().map_err(failed)?;
-        Ok(Box::new(Secp521r1Exchange(private, public)))
+        Ok(Box::new(Secp521r1Exchange { private, public }))
     }
 
     fn name(&self) -> NamedGroup {
@@ -66,11 +69,11 @@ impl ActiveKeyExchange for Secp521r1Exchange {
         if peer.first() != Some(&4) {
             return Err(invalid());
         }
-        agree_ephemeral(self.0, UnparsedPublicKey::new(&ECDH_P521, peer), invalid(), |secret| Ok(secret.into()))
+        agree_ephemeral(self.private, UnparsedPublicKey::new(&ECDH_P521, peer), invalid(), |secret| Ok(secret.into()))
     }
 
     fn pub_key(&self) -> &[u8] {
-        self.1.as_ref()
+        self.public.as_ref()
     }
 
     fn group(&self) -> NamedGroup {

@@ -60,6 +60,7 @@ impl List {
         let Ok(([], list)) = x509_parser::parse_x509_crl(encoded) else { return Err(corrupt()) };
         let name = der::split(list.issuer().as_raw()).and_then(|(name, _)| distinguished_name::text(name.content));
         let name = name.ok_or_else(corrupt)?;
+
         let mut serials = BTreeSet::new();
         for entry in list.iter_revoked_certificates() {
             if entry.find_extension(&OID_X509_EXT_ISSUER).is_some() {
@@ -69,6 +70,7 @@ impl List {
                 serials.insert(without_zeros(entry.raw_serial()).to_vec());
             }
         }
+
         let issuer = name.to_lowercase();
         let mut named = trusted.iter().filter(|ca| ca.subject.to_lowercase() == issuer);
         let key = named.find(|ca| has_signed(&ca.public_key, encoded)).map(|ca| ca.public_key.clone());

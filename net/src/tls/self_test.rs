@@ -35,12 +35,13 @@ pub(super) fn as_any_client(offer: &Offer, own: &OwnKey, port: PortKind, now: i6
         let usage = Purpose::Server.check(leaf);
         usage.map_err(|why| format!("clients would reject the certificate of {}: it {why}", leaf.subject))?;
     }
+
     let server = ServerConfig::new(offer, own, None).map_err(|error| error.0)?;
-    let client = client_config(offer, None, Servers { trust: Trust::only(leaf), name_check: None });
-    let connected = connect(&server, &*client.map_err(|error| error.0)?, "localhost", now);
-    connected
-        .map(drop)
-        .map_err(|error| format!("no client could complete a handshake with this key: {}", port.explain(&error)))
+    let verifier = Servers { trust: Trust::only(leaf), name_check: None };
+    let client = client_config(offer, None, verifier).map_err(|error| error.0)?;
+    connect(&server, &client, "localhost", now)
+        .map_err(|error| format!("no client could complete a handshake with this key: {}", port.explain(&error)))?;
+    Ok(())
 }
 
 /// A time in seconds since 1970, as the library has it.
@@ -66,12 +67,15 @@ pub(super) fn connect(
     now: i64,
 ) -> io::Result<(Stream<End>, Stream<End>)> {
     let (near, far) = End::pair();
-    let (server, mut client) = (server.with_clock(Arc::new(FixedTime(now))), client.clone());
+    let server = server.with_clock(Arc::new(FixedTime(now)));
+    let mut client = client.clone();
     client.time_provider = Arc::new(FixedTime(now));
+
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| io::Error::other(format!("{host:?} is not a valid host name for a certificate")))?;
     let mut server = Stream::server(near, server)?;
     let mut client = Stream::client(far, Arc::new(client), name, false)?;
+
     for _ in 0..ROUNDS_MAX {
         let mut is_done = true;
         for side in [&mut client, &mut server] {
@@ -101,15 +105,16 @@ pub(super) struct End {
     from: Rc<RefCell<Pipe>>,
     to: Rc<RefCell<Pipe>>,
     /// The other end takes this much before it reads.
-    pub(super) room: usize,
+    pub(super) capacity: usize,
 }
 
 impl End {
     /// Both ends of a new connection.
     pub(super) fn pair() -> (End, End) {
-        let (one, other) = (Rc::default(), Rc::default());
-        let far = End { from: Rc::clone(&one), to: Rc::clone(&other), room: usize::MAX };
-        (End { from: other, to: one, room: usize::MAX }, far)
+        let one = Rc::default();
+        let other = Rc::default();
+        let far = End { from: Rc::clone(&one), to: Rc::clone(&other), capacity: usize::MAX };
+        (End { from: other, to: one, capacity: usize::MAX }, far)
     }
 
     /// Ends the stream to the other end.
@@ -132,7 +137,7 @@ impl Read for End {
 impl Write for End {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut to = self.to.borrow_mut();
-        let size = bytes.len().min(self.room.saturating_sub(to.bytes.len()));
+        let size = bytes.len().min(self.capacity.saturating_sub(to.bytes.len()));
         to.bytes.extend(&bytes[..size]);
         if size == 0 { Err(ErrorKind::WouldBlock.into()) } else { Ok(size) }
     }

@@ -54,14 +54,21 @@ impl Stores for ServerOptions {
         let ServerOptions { key_store, offer, .. } = self;
         let own = OwnKey::choose(&key_store.read()?, now).map_err(|why| key_store.error(why))?;
         let mut warnings = Vec::new();
-        let trust_store = self.trust_store.as_ref().filter(|_| self.client_auth != ClientAuth::None);
-        let trust = trust_store.map(|store| Trust::read(store, self.revoked.as_ref(), &mut warnings)).transpose()?;
+        let trust = match &self.trust_store {
+            Some(store) if self.client_auth != ClientAuth::None => {
+                Some(Trust::read(store, self.revoked.as_ref(), &mut warnings)?)
+            }
+            _ => None,
+        };
+
         self_test::as_any_client(offer, &own, PortKind::Client, now).map_err(|why| key_store.error(why))?;
         self.assemble(&own, trust, warnings, now)
     }
 
     fn load_revocations(&self, old: &Loaded<Arc<ServerConfig>>, now: i64) -> Option<Loaded<Arc<ServerConfig>>> {
-        let (store, lists, mut warnings) = (self.trust_store.as_ref()?, self.revoked.as_ref()?, Vec::new());
+        let store = self.trust_store.as_ref()?;
+        let lists = self.revoked.as_ref()?;
+        let mut warnings = Vec::new();
         let trust = Trust::new(old.trust_store.clone(), store, Some(lists), &mut warnings).ok()?;
         self.assemble(&old.own, Some(trust), warnings, now).ok()
     }

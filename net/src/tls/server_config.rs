@@ -28,7 +28,8 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// Without `clients`, nobody is asked for a certificate.
     pub(super) fn new(offer: &Offer, own: &OwnKey, clients: Option<Clients>) -> Result<Arc<ServerConfig>, TlsError> {
-        let (clients, key) = (clients.map(Arc::new), Arc::new(SingleCertAndKey::from(own.certified())));
+        let clients = clients.map(Arc::new);
+        let key = Arc::new(SingleCertAndKey::from(own.certified()));
         let build = |provider: CryptoProvider| {
             let builder = rustls::ServerConfig::builder_with_provider(Arc::new(provider))
                 .with_protocol_versions(offer.versions())
@@ -37,6 +38,7 @@ impl ServerConfig {
                 Some(clients) => builder.with_client_cert_verifier(clients.clone()),
                 None => builder.with_no_client_auth(),
             };
+
             let mut config = builder.with_cert_resolver(key.clone());
             // As with Java's servers, the order of the setting counts.
             config.ignore_client_order = true;
@@ -44,6 +46,7 @@ impl ServerConfig {
             config.send_tls13_tickets = 0;
             Ok(Arc::new(config))
         };
+
         let usual = build(CryptoProvider { kx_groups: FAST_GROUPS.to_vec(), ..offer.provider() })?;
         Ok(Arc::new(ServerConfig { usual, with_all_groups: build(offer.provider())? }))
     }
@@ -57,11 +60,11 @@ impl ServerConfig {
 
     /// A copy that judges the dates of certificates by another clock.
     pub(super) fn with_clock(&self, clock: Arc<dyn TimeProvider>) -> Arc<ServerConfig> {
-        let [usual, with_all_groups] = [&self.usual, &self.with_all_groups].map(|config| {
-            let mut config = rustls::ServerConfig::clone(config);
+        let copy = |original: &rustls::ServerConfig| {
+            let mut config = original.clone();
             config.time_provider = clock.clone();
             Arc::new(config)
-        });
-        Arc::new(ServerConfig { usual, with_all_groups })
+        };
+        Arc::new(ServerConfig { usual: copy(&self.usual), with_all_groups: copy(&self.with_all_groups) })
     }
 }

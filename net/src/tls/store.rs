@@ -80,11 +80,15 @@ impl StoreFile {
     /// Reads the file as lists of revoked certificates.
     pub(super) fn read_revoked(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
         let file = self.bytes()?;
-        let lists = if is_pem(&file) { pem_file::read_revoked(&file) } else { Ok(vec![file.into()]) };
-        match lists {
-            Ok(lists) if lists.is_empty() => Err(self.error("it contains no certificate revocation list (X509 CRL)")),
-            lists => lists.map_err(|why| self.unreadable(why)),
+        if !is_pem(&file) {
+            return Ok(vec![file.into()]);
         }
+
+        let lists = pem_file::read_revoked(&file).map_err(|why| self.unreadable(why))?;
+        if lists.is_empty() {
+            return Err(self.error("it contains no certificate revocation list (X509 CRL)"));
+        }
+        Ok(lists)
     }
 
     fn unreadable(&self, why: Unreadable) -> TlsError {
@@ -119,21 +123,25 @@ impl StoreFile {
             Password::Text(text) => return Ok(Some(text.clone())),
             Password::File(path) => path,
         };
+
         let setting = format!("{}passwordPath", self.setting.trim_end_matches("location"));
         let failed = |why: String| TlsError(format!("{setting}: {}: {why}", path.display()));
-        let text = String::from_utf8(read_file(path).map_err(failed)?);
-        let text = text.map_err(|_| failed("it is not UTF-8 text".into()))?;
+        let bytes = read_file(path).map_err(failed)?;
+        let text = String::from_utf8(bytes).map_err(|_| failed("it is not UTF-8 text".into()))?;
         let text = text.strip_suffix('\n').map_or(text.as_str(), |text| text.strip_suffix('\r').unwrap_or(text));
         Ok(Some(text.to_owned()))
     }
 }
 
 fn parse(file: &[u8], password: Option<&str>) -> Result<Contents, Unreadable> {
-    match file {
-        [PKCS12_MAGIC, ..] => pkcs12::read(file, password.unwrap_or_default()),
-        _ if file.starts_with(&jks::MAGIC) => jks::read(file, password),
-        _ if is_pem(file) => pem_file::read(file, password),
-        _ => Err(unknown(file)),
+    if file.first() == Some(&PKCS12_MAGIC) {
+        pkcs12::read(file, password.unwrap_or_default())
+    } else if file.starts_with(&jks::MAGIC) {
+        jks::read(file, password)
+    } else if is_pem(file) {
+        pem_file::read(file, password)
+    } else {
+        Err(unknown(file))
     }
 }
 
@@ -143,12 +151,12 @@ fn is_pem(file: &[u8]) -> bool {
 }
 
 fn unknown(file: &[u8]) -> Unreadable {
-    let why = match file {
-        [] => "it is empty",
-        _ if file.starts_with(&JCEKS_MAGIC) => {
-            "the JCEKS format is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`"
-        }
-        _ => "it is neither PEM nor PKCS12 nor JKS",
+    let why = if file.is_empty() {
+        "it is empty"
+    } else if file.starts_with(&JCEKS_MAGIC) {
+        "the JCEKS format is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`"
+    } else {
+        "it is neither PEM nor PKCS12 nor JKS"
     };
     Unreadable::Other(why.into())
 }

@@ -58,7 +58,10 @@ pub struct Secure<T> {
 }
 
 /// The first bytes of a client, which decide on the server's configuration.
-struct AwaitedHello(Acceptor, Arc<ServerConfig>);
+struct AwaitedHello {
+    acceptor: Acceptor,
+    config: Arc<ServerConfig>,
+}
 
 impl fmt::Debug for AwaitedHello {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,7 +69,7 @@ impl fmt::Debug for AwaitedHello {
     }
 }
 
-/// Notes whether a read has emptied the socket.
+/// Records whether a read has emptied the socket.
 struct DrainTracker<'a, T> {
     socket: &'a mut T,
     is_emptied: &'a mut bool,
@@ -102,22 +105,22 @@ impl<T: Read + Write> Stream<T> {
     /// The configuration cannot be used.
     pub fn server(socket: T, config: Arc<ServerConfig>) -> io::Result<Stream<T>> {
         let connection = ServerConnection::new(config.usual.clone()).map_err(|error| as_io_error(&error))?;
-        Ok(Stream::secure(socket, connection.into(), Some(Box::new(AwaitedHello(Acceptor::default(), config))), false))
+        let hello = Box::new(AwaitedHello { acceptor: Acceptor::default(), config });
+        Ok(Stream::secure(socket, connection.into(), Some(hello), false))
     }
 
     fn secure(socket: T, connection: Connection, hello: Option<Box<AwaitedHello>>, blocks: bool) -> Stream<T> {
-        let (owed, frame_rest, is_emptied, has_more, failure) = (0, 0, false, false, None);
         Stream::Secure(Box::new(Secure {
             socket,
             connection,
             hello,
             encrypted: 0,
-            owed,
-            frame_rest,
+            owed: 0,
+            frame_rest: 0,
             blocks,
-            is_emptied,
-            has_more,
-            failure,
+            is_emptied: false,
+            has_more: false,
+            failure: None,
         }))
     }
 
@@ -223,11 +226,11 @@ impl<T: Read + Write> Secure<T> {
 
     /// Reads from the socket once, and decrypts what came.
     fn receive(&mut self) -> io::Result<()> {
-        let is_new = self.connection.is_handshaking();
+        let was_handshaking = self.connection.is_handshaking();
         let size = loop {
             let mut socket = DrainTracker { socket: &mut self.socket, is_emptied: &mut self.is_emptied };
             let read = match &mut self.hello {
-                Some(hello) => hello.0.read_tls(&mut socket),
+                Some(hello) => hello.acceptor.read_tls(&mut socket),
                 None => self.connection.read_tls(&mut socket),
             };
             match read {
@@ -235,13 +238,15 @@ impl<T: Read + Write> Secure<T> {
                 read => break read?,
             }
         };
+
         self.take_hello()?;
         if let Err(error) = self.connection.process_new_packets() {
             // Usually there is a message that tells the other side why.
             let _ = self.send();
             return Err(as_io_error(&error));
         }
-        if size == 0 && is_new {
+
+        if size == 0 && was_handshaking {
             let why = match self.connection {
                 Connection::Client(_) => "it closed the connection during the TLS handshake; is this its TLS port?",
                 Connection::Server(_) => "it closed the connection during the TLS handshake",
@@ -253,75 +258,96 @@ impl<T: Read + Write> Secure<T> {
 
     /// Makes the server's connection, if the client's hello has just arrived.
     fn take_hello(&mut self) -> io::Result<()> {
-        let Some(AwaitedHello(acceptor, config)) = self.hello.as_deref_mut() else { return Ok(()) };
+        let Some(AwaitedHello { acceptor, config }) = self.hello.as_deref_mut() else { return Ok(()) };
         let Some(accepted) = acceptor.accept().transpose() else { return Ok(()) };
         let connection = accepted.and_then(|accepted| {
             let config = config.choose(&accepted.client_hello());
             accepted.into_connection(config)
         });
-        // After an error the acceptor stays, and refuses every further read.
-        let connection = connection.map_err(|(error, mut alert)| {
-            let _ = alert.write_all(&mut self.socket);
-            as_io_error(&error)
-        })?;
-        (self.connection, self.hello) = (connection.into(), None);
-        Ok(())
+
+        match connection {
+            Ok(connection) => {
+                self.connection = connection.into();
+                self.hello = None;
+                Ok(())
+            }
+            // After an error the acceptor stays, and refuses every further read.
+            Err((error, mut alert)) => {
+                let _ = alert.write_all(&mut self.socket);
+                Err(as_io_error(&error))
+            }
+        }
     }
 
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (self.is_emptied, self.has_more) = (false, false);
+        self.is_emptied = false;
+        self.has_more = false;
         if self.connection.is_handshaking() {
             self.handshake()?;
         }
-        let (mut filled, mut idle_reads) = (0, 0);
+
+        let mut filled = 0;
+        let mut idle_reads = 0;
         while filled < buffer.len() {
-            let decrypted = self.connection.reader().read(&mut buffer[filled..]);
-            let read = match decrypted {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    if filled == 0
-                        && let Some(failure) = self.failure.take()
-                    {
-                        return Err(failure);
-                    }
-                    if self.failure.is_some() {
-                        self.has_more = true;
-                        break;
-                    }
-                    if filled > 0 && (self.blocks || self.is_emptied) {
-                        break;
-                    }
-                    idle_reads += 1;
-                    if idle_reads > IDLE_READS_MAX && !self.blocks {
-                        self.has_more = true;
-                        return if filled > 0 { Ok(filled) } else { Err(error) };
-                    }
-                    match self.receive() {
-                        // What has come before it counts.
-                        Err(error) if error.kind() == ErrorKind::InvalidData => {
-                            self.failure = Some(error);
-                            Ok(None)
-                        }
-                        received => received.map(|()| None),
-                    }
-                }
-                // Many clients end without a goodbye.
-                Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(Some(0)),
-                read => read.map(Some),
-            };
-            match read {
-                Ok(None) => {}
-                Ok(Some(0)) => {
+            match self.read_plaintext(&mut buffer[filled..]) {
+                Ok(0) => {
                     self.has_more = filled > 0;
                     break;
                 }
-                Ok(Some(size)) => (filled, idle_reads) = (filled + size, 0),
-                Err(error) if filled == 0 => return Err(error),
-                Err(error) => {
-                    self.has_more = error.kind() != ErrorKind::WouldBlock;
-                    break;
+                Ok(size) => {
+                    filled += size;
+                    idle_reads = 0;
+                    continue;
                 }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(error) => return self.end_read(filled, error),
+            }
+
+            // No plaintext is buffered, so either return or read from the socket.
+            if filled == 0
+                && let Some(failure) = self.failure.take()
+            {
+                return Err(failure);
+            }
+            if self.failure.is_some() {
+                self.has_more = true;
+                break;
+            }
+            if filled > 0 && (self.blocks || self.is_emptied) {
+                break;
+            }
+
+            idle_reads += 1;
+            if idle_reads > IDLE_READS_MAX && !self.blocks {
+                self.has_more = true;
+                return if filled > 0 { Ok(filled) } else { Err(ErrorKind::WouldBlock.into()) };
+            }
+
+            match self.receive() {
+                Ok(()) => {}
+                // What has come before it counts.
+                Err(error) if error.kind() == ErrorKind::InvalidData => self.failure = Some(error),
+                Err(error) => return self.end_read(filled, error),
             }
         }
+        Ok(filled)
+    }
+
+    /// Reads what is already decrypted.
+    fn read_plaintext(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.connection.reader().read(buffer) {
+            // Many clients close the connection without a close_notify alert.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(0),
+            result => result,
+        }
+    }
+
+    /// Ends a read that has failed after `filled` bytes. The caller gets those bytes first.
+    fn end_read(&mut self, filled: usize, error: io::Error) -> io::Result<usize> {
+        if filled == 0 {
+            return Err(error);
+        }
+        self.has_more = error.kind() != ErrorKind::WouldBlock;
         Ok(filled)
     }
 
@@ -337,6 +363,7 @@ impl<T: Read + Write> Secure<T> {
             self.handshake()?;
         }
         self.send()?;
+
         if self.owed == 0 {
             if self.encrypted >= TLS12_BYTES_MAX && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2)
             {
@@ -348,6 +375,7 @@ impl<T: Read + Write> Secure<T> {
             self.encrypted += self.owed as u64;
             self.send()?;
         }
+
         debug_assert!(self.owed <= passed, "the caller must pass the same bytes again");
         Ok(std::mem::take(&mut self.owed))
     }
@@ -359,9 +387,11 @@ impl<T: Read + Write> Secure<T> {
             if self.frame_rest == 0 {
                 self.frame_rest = rest.first_chunk().map_or(rest.len(), |len| 4 + u32::from_be_bytes(*len) as usize);
             }
+
             let part = &rest[..rest.len().min(self.frame_rest)];
             let size = self.connection.writer().write(part)?;
-            (taken, self.frame_rest) = (taken + size, self.frame_rest - size);
+            taken += size;
+            self.frame_rest -= size;
             if size < part.len() {
                 break;
             }

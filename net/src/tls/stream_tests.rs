@@ -32,7 +32,7 @@ fn a_short_read_has_emptied_the_socket() {
 #[test]
 fn bytes_count_as_written_when_the_socket_has_them() {
     let (mut server, mut client) = connected();
-    server.socket_mut().room = 1_000;
+    server.socket_mut().capacity = 1_000;
     let bytes: Vec<u8> = (0..50_000).map(|n: u32| (n % 251) as u8).collect();
     let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 777]);
     while received.len() < bytes.len() {
@@ -58,7 +58,7 @@ fn bytes_count_as_written_when_the_socket_has_them() {
 #[test]
 fn parts_are_written_together_and_go_on_where_they_stopped() {
     let (mut server, mut client) = connected();
-    server.socket_mut().room = 1_000;
+    server.socket_mut().capacity = 1_000;
     let parts: Vec<Vec<u8>> = (0..60).map(|n: usize| vec![n as u8; n * n % 7 * 1_000 + n % 3]).collect();
     let expected = parts.concat();
     let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 5_000]);
@@ -78,7 +78,7 @@ fn parts_are_written_together_and_go_on_where_they_stopped() {
         }
     }
     assert!(received == expected && written == expected.len());
-    server.socket_mut().room = usize::MAX;
+    server.socket_mut().capacity = usize::MAX;
     assert_eq!(server.write_vectored(&[IoSlice::new(b"ab"), IoSlice::new(b""), IoSlice::new(b"c")]).unwrap(), 3);
     assert_eq!(client.read(&mut buffer).unwrap(), 3);
 }
@@ -110,7 +110,7 @@ fn each_frame_has_a_record_of_its_own() {
 #[test]
 fn frames_reach_a_client_that_reads_slowly() {
     let (mut server, mut client) = connected();
-    server.socket_mut().room = 500;
+    server.socket_mut().capacity = 500;
     let frame = |n: u32| [&(n % 90).to_be_bytes()[..], &vec![n as u8; n as usize % 90]].concat();
     let (first, frames) = ((0..1500).flat_map(frame).count(), (0..3000).flat_map(frame).collect::<Vec<u8>>());
     let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 333]);

@@ -43,11 +43,14 @@ impl Purpose {
             Purpose::Server => ("serverAuth", leaf.usage.server),
             Purpose::Client => ("clientAuth", leaf.usage.client),
         };
-        match (leaf.usage.signs, is_listed) {
-            (false, _) => Err("has a keyUsage without digitalSignature; reissue it with that bit".into()),
-            (_, false) => Err(format!("has an extendedKeyUsage without {name}; reissue it with that purpose")),
-            _ => Ok(()),
+
+        if !leaf.usage.signs {
+            return Err("has a keyUsage without digitalSignature; reissue it with that bit".into());
         }
+        if !is_listed {
+            return Err(format!("has an extendedKeyUsage without {name}; reissue it with that purpose"));
+        }
+        Ok(())
     }
 }
 
@@ -57,9 +60,10 @@ impl ExtendedKeyUsageValidator for Purpose {
         let oid = [0x2b, 6, 1, 5, 5, 7, 3, if *self == Purpose::Server { 1 } else { 2 }];
         let accepted = [KeyPurposeId::new(&oid), KeyPurposeId::new(&[0x55, 0x1d, 37, 0])];
         let listed = listed.collect::<Result<Vec<_>, _>>()?;
-        match listed.is_empty() || listed.iter().any(|purpose| accepted.contains(purpose)) {
-            true => Ok(()),
-            false => Err(webpki::Error::EmptyEkuExtension),
+        if listed.is_empty() || listed.iter().any(|purpose| accepted.contains(purpose)) {
+            Ok(())
+        } else {
+            Err(webpki::Error::EmptyEkuExtension)
         }
     }
 }
@@ -98,20 +102,27 @@ impl Trust {
         if certificates.is_empty() {
             return Err(store.error("it has no certificate; a trust store holds the trusted CA or peer certificates"));
         }
+
         let revoked = match lists {
             Some(file) => Revocations::new(&file.read_revoked()?, &certificates).map_err(|why| file.error(why))?,
             None => Revocations::default(),
         };
-        let (mut anchors, is_revoked) = (Vec::new(), revoked_among(&certificates, &revoked));
-        for (ca, is_revoked) in
-            certificates.iter().zip(&is_revoked).filter(|(ca, _)| ca.is_ca && ca.usage.signs_certificates)
-        {
-            if *is_revoked {
-                warnings
-                    .push(store.error(format!("the CA {} is revoked, and is not trusted; remove it", ca.subject)).0);
+        let is_revoked = revoked_among(&certificates, &revoked);
+
+        let mut anchors = Vec::new();
+        for (ca, is_revoked) in certificates.iter().zip(&is_revoked) {
+            if !ca.is_ca || !ca.usage.signs_certificates {
                 continue;
             }
-            if let Some(file) = lists.filter(|_| !revoked.has_list_of(ca)) {
+            if *is_revoked {
+                let why = format!("the CA {} is revoked, and is not trusted; remove it", ca.subject);
+                warnings.push(store.error(why).0);
+                continue;
+            }
+
+            if let Some(file) = lists
+                && !revoked.has_list_of(ca)
+            {
                 let why = format!(
                     "it has no CRL signed by {}, so that CA's certificates are not checked; add one",
                     ca.subject
@@ -121,7 +132,13 @@ impl Trust {
             let unusable = |error| store.error(format!("the certificate of {} cannot be used: {error}", ca.subject));
             anchors.push(webpki::anchor_from_trusted_cert(&ca.der).map_err(unusable)?.to_owned());
         }
-        let withdrawn = certificates.iter().zip(is_revoked).filter(|it| it.1).map(|it| it.0.clone()).collect();
+
+        let withdrawn = certificates
+            .iter()
+            .zip(is_revoked)
+            .filter(|(_, is_revoked)| *is_revoked)
+            .map(|(certificate, _)| certificate.clone())
+            .collect();
         Ok(Trust { certificates, anchors, revoked: Arc::new(revoked), withdrawn })
     }
 
@@ -154,21 +171,27 @@ impl Trust {
         if seconds < certificate.not_before {
             return Err(format!("is not valid before {}; check both clocks", date(certificate.not_before)));
         }
+
         if self.certificates.contains(certificate) {
             return if self.withdrawn.contains(certificate) { Err("is revoked".into()) } else { Ok(()) };
         }
+
         let leaf = Leaf::new(certificate, is_of_host).ok_or("is not valid DER")?;
         let parsed = EndEntityCert::try_from(&leaf.normalized).map_err(|error| explain(&error))?;
         let all = provider().signature_verification_algorithms.all;
         let verifiers: Vec<_> = all.iter().map(|algorithm| leaf.verifier(*algorithm)).collect();
-        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = verifiers.iter().map(|it| it as _).collect();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
+            verifiers.iter().map(|verifier| verifier as _).collect();
+
         let objection = Cell::new(None);
         let check = |path: &VerifiedPath<'_>| {
-            self.check_path(certificate, path).map_err(|why| {
+            if let Err(why) = self.check_path(certificate, path) {
                 objection.set(Some(why));
-                webpki::Error::CertRevoked
-            })
+                return Err(webpki::Error::CertRevoked);
+            }
+            Ok(())
         };
+
         purpose.check(certificate)?;
         let path = parsed.verify_for_usage(&algorithms, &self.anchors, intermediates, now, purpose, None, Some(&check));
         path.map(drop).map_err(|error| objection.take().unwrap_or_else(|| explain(&error)))
@@ -182,11 +205,14 @@ impl Trust {
         if let Some(ca) = issuers.iter().find(|ca| !ca.usage.signs_certificates) {
             return Err(format!("chains to the CA {}, whose keyUsage lacks keyCertSign; reissue that CA", ca.subject));
         }
-        match [leaf].into_iter().chain(&issuers).position(|it| self.revoked.contains(it)) {
-            None => Ok(()),
-            Some(0) => Err("is revoked".into()),
-            Some(nth) => Err(format!("chains to the CA {}, which is revoked", issuers[nth - 1].subject)),
+
+        if self.revoked.contains(leaf) {
+            return Err("is revoked".into());
         }
+        if let Some(ca) = issuers.iter().find(|ca| self.revoked.contains(ca)) {
+            return Err(format!("chains to the CA {}, which is revoked", ca.subject));
+        }
+        Ok(())
     }
 
     /// The names by which a client finds a certificate that this side accepts.
@@ -198,6 +224,7 @@ impl Trust {
                 names.push(name);
             }
         }
+
         if names.iter().map(|name| name.len()).sum::<usize>() > HINTS_MAX {
             names.clear();
         }
@@ -208,16 +235,27 @@ impl Trust {
 /// Says for each certificate of a trust store whether it is revoked, or all of its issuers in the store are.
 fn revoked_among(certificates: &[Certificate], revoked: &Revocations) -> Vec<bool> {
     // A root does not revoke itself. It may have given its own serial number to another certificate, too.
-    let is_root = |it: &Certificate| it.is_ca && it.is_self_issued();
-    let mut marks: Vec<bool> = certificates.iter().map(|it| !is_root(it) && revoked.contains(it)).collect();
+    let is_root = |certificate: &Certificate| certificate.is_ca && certificate.is_self_issued();
+    let mut marks: Vec<bool> =
+        certificates.iter().map(|certificate| !is_root(certificate) && revoked.contains(certificate)).collect();
+
     while marks.contains(&true) {
-        let names = |mark: bool| {
-            BTreeSet::from_iter(certificates.iter().zip(&marks).filter(|it| *it.1 == mark).map(|it| &it.0.subject_name))
-        };
-        let (gone, left) = (names(true), names(false));
-        let is_below = |it: &Certificate| gone.contains(&it.issuer_name) && !left.contains(&it.issuer_name);
-        let next: Vec<bool> = certificates.iter().zip(&marks).map(|(it, mark)| *mark || is_below(it)).collect();
-        if std::mem::replace(&mut marks, next) == marks {
+        let mut revoked_names = BTreeSet::new();
+        let mut valid_names = BTreeSet::new();
+        for (certificate, is_revoked) in certificates.iter().zip(&marks) {
+            let names = if *is_revoked { &mut revoked_names } else { &mut valid_names };
+            names.insert(&certificate.subject_name);
+        }
+
+        let mut has_changed = false;
+        for (certificate, is_revoked) in certificates.iter().zip(&mut marks) {
+            let issuer = &certificate.issuer_name;
+            if !*is_revoked && revoked_names.contains(issuer) && !valid_names.contains(issuer) {
+                *is_revoked = true;
+                has_changed = true;
+            }
+        }
+        if !has_changed {
             break;
         }
     }

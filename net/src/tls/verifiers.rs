@@ -24,13 +24,18 @@ use std::sync::Arc;
 pub(super) struct Rejection(String);
 
 /// Parses a certificate and applies a check, whose error continues the words "its certificate".
-fn judge<T>(shown: &CertificateDer<'_>, check: impl FnOnce(&Certificate) -> Result<T, String>) -> Result<T, Error> {
-    let checked = Certificate::parse(shown).ok_or_else(|| "cannot be read".to_owned()).and_then(|certificate| {
-        let Certificate { subject, issuer, .. } = &certificate;
-        check(&certificate).map_err(|why| format!("{why} (subject {subject:.200}; issuer {issuer:.200})"))
-    });
-    let rejection = |why| Arc::new(Rejection(format!("its certificate {why}")));
-    checked.map_err(|why| CertificateError::Other(OtherError(rejection(why))).into())
+fn check_certificate<T>(
+    presented: &CertificateDer<'_>,
+    check: impl FnOnce(&Certificate) -> Result<T, String>,
+) -> Result<T, Error> {
+    let certificate = Certificate::parse(presented).ok_or_else(|| rejection("cannot be read"))?;
+    let Certificate { subject, issuer, .. } = &certificate;
+    check(&certificate).map_err(|why| rejection(&format!("{why} (subject {subject:.200}; issuer {issuer:.200})")))
+}
+
+fn rejection(why: &str) -> Error {
+    let rejection = Rejection(format!("its certificate {why}"));
+    CertificateError::Other(OtherError(Arc::new(rejection))).into()
 }
 
 /// The library's check of a handshake's signature, for one version of TLS.
@@ -45,10 +50,10 @@ type SignatureCheck = fn(
 fn check_signature(
     check: SignatureCheck,
     message: &[u8],
-    shown: &CertificateDer<'_>,
+    presented: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    judge(shown, |certificate| {
+    check_certificate(presented, |certificate| {
         let leaf = Leaf::new(certificate, false).ok_or("is not valid DER")?;
         check(message, &leaf.normalized, signed, &provider().signature_verification_algorithms)
             .map_err(|_| format!("has a key that does not verify the handshake signature; {ALGORITHMS}"))
@@ -61,19 +66,19 @@ macro_rules! signature_checks {
         fn verify_tls12_signature(
             &self,
             message: &[u8],
-            shown: &CertificateDer<'_>,
+            presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            check_signature(verify_tls12_signature, message, shown, signed)
+            check_signature(verify_tls12_signature, message, presented, signed)
         }
 
         fn verify_tls13_signature(
             &self,
             message: &[u8],
-            shown: &CertificateDer<'_>,
+            presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            check_signature(verify_tls13_signature, message, shown, signed)
+            check_signature(verify_tls13_signature, message, presented, signed)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -82,7 +87,7 @@ macro_rules! signature_checks {
     };
 }
 
-/// Judges the certificates of clients.
+/// Verifies the certificates of clients.
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
@@ -109,11 +114,11 @@ impl ClientCertVerifier for Clients {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        judge(shown, |certificate| {
+        check_certificate(presented, |certificate| {
             self.trust.verify(certificate, intermediates, Purpose::Client, self.hosts.is_some(), now)?;
             if self.hosts.as_ref().is_some_and(|hosts| !hosts.has_one_with(certificate)) {
                 let advice = "add its host to it, or set ssl.quorum.clientHostnameVerification=false";
@@ -126,7 +131,7 @@ impl ClientCertVerifier for Clients {
     signature_checks!();
 }
 
-/// Judges the certificate of a server.
+/// Verifies the certificate of a server.
 #[derive(Debug)]
 pub(super) struct Servers {
     pub(super) trust: Trust,
@@ -137,16 +142,18 @@ pub(super) struct Servers {
 impl ServerCertVerifier for Servers {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        judge(shown, |certificate| {
+        check_certificate(presented, |certificate| {
             self.trust.verify(certificate, intermediates, Purpose::Server, self.name_check.is_some(), now)?;
             let name = name.to_str();
-            if let Some(key) = self.name_check.filter(|_| !is_for(certificate, &name)) {
+            if let Some(key) = self.name_check
+                && !is_for(certificate, &name)
+            {
                 let hosts = certificate.hosts().join(", ");
                 return Err(format!(
                     "is not valid for name {name:?}, only for [{hosts:.200}]; use one of these, reissue it, or set {key}=false"

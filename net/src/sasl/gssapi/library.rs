@@ -172,13 +172,16 @@ impl Library {
     }
 
     fn texts(self, status: u32, kind: c_int) -> String {
-        let (mut more, mut texts) = (0, Vec::new());
+        let mut more = 0;
+        let mut texts = Vec::new();
         loop {
-            let (mut minor, mut text) = (0, RawBuffer::EMPTY);
+            let mut minor = 0;
+            let mut text = RawBuffer::EMPTY;
             let mechanism = KERBEROS.raw();
             // SAFETY: all pointers are valid during the call.
             let result =
                 unsafe { (self.0.gss_display_status)(&mut minor, status, kind, &mechanism, &mut more, &mut text) };
+
             let text = self.take(text);
             if result == COMPLETE {
                 texts.push(String::from_utf8_lossy(&text).into_owned());
@@ -205,10 +208,13 @@ impl Library {
     /// A principal, with or without its realm, or `service@host` if `is_service`.
     pub(super) fn name(self, text: &str, is_service: bool) -> Result<Name, String> {
         let kind = if is_service { SERVICE.raw() } else { PRINCIPAL.raw() };
-        let (mut minor, mut name) = (0, null_mut());
+        let mut minor = 0;
+        let mut name = null_mut();
         // SAFETY: all pointers are valid during the call.
         let status = unsafe { (self.0.gss_import_name)(&mut minor, &RawBuffer::of(text.as_bytes()), &kind, &mut name) };
-        self.check(status, minor).map(|()| Name { library: self, handle: name })
+
+        self.check(status, minor)?;
+        Ok(Name { library: self, handle: name })
     }
 
     /// Finds keys or tickets. `store` names files by the library's own words for them.
@@ -224,10 +230,12 @@ impl Library {
         let entries: Vec<StoreEntry> =
             texts.iter().map(|(key, value)| StoreEntry { key: key.as_ptr(), value: value.as_ptr() }).collect();
         let store = Store { count: entries.len() as u32, entries: entries.as_ptr() };
+
         let mut mechanism = KERBEROS.raw();
         let mechanisms = OidSet { count: 1, elements: &mut mechanism };
         let owner = owner.map_or(null_mut(), |owner| owner.handle);
-        let (mut minor, mut found) = (0, null_mut());
+        let mut minor = 0;
+        let mut found = null_mut();
         // SAFETY: all pointers are valid during the call. The last two results are optional.
         let status = unsafe {
             (self.0.gss_acquire_cred_from)(
@@ -242,7 +250,9 @@ impl Library {
                 null_mut(),
             )
         };
-        self.check(status, minor).map(|()| Credentials { library: self, handle: found })
+
+        self.check(status, minor)?;
+        Ok(Credentials { library: self, handle: found })
     }
 
     /// An exchange that has not begun.
@@ -263,9 +273,11 @@ unsafe impl Send for Name {}
 impl Name {
     /// The whole principal.
     pub(super) fn text(&self) -> Result<String, String> {
-        let (mut minor, mut text) = (0, RawBuffer::EMPTY);
+        let mut minor = 0;
+        let mut text = RawBuffer::EMPTY;
         // SAFETY: the name is valid as long as `self`. The last result is optional.
         let status = unsafe { (self.library.0.gss_display_name)(&mut minor, self.handle, &mut text, null_mut()) };
+
         let text = self.library.take(text);
         self.library.check(status, minor)?;
         String::from_utf8(text).map_err(|_| "the name is not UTF-8".to_owned())
@@ -331,7 +343,9 @@ pub(super) struct Progress {
 impl Context {
     /// Takes a token of the dialling side. At the end, its name is known.
     pub(super) fn accept(&mut self, keys: &Credentials, token: &[u8]) -> Result<(Progress, Option<Name>), String> {
-        let (mut minor, mut client, mut reply) = (0, null_mut(), RawBuffer::EMPTY);
+        let mut minor = 0;
+        let mut client = null_mut();
+        let mut reply = RawBuffer::EMPTY;
         // SAFETY: all pointers are valid during the call. The results that are left out are optional.
         let status = unsafe {
             (self.library.0.gss_accept_sec_context)(
@@ -348,6 +362,7 @@ impl Context {
                 null_mut(),
             )
         };
+
         let client = (!client.is_null()).then(|| Name { library: self.library, handle: client });
         let token = self.library.take(reply);
         self.library.check(status, minor)?;
@@ -356,7 +371,9 @@ impl Context {
 
     /// Takes a token of the accepting side. At the beginning there is none.
     pub(super) fn initiate(&mut self, tickets: &Credentials, server: &Name, token: &[u8]) -> Result<Progress, String> {
-        let (mut minor, mut next, mechanism) = (0, RawBuffer::EMPTY, KERBEROS.raw());
+        let mut minor = 0;
+        let mut next = RawBuffer::EMPTY;
+        let mechanism = KERBEROS.raw();
         // SAFETY: all pointers are valid during the call. The results that are left out are optional.
         let status = unsafe {
             (self.library.0.gss_init_sec_context)(
@@ -375,6 +392,7 @@ impl Context {
                 null_mut(),
             )
         };
+
         let token = self.library.take(next);
         self.library.check(status, minor)?;
         Ok(Progress { is_complete: status == COMPLETE, token })
@@ -382,18 +400,22 @@ impl Context {
 
     /// Signs a message. The context must be complete.
     pub(super) fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
-        let (mut minor, mut signed) = (0, RawBuffer::EMPTY);
+        let mut minor = 0;
+        let mut signed = RawBuffer::EMPTY;
         // SAFETY: all pointers are valid during the call. The result that is left out is optional.
         let status = unsafe {
             (self.library.0.gss_wrap)(&mut minor, self.handle, 0, 0, &RawBuffer::of(message), null_mut(), &mut signed)
         };
+
         let signed = self.library.take(signed);
-        self.library.check(status, minor).map(|()| signed)
+        self.library.check(status, minor)?;
+        Ok(signed)
     }
 
     /// The message of the other side, if its signature is right. The context must be complete.
     pub(super) fn verify(&mut self, signed: &[u8]) -> Result<Vec<u8>, String> {
-        let (mut minor, mut message) = (0, RawBuffer::EMPTY);
+        let mut minor = 0;
+        let mut message = RawBuffer::EMPTY;
         // SAFETY: all pointers are valid during the call. The results that are left out are optional.
         let status = unsafe {
             (self.library.0.gss_unwrap)(
@@ -405,8 +427,10 @@ impl Context {
                 null_mut(),
             )
         };
+
         let message = self.library.take(message);
-        self.library.check(status, minor).map(|()| message)
+        self.library.check(status, minor)?;
+        Ok(message)
     }
 }
 

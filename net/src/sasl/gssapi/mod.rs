@@ -64,14 +64,23 @@ impl KeyTab {
         })?;
         let failed = |why: String| login.error(format!("{principal}: {why}"));
         let name = library.name(principal, false).map_err(failed)?;
-        let store: Vec<_> = path(login, "keyTab").map(|path| ("keytab", path)).into_iter().collect();
+
+        let mut store = Vec::new();
+        if let Some(key_tab) = path(login, "keyTab") {
+            store.push(("keytab", key_tab));
+        }
         let cache = replay_cache.map(|path| format!("file2:{}", path.display()));
-        let with_cache: Vec<_> = store.iter().copied().chain(cache.as_deref().map(|cache| ("rcache", cache))).collect();
+        let mut with_cache = store.clone();
+        if let Some(cache) = &cache {
+            with_cache.push(("rcache", cache));
+        }
+
         // Releases before 1.18 do not have this kind of cache.
         let keys = library
             .credentials(Some(&name), true, &with_cache)
             .or_else(|_| library.credentials(Some(&name), true, &store));
         let keys = keys.map_err(failed)?;
+
         let principal = name.text().map_err(failed)?;
         let realm = |name: &str| name.rsplit_once('@').map(|(_, realm)| realm.to_owned());
         // A name without a realm gets the default one. Without any, that of this server will do.
@@ -121,6 +130,7 @@ fn check_length(token: &[u8]) -> Result<(), Refused> {
 impl Acceptor {
     pub(super) fn step(&mut self, token: &[u8]) -> Result<Step, Refused> {
         check_length(token)?;
+
         let phase = std::mem::replace(&mut self.phase, Phase::Failed);
         let (next, step) = match phase {
             Phase::Tickets if token.is_empty() => {
@@ -149,11 +159,12 @@ impl Acceptor {
         if !progress.is_complete {
             return Ok((Phase::Tickets, Step::Continue(progress.token)));
         }
+
         self.client = client.map(|client| client.text()).transpose().map_err(Refused::new)?;
-        match progress.token.is_empty() {
-            true => self.offer(),
-            false => Ok((Phase::Proved, Step::Continue(progress.token))),
+        if progress.token.is_empty() {
+            return self.offer();
         }
+        Ok((Phase::Proved, Step::Continue(progress.token)))
     }
 
     fn offer(&mut self) -> Result<(Phase, Step), Refused> {
@@ -175,12 +186,15 @@ impl Tickets {
     pub(super) fn new(login: &Login) -> Result<Tickets, SaslError> {
         let library = Library::load().map_err(|why| login.error(why))?;
         let principal = login.option("principal").map(str::to_owned);
+
         let mut store = Vec::new();
         if login.flag("useKeyTab") {
             let owner = principal
                 .as_deref()
                 .ok_or_else(|| login.error("useKeyTab needs a principal; add principal=\"NAME@REALM\""))?;
-            store.extend(path(login, "keyTab").map(|path| ("client_keytab", path.to_owned())));
+            if let Some(key_tab) = path(login, "keyTab") {
+                store.push(("client_keytab", key_tab.to_owned()));
+            }
             if !login.flag("useTicketCache") {
                 // A missing key shows now, and not at the first connection. The KDC is not asked.
                 if let Some(key_tab) = path(login, "keyTab") {
@@ -193,9 +207,12 @@ impl Tickets {
                 store.push(("ccache", format!("MEMORY:corral-{owner}")));
             }
         }
-        if login.flag("useTicketCache") {
-            store.extend(path(login, "ticketCache").map(|path| ("ccache", path.to_owned())));
+        if login.flag("useTicketCache")
+            && let Some(cache) = path(login, "ticketCache")
+        {
+            store.push(("ccache", cache.to_owned()));
         }
+
         Ok(Tickets { library, principal, store })
     }
 
@@ -209,9 +226,10 @@ impl Tickets {
         let owner = self.principal.as_deref().map(|owner| self.library.name(owner, false)).transpose()?;
         let store: Vec<(&str, &str)> = self.store.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let tickets = self.library.credentials(owner.as_ref(), false, &store)?;
-        let name = match server.split_once('/').filter(|_| !server.contains('@')) {
-            Some((service, host)) => self.library.name(&format!("{service}@{host}"), true)?,
-            None => self.library.name(server.trim_end_matches('@'), false)?,
+
+        let name = match server.split_once('/') {
+            Some((service, host)) if !server.contains('@') => self.library.name(&format!("{service}@{host}"), true)?,
+            _ => self.library.name(server.trim_end_matches('@'), false)?,
         };
         Ok((tickets, name))
     }
