@@ -46,7 +46,7 @@ impl Export {
         member: Option<ServerId>,
         config: Option<&Config>,
         progress: impl FnMut(Progress<'_>),
-        notes: &mut dyn FnMut(&str),
+        warn: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
         let data_dir = &files.layout().data_dir;
         let unsynchronized = || {
@@ -73,7 +73,7 @@ impl Export {
             return Err(unsynchronized());
         }
         if recovery.steps().any(|step| *step == Step::KeepCopy) {
-            notes(&Step::KeepCopy.to_string());
+            warn(&Step::KeepCopy.to_string());
         }
 
         let restored = recovery.into_data().ok_or_else(unsynchronized)?;
@@ -81,7 +81,7 @@ impl Export {
             return Err(unsynchronized());
         }
         for corruption in &restored.unusable {
-            notes(&format!("{corruption}; falling back to the previous snapshot, as when the server starts"));
+            warn(&format!("{corruption}; falling back to the previous snapshot, as when the server starts"));
         }
 
         Ok(Export {
@@ -109,7 +109,10 @@ impl Export {
                 replace_file(&RealFiles, dir, name, epoch.to_string().as_bytes())?;
             }
         }
-        snapshot::write(&RealFiles, dir, &self.tree, self.promised.map_or(0, |promised| promised.accepted)).map(drop)
+
+        let accepted = self.promised.map_or(0, |promised| promised.accepted);
+        snapshot::write(&RealFiles, dir, &self.tree, accepted)?;
+        Ok(())
     }
 
     /// An upper bound in bytes for the log of [`Export::write_with_log`].
@@ -137,13 +140,16 @@ impl Export {
             self.write(dir)?;
             return begin_log(log_dir, self.tree.last_applied())?.finish();
         }
+
         let exact_from = self.tree.exact_from();
         // Free the restored tree first, so that only one tree is in memory at a time.
         self.tree = Tree::new(0);
         if let Some(path) = &self.snapshot {
             self.tree = reader::load(path, 0, |_| ())?.0;
         }
-        let (start, exact_from) = (self.tree.last_applied(), exact_from.max(self.tree.newest_write()));
+
+        let start = self.tree.last_applied();
+        let exact_from = exact_from.max(self.tree.newest_write());
         let mut base = start;
         recover_after(&self.log, start, |record| {
             if base < exact_from || self.tree.is_partial() {
@@ -152,6 +158,7 @@ impl Export {
             }
         })?;
         self.write(dir)?;
+
         let mut log = begin_log(log_dir, base)?;
         let mut written = Ok(());
         recover_after(&self.log, start, |record| {
@@ -165,7 +172,8 @@ impl Export {
                 };
             }
         })?;
-        written.and_then(|()| log.finish())
+        written?;
+        log.finish()
     }
 }
 

@@ -73,8 +73,12 @@ pub fn prepare(dir: &Path) -> Result<(), ConversionError> {
         },
         Err(error) if error.kind() == ErrorKind::NotFound => {
             fs::create_dir_all(dir).map_err(|error| failed("create the directory", error))?;
-            let parent = dir.canonicalize().ok().and_then(|dir| dir.parent().map(Path::to_owned));
-            parent.map_or(Ok(()), |parent| Ok(sync_dir(&RealFiles, &parent)?))
+            if let Ok(dir) = dir.canonicalize()
+                && let Some(parent) = dir.parent()
+            {
+                sync_dir(&RealFiles, parent)?;
+            }
+            Ok(())
         }
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
             Err(ConversionError::Usage(format!("{} is a file; specify a new directory", dir.display())))
@@ -122,6 +126,7 @@ impl Writer {
             pipeline_depth: 1,
             group_commit_delay: Duration::ZERO,
         };
+
         let (wake, ready) = channel();
         // The receiver may be gone when the last segment becomes ready.
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
@@ -155,16 +160,20 @@ impl Writer {
         let Writer { options, log, after, written, .. } = self;
         // This also ends the thread that prepares segments.
         drop(log);
-        let mut back = Written::default();
-        let add = |record: LogRecord<'_>| back.add(record.entry.header.zxid, record.bytes);
+
+        let mut read_back = Written::default();
+        let add = |record: LogRecord<'_>| read_back.add(record.entry.header.zxid, record.bytes);
         let mut recovered = recover_after(&options.dir, after, add)?;
-        let same = back.hasher.finish() == written.hasher.finish() && back.records == written.records;
-        if !same || recovered.torn.is_some() || back.last != written.last {
+        let is_same = read_back.hasher.finish() == written.hasher.finish()
+            && read_back.records == written.records
+            && read_back.last == written.last;
+        if !is_same || recovered.torn.is_some() {
             return Err(ConversionError::Failed(format!(
                 "{} reads back differently from what was written; do not use it",
                 options.dir.display()
             )));
         }
+
         // An empty log keeps its segment. Without any, a server takes the log for missing.
         if written.records > 0 {
             // Later damage to the end of a closed segment cannot be taken for a torn write.

@@ -23,6 +23,7 @@ use corral_engine::Tree;
 /// Describes a tree in the report of a conversion: `5 nodes and 1 session, up to transaction 0x9`.
 pub fn summary(tree: &Tree) -> String {
     let counted = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
-    let (nodes, sessions) = (counted(tree.len(), "node"), counted(tree.sessions().len(), "session"));
+    let nodes = counted(tree.len(), "node");
+    let sessions = counted(tree.sessions().len(), "session");
     format!("{nodes} and {sessions}, up to transaction {}", tree.last_applied())
 }

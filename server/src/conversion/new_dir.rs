@@ -103,10 +103,12 @@ impl NewServer {
         if let Some(log) = log.filter(|log| *log != data) {
             dirs.push(NewDir::create(log)?);
         }
+
         let identity = Identity(rand::rngs::SmallRng::from_os_rng().random());
         for dir in &dirs {
             identity.write(&RealFiles, &dir.path)?;
         }
+
         let log = dirs[dirs.len() - 1].path.join(UNFINISHED_LOG);
         make_dir(&RealFiles, &log)?;
         identity.write(&RealFiles, &log)?;
@@ -153,17 +155,21 @@ impl NewServer {
     /// # Errors
     /// When the file cannot be written.
     pub fn ensure_snapshot(&mut self) -> Result<(), ConversionError> {
-        if std::mem::replace(&mut self.has_snapshot, true) {
+        if self.has_snapshot {
             return Ok(());
         }
+        self.has_snapshot = true;
+
         let dir = self.dirs[0].path.join(SNAPSHOT_DIR);
         make_dir(&RealFiles, &dir)?;
         self.identity.write(&RealFiles, &dir)?;
+
         let options = SnapshotOptions { files: real(), dir, compression: Compression::Zstd, rate_limit: 0 };
         let tree = RwLock::new(std::mem::replace(&mut self.tree, Tree::new(0)));
         let taken = take(&options, &tree, now_ms(), &AtomicBool::new(false));
         self.tree = tree.into_inner();
-        Ok(taken.map(drop)?)
+        taken?;
+        Ok(())
     }
 
     /// Writes the rest: a snapshot, the promised and the current epoch if they are known, and the server's id.
@@ -174,6 +180,7 @@ impl NewServer {
         self.ensure_snapshot()?;
         // After an error the log is dropped first: its thread may be creating a segment.
         let NewServer { dirs, tree, log, identity, .. } = self;
+
         let data = &dirs[0].path;
         if let Some((accepted, current)) = epochs {
             let mut epochs = Epochs::open(real(), data, Zxid::new(current, 0))?;
@@ -182,16 +189,21 @@ impl NewServer {
         if let Some(id) = id {
             replace_file(&RealFiles, data, "myid", id.as_bytes())?;
         }
+
         log.finish()?;
         // The log may be empty. Without the mark, a server whose snapshot is then lost would start with an empty tree.
         HighWaterMark { history: identity, logged: tree.last_applied() }.write(&RealFiles, data)?;
         fuzzy_range::record(&RealFiles, &data.join(SNAPSHOT_DIR), tree.exact_from())?;
+
         let log_dir = &dirs[dirs.len() - 1].path;
         let final_path = log_dir.join(LOG_DIR);
         let named = RealFiles.rename(&log_dir.join(UNFINISHED_LOG), &final_path);
         named.map_err(StorageError::io("rename the log to", &final_path))?;
         sync_dir(&RealFiles, log_dir)?;
-        dirs.into_iter().for_each(NewDir::keep);
+
+        for dir in dirs {
+            dir.keep();
+        }
         Ok(tree)
     }
 }

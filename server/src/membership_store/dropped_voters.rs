@@ -54,9 +54,11 @@ pub(super) fn check_voters(
         if configured.version().counter() > 0 && configured.version() > published.version() {
             return Ok(());
         }
+
         let former = published.ensemble();
         let promoted = voters.voters().filter(|id| former.is_member(*id) && !former.is_voter(*id)).count();
-        compare("the last snapshot", former, voters, (voters.voters().len() / 2 + 1).saturating_sub(promoted))?;
+        let majority = voters.voters().len() / 2 + 1;
+        compare("the last snapshot", former, voters, majority.saturating_sub(promoted))?;
     }
 
     if is_default_list(configured) && !published.as_ref().is_some_and(is_default_list) {
@@ -67,7 +69,8 @@ pub(super) fn check_voters(
 
 /// Returns true for the list that the official image generates if `ZOO_SERVERS` is missing.
 fn is_default_list(list: &Configuration) -> bool {
-    list.servers().values().flat_map(|server| &server.addresses).map(|it| &it.quorum.host).eq(["localhost"])
+    let addresses = list.servers().values().flat_map(|server| &server.addresses);
+    addresses.map(|address| &address.quorum.host).eq(["localhost"])
 }
 
 /// Fails if voters were dropped, and `electors` of the remaining ones need not intersect a `former` quorum.

@@ -57,8 +57,11 @@ impl Members {
     /// wildcard, and the hosts under which it knows the others.
     pub fn changed_on_host(&self, membership: &Membership, is_local: impl Fn(&str) -> bool) -> Members {
         let membership = membership.with_hosts(|id, spec| {
-            let known = if id == self.me { Some(&self.own) } else { self.membership.server(id) };
-            known.filter(|_| spec.is_wildcard()).map(|known| known.addresses[0].quorum.host.clone())
+            if !spec.is_wildcard() {
+                return None;
+            }
+            let known = if id == self.me { &self.own } else { self.membership.server(id)? };
+            Some(known.addresses[0].quorum.host.clone())
         });
 
         let mut own = match membership.committed().servers().get(&self.me) {
@@ -93,8 +96,10 @@ impl Members {
     ) -> bool {
         let Some(after) = next.committed().servers().get(&self.me) else { return false };
         let before = self.membership.committed().servers().get(&self.me);
-        let has_moved = self.membership.version() > Zxid::ZERO && !before.is_some_and(|it| shares_host(it, after));
-        let was_own = !listens_on_all && !self.own.is_wildcard() && before.is_some_and(|it| shares_host(it, &self.own));
+
+        let had_host_of = |line: &ServerSpec| before.is_some_and(|before| shares_host(before, line));
+        let has_moved = self.membership.version() > Zxid::ZERO && !had_host_of(after);
+        let was_own = !listens_on_all && !self.own.is_wildcard() && had_host_of(&self.own);
         has_moved && (was_own || is_displaced) && !after.is_wildcard() && !self.is_own(after, is_local)
     }
 

@@ -30,20 +30,26 @@ pub(super) enum Source {
 
 /// Returns true if the lists differ only as the files of one ensemble usually do: in a wildcard, or in a client port that is left out.
 pub(crate) fn is_same_list(one: &Configuration, other: &Configuration) -> bool {
-    let is_same = |one: &Endpoint, other: &Endpoint| {
-        one.port == other.port && (one.host == other.host || one.is_wildcard() || other.is_wildcard())
-    };
-    let is_same_address = |(one, other): (&PeerAddress, &PeerAddress)| {
-        is_same(&one.quorum, &other.quorum) && is_same(&one.election, &other.election)
-    };
-    let is_same_line = |(one, other): (&ServerSpec, &ServerSpec)| {
-        let mut clients =
-            one.client.iter().zip(&other.client).chain(one.secure_client.iter().zip(&other.secure_client));
-        one.addresses.len() == other.addresses.len()
-            && one.addresses.iter().zip(&other.addresses).all(is_same_address)
-            && clients.all(|(one, other)| is_same(one, other))
-    };
-    one.ensemble() == other.ensemble() && one.servers().values().zip(other.servers().values()).all(is_same_line)
+    let mut lines = one.servers().values().zip(other.servers().values());
+    one.ensemble() == other.ensemble() && lines.all(|(one, other)| is_same_line(one, other))
+}
+
+fn is_same_line(one: &ServerSpec, other: &ServerSpec) -> bool {
+    let mut addresses = one.addresses.iter().zip(&other.addresses);
+    let clients = one.client.iter().zip(&other.client);
+    let secure_clients = one.secure_client.iter().zip(&other.secure_client);
+
+    one.addresses.len() == other.addresses.len()
+        && addresses.all(|(one, other)| is_same_address(one, other))
+        && clients.chain(secure_clients).all(|(one, other)| is_same_endpoint(one, other))
+}
+
+fn is_same_address(one: &PeerAddress, other: &PeerAddress) -> bool {
+    is_same_endpoint(&one.quorum, &other.quorum) && is_same_endpoint(&one.election, &other.election)
+}
+
+fn is_same_endpoint(one: &Endpoint, other: &Endpoint) -> bool {
+    one.port == other.port && (one.host == other.host || one.is_wildcard() || other.is_wildcard())
 }
 
 /// Returns true if both lists have the same quorums.
@@ -55,7 +61,7 @@ pub(super) fn has_same_voters(one: &Configuration, other: &Configuration) -> boo
 
 /// Returns true if a `reconfig` request has made the stored list or its pending change. Other versions are the start of an epoch.
 pub(super) fn is_reconfigured(stored: &Membership) -> bool {
-    stored.configurations().any(|it| it.version().counter() > 0)
+    stored.configurations().any(|list| list.version().counter() > 0)
 }
 
 /// Chooses for server `me`. The `stored` list is at least as new as the `configured` one.

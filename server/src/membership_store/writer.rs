@@ -106,9 +106,12 @@ impl MembershipStore {
         if self.dir.is_dir() && !mutation::is_on(Mutation::MembershipIsNotSyncedAtStartup) {
             sync_dir(&*self.files, &self.dir)?;
         }
+
         // Apache's files may be behind those in the data directory, or the other way round.
-        if members.membership.version() > Zxid::ZERO {
-            self.store(members).unwrap_or_else(|error| tracing::warn!("{error}"));
+        if members.membership.version() > Zxid::ZERO
+            && let Err(error) = self.store(members)
+        {
+            tracing::warn!("{error}");
         }
         Ok(())
     }
@@ -120,10 +123,12 @@ impl MembershipStore {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             read => read.map_err(StorageError::io("read", &path))?,
         };
+
         let mut lines = known.lines();
         let first = lines.next_back();
-        let later = [line].into_iter().chain(lines.filter(|it| *it != line)).take(LATER_LINES_MAX);
-        self.replace(&path, later.chain(first).collect::<Vec<_>>().join("\n").as_bytes(), None)
+        let later = [line].into_iter().chain(lines.filter(|other| *other != line)).take(LATER_LINES_MAX);
+        let text = later.chain(first).collect::<Vec<_>>().join("\n");
+        self.replace(&path, text.as_bytes(), None)
     }
 
     /// Makes the membership of `members` durable, with this server's line.
@@ -248,6 +253,7 @@ impl MembershipStore {
         }
         let settings = file::parse(config_file, &text::decode(&before)).map_err(|error| refused(error.to_string()))?;
         let name = dynamic_file.to_str().ok_or_else(|| refused("its path is not UTF-8".to_owned()))?;
+
         if settings.iter().any(|setting| is_member_key(&setting.key)) {
             self.replace(&with_suffix(config_file, ".bak"), &before, Some(&metadata))?;
         }
@@ -266,7 +272,11 @@ impl MembershipStore {
             self.files.sync(&file)?;
             self.files.rename(&unfinished, path)
         });
-        written.inspect_err(|_| _ = self.files.remove(&unfinished)).map_err(StorageError::io("write", path))?;
+        if let Err(error) = written {
+            _ = self.files.remove(&unfinished);
+            return Err(StorageError::io("write", path)(error));
+        }
+
         sync_dir(&*self.files, path.parent().unwrap_or(path))
     }
 }
@@ -281,29 +291,18 @@ fn sorted_lines(configuration: &Configuration) -> String {
 /// The configuration file without its members, and without the settings that contradict this server's `own` line. All other lines stay
 /// byte for byte, unless the file is UTF-16 or has the line ends of an old Mac.
 fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file: &str) -> Vec<u8> {
-    let is_other_port =
-        |line: &Option<Endpoint>, value: &str| line.as_ref().is_some_and(|line| value.parse() != Ok(line.port));
-    let is_other_host = |line: &Option<Endpoint>, value: &str| {
-        line.as_ref().is_some_and(|line| !line.is_wildcard() && line.host != value.trim_matches(['[', ']']))
-    };
-    let is_outdated = |Setting { key, value, .. }: &&Setting| match key.as_str() {
-        "dynamicConfigFile" | "peerType" => true,
-        "clientPort" => is_other_port(&own.client, value),
-        "clientPortAddress" => is_other_host(&own.client, value),
-        "secureClientPort" => is_other_port(&own.secure_client, value),
-        "secureClientPortAddress" => is_other_host(&own.secure_client, value),
-        key => is_member_key(key),
-    };
-
-    for Setting { key, value, .. } in
-        settings.iter().filter(is_outdated).filter(|setting| setting.key.ends_with("Address"))
-    {
-        tracing::warn!(
-            "{key}={value} is removed from the configuration file, because this server's line now names another address"
-        );
+    let mut outdated_lines = Vec::new();
+    for setting in settings.iter().filter(|setting| is_outdated(setting, own)) {
+        let Setting { key, value, .. } = setting;
+        if key.ends_with("Address") {
+            tracing::warn!(
+                "{key}={value} is removed from the configuration file, because this server's line now names another \
+                 address"
+            );
+        }
+        outdated_lines.extend(setting.line());
     }
 
-    let outdated: Vec<usize> = settings.iter().filter(is_outdated).filter_map(Setting::line).collect();
     let decoded = text::decode(before);
     let is_plain =
         !before.contains(&0) && decoded.matches('\n').count() == before.iter().filter(|byte| **byte == b'\n').count();
@@ -313,7 +312,7 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
     let mut drops_next = false;
     let mut joins = false;
     for (number, line) in (1..).zip(source.split_inclusive(|byte| *byte == b'\n')) {
-        let drops = drops_next || outdated.contains(&number);
+        let drops = drops_next || outdated_lines.contains(&number);
         let content = line.strip_suffix(b"\n").map_or(line, |line| line.strip_suffix(b"\r").unwrap_or(line));
         let continues = content.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
         drops_next = drops && continues;
@@ -328,6 +327,22 @@ fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file
     after.extend(line_end.repeat(usize::from(is_open) + usize::from(joins)).bytes());
     after.extend(format!("dynamicConfigFile={}{line_end}", escaped(dynamic_file)).bytes());
     after
+}
+
+/// Returns true if a dynamic file with this server's `own` line replaces or contradicts the setting.
+fn is_outdated(setting: &Setting, own: &ServerSpec) -> bool {
+    let value = &setting.value;
+    let is_other_port = |listed: &Endpoint| value.parse() != Ok(listed.port);
+    let is_other_host = |listed: &Endpoint| !listed.is_wildcard() && listed.host != value.trim_matches(['[', ']']);
+
+    match setting.key.as_str() {
+        "dynamicConfigFile" | "peerType" => true,
+        "clientPort" => own.client.as_ref().is_some_and(is_other_port),
+        "clientPortAddress" => own.client.as_ref().is_some_and(is_other_host),
+        "secureClientPort" => own.secure_client.as_ref().is_some_and(is_other_port),
+        "secureClientPortAddress" => own.secure_client.as_ref().is_some_and(is_other_host),
+        key => is_member_key(key),
+    }
 }
 
 /// A value as Java's properties files need it.

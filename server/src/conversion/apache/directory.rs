@@ -46,13 +46,24 @@ impl EpochFiles {
     /// Apache's server. If the current epoch is older than `last`, that server does not start: the member stopped while it
     /// took over a leader's history.
     pub fn of(self, last: Zxid) -> Option<(u32, u32)> {
-        self.accepted.or(self.current)?;
+        if self.accepted.is_none() && self.current.is_none() {
+            return None;
+        }
+
         let epoch = last.epoch();
-        let current = self.current.unwrap_or(epoch);
-        let current = if current < epoch { self.unfinished.map_or(current, |next| next.max(current)) } else { current };
+        let mut current = self.current.unwrap_or(epoch);
+        if current < epoch
+            && let Some(unfinished) = self.unfinished
+        {
+            current = current.max(unfinished);
+        }
         // A standalone server that became a member has a history. Otherwise epoch 0 means that there never was one.
-        let current = if epoch == 0 && last > Zxid::ZERO { current.max(FIRST_AS_MEMBER) } else { current };
-        Some((self.accepted.unwrap_or(epoch).max(current).max(epoch), current))
+        if epoch == 0 && last > Zxid::ZERO {
+            current = current.max(FIRST_AS_MEMBER);
+        }
+
+        let accepted = self.accepted.unwrap_or(epoch).max(current).max(epoch);
+        Some((accepted, current))
     }
 }
 
@@ -67,10 +78,13 @@ impl Directory {
         let mut snapshots = list(&dir, snapshot_zxid)?;
         snapshots.reverse();
         let logs = logs_in(&log_dir)?;
+
         if snapshots.is_empty() && logs.is_empty() {
-            let what = match [SNAPSHOT_DIR, LOG_DIR].iter().any(|name| dir.join(name).is_dir()) {
-                true => "this is the data of a Corral server, which needs no import",
-                false => "no Apache ZooKeeper files (snapshot.… or log.…) were found here",
+            let is_corral_data = [SNAPSHOT_DIR, LOG_DIR].iter().any(|name| dir.join(name).is_dir());
+            let what = if is_corral_data {
+                "this is the data of a Corral server, which needs no import"
+            } else {
+                "no Apache ZooKeeper files (snapshot.… or log.…) were found here"
             };
             return Err(ConversionError::Usage(format!("{}: {what}", dir.display())));
         }
@@ -78,22 +92,26 @@ impl Directory {
             let why = format!("process {process} is writing here; stop the ZooKeeper server first");
             return Err(ConversionError::Usage(format!("{}: {why}", log_dir.display())));
         }
-        let epoch = |name: &str| -> Result<Option<u32>, ConversionError> {
-            let path = dir.join(name);
-            let Some(text) = read(&path)? else { return Ok(None) };
-            let number = text.lines().next().and_then(|line| line.trim().parse().ok());
-            let why = "the file does not contain a valid epoch; delete it to use the epoch of the last transaction";
-            number.map(Some).ok_or_else(|| ConversionError::Failed(format!("{}: {why}", path.display())))
-        };
+
         let epochs = EpochFiles {
-            accepted: epoch("acceptedEpoch")?,
-            current: epoch("currentEpoch")?,
-            unfinished: epoch("currentEpoch.tmp").unwrap_or_default(),
+            accepted: read_epoch(&dir.join("acceptedEpoch"))?,
+            current: read_epoch(&dir.join("currentEpoch"))?,
+            unfinished: read_epoch(&dir.join("currentEpoch.tmp")).unwrap_or_default(),
         };
-        let above = if dir.ends_with(LEVEL) { dir.parent().unwrap_or(&dir) } else { &dir };
-        let id = read(&above.join("myid"))?;
+        let data_dir = if dir.ends_with(LEVEL) { dir.parent().unwrap_or(&dir) } else { &dir };
+        let id = read(&data_dir.join("myid"))?;
         Ok(Directory { snapshots, logs, epochs, id, path: dir })
     }
+}
+
+/// The epoch in a file. `None` if the file does not exist.
+fn read_epoch(path: &Path) -> Result<Option<u32>, ConversionError> {
+    let Some(text) = read(path)? else { return Ok(None) };
+    let Some(epoch) = text.lines().next().and_then(|line| line.trim().parse().ok()) else {
+        let why = "the file does not contain a valid epoch; delete it to use the epoch of the last transaction";
+        return Err(ConversionError::Failed(format!("{}: {why}", path.display())));
+    };
+    Ok(Some(epoch))
 }
 
 /// The directory with the files: `version-2` below `path`, or `path` itself.
@@ -119,8 +137,9 @@ fn list(dir: &Path, zxid: impl Fn(&str) -> Option<Zxid>) -> Result<Vec<(Zxid, Pa
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).map_err(StorageError::io("list", dir))? {
         let path = entry.map_err(StorageError::io("list", dir))?.path();
-        let named = path.file_name().and_then(|name| zxid(name.to_str()?));
-        found.extend(named.map(|zxid| (zxid, path)));
+        if let Some(zxid) = path.file_name().and_then(|name| zxid(name.to_str()?)) {
+            found.push((zxid, path));
+        }
     }
     found.sort();
     Ok(found)
@@ -162,6 +181,7 @@ fn writer(dir: &Path) -> Option<String> {
         path.parent() == Some(dir) && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log."))
     };
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+
     for process in entries(Path::new("/proc")) {
         for file in entries(&process.path().join("fd")) {
             // The permissions of the link say how the file was opened.

@@ -39,26 +39,30 @@ pub struct Progress {
 }
 
 /// Passes the transactions after `progress.last` to `each`, in order. `logs` are all logs of the server, oldest
-/// first. Reports writes that a crash has cut off to `notes`.
+/// first. Reports writes that a crash has cut off to `warn`.
 ///
 /// # Errors
 /// When a log is damaged or cannot be read; those of `each`.
 pub fn replay(
     logs: &[(Zxid, PathBuf)],
     progress: &mut Progress,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
     mut each: impl FnMut(&TxnEntry<'_>) -> Result<(), ConversionError>,
 ) -> Result<(), ConversionError> {
     let logs = needed_after(logs, progress.last);
-    let (total, mut done, mut timer) = (written_bytes(logs), 0, ProgressTimer::start(PROGRESS_INTERVAL));
+    let total = written_bytes(logs);
+    let mut done = 0;
+    let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
+
     for (_, path) in logs {
         let mut log = LogFile::open(path)?;
         let mut bytes = Vec::new();
-        while log.next(&mut bytes, notes).map_err(failure)? {
+        while log.next(&mut bytes, warn).map_err(failure)? {
             let entry = TxnEntry::decode(&bytes).map_err(|error| {
                 let why = format!("the transaction before this offset cannot be read: {error}");
                 failure(StorageError::Corrupt { file: path.clone(), offset: log.at, why })
             })?;
+
             let zxid = entry.header.zxid;
             // After some crashes, Apache's servers log a transaction again.
             if zxid <= progress.last {
@@ -73,6 +77,7 @@ pub fn replay(
                 progress.digest = entry.digest;
             }
             each(&entry)?;
+
             done += LogWriter::record_bytes(&bytes);
             if timer.is_due() {
                 tracing::info!("replaying {}: {}", path.display(), timer.describe(done, total));
@@ -84,7 +89,9 @@ pub fn replay(
 
 /// The logs that may hold transactions after `last`. `logs` are all logs of the server, oldest first.
 pub fn needed_after(logs: &[(Zxid, PathBuf)], last: Zxid) -> &[(Zxid, PathBuf)] {
-    &logs[logs.partition_point(|(first, _)| first.0 <= last.0.saturating_add(1)).saturating_sub(1)..]
+    let next = last.0.saturating_add(1);
+    let started = logs.partition_point(|(first, _)| first.0 <= next);
+    &logs[started.saturating_sub(1)..]
 }
 
 /// Estimates the bytes of the transactions in these logs. ZooKeeper preallocates a log as a sparse file, so its size says little.
@@ -94,6 +101,15 @@ pub fn written_bytes(logs: &[(Zxid, PathBuf)]) -> u64 {
 
 fn follows(last: Zxid, next: Zxid) -> bool {
     last.next() == Some(next) || next.epoch() > last.epoch() && next.counter() == 1
+}
+
+/// What a log has at the offset of the next record.
+enum NextRecord {
+    Valid,
+    /// The end of the file, or its preallocated zeros.
+    End,
+    /// A torn write or corruption, with its description.
+    Invalid(&'static str),
 }
 
 struct LogFile<'a> {
@@ -112,80 +128,97 @@ impl<'a> LogFile<'a> {
     }
 
     /// Reads the next transaction into `bytes`. Returns false at the end.
-    fn next(&mut self, bytes: &mut Vec<u8>, notes: &mut dyn FnMut(&str)) -> Result<bool, StorageError> {
+    fn next(&mut self, bytes: &mut Vec<u8>, warn: &mut dyn FnMut(&str)) -> Result<bool, StorageError> {
         let io = StorageError::io("read the log", self.path);
-        let read = match self.at {
-            0 => self.header().and_then(|header| header.map_or_else(|| self.record(bytes), |why| Ok(Err(why)))),
-            _ => self.record(bytes),
+        let why = match self.read_record(bytes).map_err(io)? {
+            NextRecord::Valid => return Ok(true),
+            NextRecord::End => None,
+            NextRecord::Invalid(why) => Some(why),
         };
-        let Err(why) = read.map_err(io)? else { return Ok(true) };
+
         if let Some(next) = self.find_record().map_err(io)? {
             let why =
                 format!("{}, but a valid transaction follows at offset {next}", why.unwrap_or("the log ends here"));
             return Err(StorageError::Corrupt { file: self.path.to_owned(), offset: self.at, why });
         }
         if let Some(why) = why {
-            let (path, at) = (self.path.display(), self.at);
-            notes(&format!("{path} offset {at}: {why}: the last write was torn by a crash and is ignored"));
+            let path = self.path.display();
+            let at = self.at;
+            warn(&format!("{path} offset {at}: {why}: the last write was torn by a crash and is ignored"));
         }
         Ok(false)
     }
 
     /// Reads the header. Returns what is wrong with it, if anything.
-    fn header(&mut self) -> io::Result<Option<Option<&'static str>>> {
+    fn read_header(&mut self) -> io::Result<Option<&'static str>> {
         if self.size < HEADER {
-            return Ok(Some(Some("the file has no header")));
+            return Ok(Some("the file has no header"));
         }
+
         let mut header = [0; HEADER as usize];
         self.reader.read_exact(&mut header)?;
         if !header.starts_with(MAGIC) {
-            return Ok(Some(Some("the file has no valid log header")));
+            return Ok(Some("the file has no valid log header"));
         }
         self.at = HEADER;
         Ok(None)
     }
 
-    /// Reads one record. At the end of the records, returns what is wrong there, if anything.
-    fn record(&mut self, bytes: &mut Vec<u8>) -> io::Result<Result<(), Option<&'static str>>> {
+    /// Reads one record, and before the first one the header.
+    fn read_record(&mut self, bytes: &mut Vec<u8>) -> io::Result<NextRecord> {
+        if self.at == 0
+            && let Some(why) = self.read_header()?
+        {
+            return Ok(NextRecord::Invalid(why));
+        }
+
         let left = self.size - self.at;
         if left == 0 {
-            return Ok(Err(None));
+            return Ok(NextRecord::End);
         }
         if left <= HEAD as u64 {
-            return Ok(Err(Some("the file ends in the middle of a record")));
+            return Ok(NextRecord::Invalid("the file ends in the middle of a record"));
         }
+
         let mut head = [0; HEAD];
         self.reader.read_exact(&mut head)?;
         if head == [0; HEAD] {
-            return Ok(Err(None));
+            return Ok(NextRecord::End);
         }
         let (sum, len) = split(&head);
         if len == 0 || u64::from(len) >= left - HEAD as u64 {
-            return Ok(Err(Some("a record has an invalid length")));
+            return Ok(NextRecord::Invalid("a record has an invalid length"));
         }
+
         bytes.resize(len as usize + 1, 0);
         self.reader.read_exact(bytes)?;
         if !is_whole(sum, bytes) {
-            return Ok(Err(Some("the checksum of a record is wrong")));
+            return Ok(NextRecord::Invalid("the checksum of a record is wrong"));
         }
+
         bytes.pop();
         self.at += HEAD as u64 + u64::from(len) + 1;
-        Ok(Ok(()))
+        Ok(NextRecord::Valid)
     }
 
     /// Finds a whole record after the end of the records.
     fn find_record(&self) -> io::Result<Option<u64>> {
-        let (file, mut at) = (self.reader.get_ref(), self.at + 1);
+        const LEN_MIN: u64 = corral_proto::TxnHeader::LEN as u64;
+
+        let file = self.reader.get_ref();
+        let mut at = self.at + 1;
         let mut chunk = vec![0; 1 << 20];
         while self.size.saturating_sub(at) > HEAD as u64 {
             let chunk = &mut chunk[..(1 << 20).min(self.size - at) as usize];
             file.read_exact_at(chunk, at)?;
+
             for (head, at) in chunk.windows(HEAD).zip(at..) {
                 let (sum, len) = split(head.try_into().expect("the size of a window"));
-                let (begin, min) = (at + HEAD as u64, corral_proto::TxnHeader::LEN as u64);
-                if u32::try_from(sum).is_err() || u64::from(len) < min || begin + u64::from(len) >= self.size {
+                let begin = at + HEAD as u64;
+                if u32::try_from(sum).is_err() || u64::from(len) < LEN_MIN || begin + u64::from(len) >= self.size {
                     continue;
                 }
+
                 let mut last = [0];
                 file.read_exact_at(&mut last, begin + u64::from(len))?;
                 if last == [END] {
@@ -230,8 +263,10 @@ impl LogWriter {
         let mut file = BufWriter::with_capacity(1 << 20, File::create(&path).map_err(io)?);
         // The format version, and a database id that ZooKeeper does not use.
         file.write_all(&[&MAGIC[..], &2u32.to_be_bytes(), &[0; 8]].concat()).map_err(io)?;
+
         let mut writer = LogWriter { path, file };
-        writer.append(&first.to_vec()).map(|()| writer)
+        writer.append(&first.to_vec())?;
+        Ok(writer)
     }
 
     /// The bytes that an encoded transaction takes in a log.
@@ -244,9 +279,12 @@ impl LogWriter {
     /// # Errors
     /// When the file cannot be written.
     pub fn append(&mut self, txn: &[u8]) -> Result<(), StorageError> {
-        let (sum, len) = (u64::from(adler32(&txn)).to_be_bytes(), (txn.len() as u32).to_be_bytes());
-        let written = [&sum[..], &len, txn, &[END]].iter().try_for_each(|bytes| self.file.write_all(bytes));
-        written.map_err(StorageError::io("write the log", &self.path))
+        let sum = u64::from(adler32(&txn)).to_be_bytes();
+        let len = (txn.len() as u32).to_be_bytes();
+        for bytes in [&sum[..], &len, txn, &[END]] {
+            self.file.write_all(bytes).map_err(StorageError::io("write the log", &self.path))?;
+        }
+        Ok(())
     }
 
     /// Makes the log durable.
@@ -254,8 +292,9 @@ impl LogWriter {
     /// # Errors
     /// When the file cannot be written.
     pub fn finish(mut self) -> Result<(), StorageError> {
-        let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
-        synced.map_err(StorageError::io("write the log", &self.path))?;
+        let io = StorageError::io("write the log", &self.path);
+        self.file.flush().map_err(io)?;
+        self.file.get_ref().sync_all().map_err(io)?;
         sync_dir(&RealFiles, self.path.parent().unwrap_or(&self.path))
     }
 }

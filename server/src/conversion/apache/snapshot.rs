@@ -52,10 +52,11 @@ pub fn read(path: &Path, start: Zxid) -> Result<Image, StorageError> {
 pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageError> {
     const ALL: Zxid = Zxid(i64::MAX);
     let image = parse(path, ALL, |digest| named.max(digest).unwrap_or_default())?;
-    match image.tree.newest_write() {
-        newest if newest > image.tree.last_applied() => parse(path, ALL, |_| newest),
-        _ => Ok(image),
+    let newest = image.tree.newest_write();
+    if newest > image.tree.last_applied() {
+        return parse(path, ALL, |_| newest);
     }
+    Ok(image)
 }
 
 /// Returns true if [`write()`] made the newest snapshot of this directory, and ZooKeeper has not written there since. The snapshot
@@ -64,7 +65,11 @@ pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageErro
 /// # Errors
 /// [`StorageError::Io`].
 pub fn is_exported(dir: &Directory) -> Result<bool, StorageError> {
-    let Some((_, path)) = dir.snapshots.first().filter(|_| dir.logs.is_empty()) else { return Ok(false) };
+    if !dir.logs.is_empty() {
+        return Ok(false);
+    }
+    let Some((_, path)) = dir.snapshots.first() else { return Ok(false) };
+
     let mut header = Vec::new();
     let read = File::open(path).and_then(|file| file.take(HEADER.len() as u64).read_to_end(&mut header));
     read.map_err(StorageError::io("read", path))?;
@@ -84,44 +89,20 @@ fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Resul
         _ => Box::new(file),
     };
     let mut source = Source { reader, bytes: Vec::new(), at: 0, offset: 0, sum: FileSum::default() };
-    let mut parse = || -> io::Result<_> {
-        if source.take(HEADER.len())?.is_none_or(|header| header[..8] != HEADER[..8]) {
-            return Err(invalid("the file has no valid snapshot header"));
+
+    let report_progress = || {
+        if timer.is_due() {
+            let progress = timer.describe((&opened).stream_position()?, opened.metadata()?.len());
+            tracing::info!("reading {}: {progress}", path.display());
         }
-        let mut nodes = SnapshotDecoder::new(start, NODE_BYTES_MAX, 0);
-        loop {
-            let used = nodes.take_nodes(&source.bytes[source.at..]).map_err(invalid)?;
-            source.advance(used);
-            if nodes.has_all_nodes() {
-                break;
-            }
-            if !source.fill()? {
-                return Err(invalid("the file ends before its last node"));
-            }
-            if timer.is_due() {
-                let progress = timer.describe((&opened).stream_position()?, opened.metadata()?.len());
-                tracing::info!("reading {}: {progress}", path.display());
-            }
-        }
-        if !source.seal()? {
-            return Err(invalid("the file ends before its checksum"));
-        }
-        let mut digest = None;
-        if let Some(bytes) = source.take(12)? {
-            let mut d = Decoder::new(bytes);
-            let mut long = || d.long().map_err(invalid);
-            let zxid = Zxid(long()?);
-            if d.int() == Ok(DIGEST_VERSION)
-                && let Some(bytes) = source.take(8)?
-            {
-                digest = Some((zxid, TreeDigest(Decoder::new(bytes).long().map_err(invalid)? as u64)));
-                source.seal()?;
-            }
-        }
+        Ok(())
+    };
+    let parsed = source.read_nodes(start, report_progress).and_then(|nodes| {
+        let digest = source.read_digest()?;
         let last = last(digest.map(|(zxid, _)| zxid));
         Ok(Image { tree: nodes.finish_at(last), digest })
-    };
-    let parsed = parse();
+    });
+
     parsed.map_err(|error| match error.kind() {
         // A decompressor reports damage with one of these kinds.
         io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::UnexpectedEof => {
@@ -147,6 +128,46 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Reads the header, the nodes and their checksum. `on_chunk` is called whenever more nodes have been buffered.
+    fn read_nodes(&mut self, start: Zxid, mut on_chunk: impl FnMut() -> io::Result<()>) -> io::Result<SnapshotDecoder> {
+        if self.take(HEADER.len())?.is_none_or(|header| header[..8] != HEADER[..8]) {
+            return Err(invalid("the file has no valid snapshot header"));
+        }
+
+        let mut nodes = SnapshotDecoder::new(start, NODE_BYTES_MAX, 0);
+        loop {
+            let used = nodes.take_nodes(&self.bytes[self.at..]).map_err(invalid)?;
+            self.advance(used);
+            if nodes.has_all_nodes() {
+                break;
+            }
+            if !self.fill()? {
+                return Err(invalid("the file ends before its last node"));
+            }
+            on_chunk()?;
+        }
+
+        if !self.seal()? {
+            return Err(invalid("the file ends before its checksum"));
+        }
+        Ok(nodes)
+    }
+
+    /// Reads the digest that may follow the nodes, with its transaction.
+    fn read_digest(&mut self) -> io::Result<Option<(Zxid, TreeDigest)>> {
+        let Some(bytes) = self.take(12)? else { return Ok(None) };
+        let mut decoder = Decoder::new(bytes);
+        let zxid = Zxid(decoder.long().map_err(invalid)?);
+        if decoder.int() != Ok(DIGEST_VERSION) {
+            return Ok(None);
+        }
+
+        let Some(bytes) = self.take(8)? else { return Ok(None) };
+        let digest = TreeDigest(Decoder::new(bytes).long().map_err(invalid)? as u64);
+        self.seal()?;
+        Ok(Some((zxid, digest)))
+    }
+
     /// Reads more bytes. Returns false at the end.
     fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..std::mem::take(&mut self.at));
@@ -190,13 +211,15 @@ struct Snappy<R> {
 
 impl<R: Read> Read for Snappy<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if !std::mem::replace(&mut self.is_begun, true) {
+        if !self.is_begun {
+            self.is_begun = true;
             let mut header = [0; 16];
             self.file.read_exact(&mut header)?;
             if !header.starts_with(b"\x82SNAPPY\0") {
                 return Err(invalid("the file has no valid Snappy header"));
             }
         }
+
         while self.at == self.block.len() {
             let mut head = Vec::new();
             self.file.by_ref().take(4).read_to_end(&mut head)?;
@@ -205,6 +228,7 @@ impl<R: Read> Read for Snappy<R> {
             }
             let len = Decoder::new(&head).int().map_err(invalid)?;
             let len = u64::try_from(len).map_err(invalid)?;
+
             let mut packed = Vec::new();
             self.file.by_ref().take(len).read_to_end(&mut packed)?;
             if snap::raw::decompress_len(&packed).map_err(invalid)? > NODE_BYTES_MAX {
@@ -213,6 +237,7 @@ impl<R: Read> Read for Snappy<R> {
             self.block = snap::raw::Decoder::new().decompress_vec(&packed).map_err(invalid)?;
             self.at = 0;
         }
+
         let len = (&self.block[self.at..]).read(out)?;
         self.at += len;
         Ok(len)
@@ -228,8 +253,8 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     let path = dir.join(format!("snapshot.{:x}", tree.last_applied().0));
     let io = StorageError::io("write the snapshot", &path);
     let file = files.create(&path, false).map_err(io)?;
-    let header = [&HEADER[..8], COMPLETE, &accepted.to_be_bytes()].concat();
-    let (mut out, mut sum, mut written) = (header, FileSum::default(), 0);
+
+    let mut written = 0;
     let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
     let mut put = |out: &mut Vec<u8>| {
         files.write(&file, out, written).map_err(io)?;
@@ -240,11 +265,15 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
         out.clear();
         Ok::<_, StorageError>(())
     };
+
+    let mut out = [&HEADER[..8], COMPLETE, &accepted.to_be_bytes()].concat();
+    let mut sum = FileSum::default();
     let mut nodes = SnapshotEncoder::new(tree, tree.last_applied(), &mut out);
     while nodes.step(tree, usize::MAX, CHUNK, &mut out) {
         sum.add(&out);
         put(&mut out)?;
     }
+
     // Only a stream to a learner ends with a signature.
     out.truncate(out.len() - SnapshotRecord::Signature.encoded_len());
     sum.add(&out);
@@ -252,6 +281,7 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     // cannot be seen from here. Every release reads a file that ends here, with any settings.
     out.extend(sum.seal());
     put(&mut out)?;
+
     files.sync(&file).map_err(io)?;
     sync_dir(files, dir)?;
     Ok(path)

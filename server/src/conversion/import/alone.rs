@@ -1,7 +1,7 @@
 //! Imports a snapshot without the log after it.
 //!
 //! Apache's snapshots are fuzzy: they are taken while clients write, and only the log makes them consistent. Without it, a
-//! snapshot may hold parts of later transactions. There are two ways to check this ([`Worth`]):
+//! snapshot may hold parts of later transactions. There are two ways to check this ([`Consistency`]):
 //!
 //! - The digest at the end of the file is that of the server's tree. If the loaded tree has the same digest, it is exact.
 //!   Versions 3.4 and 3.5 write no digest.
@@ -22,9 +22,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// What a snapshot is worth without its log.
+/// Whether a snapshot is consistent without its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Worth {
+enum Consistency {
     /// It is the state after its last transaction.
     Exact(TreeDigest),
     /// Nothing speaks against that, and nothing proves it.
@@ -33,26 +33,26 @@ enum Worth {
     Partial,
 }
 
-impl Worth {
-    fn of(image: &Image, named: Option<Zxid>) -> Worth {
+impl Consistency {
+    fn of(image: &Image, named: Option<Zxid>) -> Consistency {
         match image.digest {
-            Some((_, digest)) if digest == image.tree.digest() => Worth::Exact(digest),
+            Some((_, digest)) if digest == image.tree.digest() => Consistency::Exact(digest),
             // A server that does not know its digest writes zeros.
-            Some((zxid, _)) if zxid > Zxid::ZERO => Worth::Partial,
-            _ if named.is_some_and(|named| image.tree.last_applied() > named) => Worth::Partial,
-            _ => Worth::Unproved,
+            Some((zxid, _)) if zxid > Zxid::ZERO => Consistency::Partial,
+            _ if named.is_some_and(|named| image.tree.last_applied() > named) => Consistency::Partial,
+            _ => Consistency::Unproved,
         }
     }
 
     /// What shows that the tree is right, or wrong.
-    fn words(self) -> String {
+    fn evidence(self) -> String {
         match self {
-            Worth::Exact(digest) => same_digest(digest),
-            Worth::Unproved => {
+            Consistency::Exact(digest) => same_digest(digest),
+            Consistency::Unproved => {
                 "ZooKeeper computed no digest, so it is unknown whether clients wrote while the snapshot was taken"
                     .to_owned()
             }
-            Worth::Partial => {
+            Consistency::Partial => {
                 "clients wrote while the snapshot was taken, so it contains only parts of the latest transactions"
                     .to_owned()
             }
@@ -65,7 +65,7 @@ pub(super) fn same_digest(digest: TreeDigest) -> String {
     format!("the tree has the digest that the server computed ({digest})")
 }
 
-/// Imports a single snapshot. Also returns what it is worth.
+/// Imports a single snapshot. Also returns the evidence for its consistency.
 pub(super) fn import_file(source: Source<'_>, to: Target<'_>) -> Result<(Tree, String), ConversionError> {
     let from = source.path;
     let refuse = |why: &str| Err(ConversionError::Usage(format!("{}: {why}", from.display())));
@@ -77,6 +77,7 @@ pub(super) fn import_file(source: Source<'_>, to: Target<'_>) -> Result<(Tree, S
     if is_log(from)? {
         return refuse("this is a transaction log; specify the directory that contains it");
     }
+
     let named = from.file_name().and_then(|name| snapshot_zxid(name.to_str()?));
     let image = snapshot::read_alone(from, named).map_err(apache::failure)?;
     let records_last_zxid = image.digest.is_some_and(|(zxid, _)| zxid > Zxid::ZERO);
@@ -86,34 +87,45 @@ pub(super) fn import_file(source: Source<'_>, to: Target<'_>) -> Result<(Tree, S
              N is that zxid in hexadecimal",
         );
     }
-    let worth = Worth::of(&image, named);
-    if worth == Worth::Partial && !source.without_log {
-        let why = worth.words();
+
+    let consistency = Consistency::of(&image, named);
+    if consistency == Consistency::Partial && !source.without_log {
+        let why = consistency.evidence();
         let remedy = "import the server's dataDir with its log, or add --without-log if the log is lost";
         return Err(ConversionError::Failed(format!("{}: {why}; {remedy}", from.display())));
     }
-    Ok((start(to, image)?.finish(None, None)?, worth.words()))
+
+    let tree = start(to, image)?.finish(None, None)?;
+    Ok((tree, consistency.evidence()))
 }
 
-/// Imports the newest whole snapshot of a directory. Also returns what it is worth.
+/// Imports the newest whole snapshot of a directory. Also returns the evidence for its consistency.
 pub(super) fn import_newest(
     source: &Directory,
     without_log: bool,
     to: Target<'_>,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
 ) -> Result<(Tree, String), ConversionError> {
     let is_complete = snapshot::is_exported(source)?;
-    if let Some((named, _)) = source.snapshots.first().filter(|_| !is_complete && !without_log) {
+    if !is_complete
+        && !without_log
+        && let Some((named, _)) = source.snapshots.first()
+    {
         return Err(ConversionError::Usage(format!(
             "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir. If the log is lost, \
              --without-log imports the newest snapshot, without the writes after {named}",
             source.path.display()
         )));
     }
-    let (named, image) = newest(source, notes, |path, start| snapshot::read_alone(path, Some(start)))?;
-    let words = Worth::of(&image, Some(named)).words();
-    let tree = finish(start(to, image)?, source, notes)?;
-    Ok((tree, if is_complete { words } else { format!("later writes are lost with the log; {words}") }))
+
+    let (named, image) = newest(source, warn, |path, start| snapshot::read_alone(path, Some(start)))?;
+    let mut evidence = Consistency::of(&image, Some(named)).evidence();
+    if !is_complete {
+        evidence = format!("later writes are lost with the log; {evidence}");
+    }
+
+    let tree = finish(start(to, image)?, source, warn)?;
+    Ok((tree, evidence))
 }
 
 fn start(to: Target<'_>, image: Image) -> Result<NewServer, ConversionError> {

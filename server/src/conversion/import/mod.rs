@@ -53,20 +53,20 @@ pub struct Source<'a> {
     pub without_log: bool,
 }
 
-/// Imports. Returns a line that says what the new server has. Remarks about the source go to `notes`.
+/// Imports. Returns a line that says what the new server has. Warnings about the source go to `warn`.
 ///
 /// # Errors
 /// See [`ConversionError`]. Nothing new is left then.
-pub fn run(from: Source<'_>, to: Target<'_>, notes: &mut dyn FnMut(&str)) -> Result<String, ConversionError> {
+pub fn run(from: Source<'_>, to: Target<'_>, warn: &mut dyn FnMut(&str)) -> Result<String, ConversionError> {
     let (tree, evidence) = if from.path.is_file() {
         alone::import_file(from, to)?
     } else {
         let source = Directory::open(from.path, from.log)?;
         let has_log = !source.logs.is_empty() || from.log.is_some();
         if from.without_log || !has_log {
-            alone::import_newest(&source, from.without_log, to, notes)?
+            alone::import_newest(&source, from.without_log, to, warn)?
         } else {
-            import_with_log(&source, to, notes).map_err(with_tool_remedy)?
+            import_with_log(&source, to, warn).map_err(with_tool_remedy)?
         }
     };
     Ok(format!("{}; {evidence}", summary(&tree)))
@@ -91,35 +91,44 @@ fn with_tool_remedy(error: ImportError) -> ConversionError {
 pub(super) fn import_with_log(
     source: &Directory,
     to: Target<'_>,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
 ) -> Result<(Tree, String), ImportError> {
-    let (start, image) = match source.snapshots.is_empty() {
-        true => (Zxid::ZERO, Image { tree: Tree::new(0), digest: None }),
-        false => newest(source, notes, snapshot::read)?,
+    let (start, image) = if source.snapshots.is_empty() {
+        (Zxid::ZERO, Image { tree: Tree::new(0), digest: None })
+    } else {
+        newest(source, warn, snapshot::read)?
     };
     // A server that has applied nothing yet writes a digest of zero.
     let digest = image.digest.filter(|(zxid, _)| *zxid == start && start > Zxid::ZERO).map(|(_, digest)| digest);
     let mut progress = Progress { last: start, digest, gap: None };
     let mut server = to.create(image.tree)?;
     let mut beginning = source.snapshots.is_empty().then(Beginning::default);
+
     // A member's last transactions may be uncommitted, so its snapshot has only those that ZooKeeper's snapshot has parts of.
-    let (is_member, walked) = (source.epochs.of(start).is_some(), image.digest.map(|(zxid, _)| zxid));
+    let is_member = source.epochs.of(start).is_some();
+    let walked = image.digest.map(|(zxid, _)| zxid);
     let committed = walked.unwrap_or_default().max(server.tree.newest_write());
     let snapshot_if_due = |server: &mut NewServer| {
         let is_due = is_member && server.tree.last_applied() >= committed && !server.tree.is_partial();
         if is_due { server.ensure_snapshot() } else { Ok(()) }
     };
+
     snapshot_if_due(&mut server)?;
-    log::replay(&source.logs, &mut progress, notes, |entry| {
+    log::replay(&source.logs, &mut progress, warn, |entry| {
         let applied = server.apply(entry)?;
         snapshot_if_due(&mut server)?;
-        beginning.iter_mut().for_each(|beginning| beginning.add(&entry.txn, &applied));
+        if let Some(beginning) = &mut beginning {
+            beginning.add(&entry.txn, &applied);
+        }
         Ok(())
     })?;
+
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
         return Err(ImportError::NoBeginning { dir: source.path.clone() });
     }
-    if let Some((newest, path)) = source.snapshots.first().filter(|(newest, _)| is_before(progress.last, *newest)) {
+    if let Some((newest, path)) = source.snapshots.first()
+        && is_before(progress.last, *newest)
+    {
         return Err(ConversionError::Failed(format!(
             "{} is corrupt, and without it the data ends with transaction {} instead of {newest}. Nothing was \
              imported: import the data of another member",
@@ -132,7 +141,8 @@ pub(super) fn import_with_log(
         let has_usable_snapshot = !source.snapshots.is_empty() && !server.tree.is_partial();
         ImportError::Incomplete { dir: source.path.clone(), why, snapshot: has_usable_snapshot.then_some(start) }
     })?;
-    let tree = finish(server, source, notes)?;
+
+    let tree = finish(server, source, warn)?;
     let digest = match progress.digest {
         Some(digest) => alone::same_digest(digest),
         None => "ZooKeeper computed no digest to compare with".to_owned(),
@@ -144,11 +154,13 @@ pub(super) fn import_with_log(
 }
 
 /// Gives the new server the epochs and the id of the old one.
-fn finish(server: NewServer, source: &Directory, notes: &mut dyn FnMut(&str)) -> Result<Tree, ConversionError> {
+fn finish(server: NewServer, source: &Directory, warn: &mut dyn FnMut(&str)) -> Result<Tree, ConversionError> {
     let last = server.tree.last_applied();
     let epochs = source.epochs.of(last);
-    if let Some((_, current)) = epochs.filter(|(_, current)| *current < last.epoch()) {
-        notes(&format!(
+    if let Some((_, current)) = epochs
+        && current < last.epoch()
+    {
+        warn(&format!(
             "{}: currentEpoch is {current}, but the log has transactions of epoch {}. ZooKeeper refuses to start in \
              this state: the server stopped before it had finished synchronizing with its leader. Another member may \
              have more recent data",
@@ -162,22 +174,23 @@ fn finish(server: NewServer, source: &Directory, notes: &mut dyn FnMut(&str)) ->
 /// Reads the newest snapshot that is whole. Also returns the transaction in its name.
 fn newest(
     source: &Directory,
-    notes: &mut dyn FnMut(&str),
+    warn: &mut dyn FnMut(&str),
     read: impl Fn(&Path, Zxid) -> Result<Image, StorageError>,
 ) -> Result<(Zxid, Image), ConversionError> {
-    let mut damage = None;
+    let mut corruption = None;
     for (start, path) in &source.snapshots {
         match read(path, *start) {
             Ok(image) => return Ok((*start, image)),
             Err(error @ StorageError::Corrupt { .. }) => {
-                notes(&format!("{} is corrupt; trying the previous snapshot", path.display()));
-                damage.get_or_insert(apache::failure(error));
+                warn(&format!("{} is corrupt; trying the previous snapshot", path.display()));
+                corruption.get_or_insert(apache::failure(error));
             }
             Err(error) => return Err(error.into()),
         }
     }
-    let none = || ConversionError::Usage(format!("{}: there is no snapshot here", source.path.display()));
-    Err(damage.unwrap_or_else(none))
+
+    let no_snapshot = || ConversionError::Usage(format!("{}: there is no snapshot here", source.path.display()));
+    Err(corruption.unwrap_or_else(no_snapshot))
 }
 
 /// Shows whether a log without a snapshot begins with the first transaction of its server. Then each transaction finds the
@@ -201,22 +214,25 @@ impl Beginning {
             txn => matches!(txn, Txn::Error(_)),
         };
         self.has_missed |= did_nothing && !is_refused;
+
         match txn {
             Txn::Multi(_) if is_refused => {}
-            Txn::Multi(parts) => parts.iter().for_each(|part| self.children_of_root += i64::from(is_below_root(&part))),
+            Txn::Multi(parts) => self.children_of_root += parts.iter().filter(is_below_root).count() as i64,
             txn => self.children_of_root += i64::from(is_below_root(txn)),
         }
     }
 
     /// Returns true if the server had transactions before the log.
     fn is_missing(&self, tree: &Tree, progress: &Progress) -> bool {
-        let is_proved = progress.digest == Some(tree.digest());
+        if progress.digest == Some(tree.digest()) {
+            return false;
+        }
+
         let children_of_root = i64::from(tree.persisted(NodeId::ROOT).created);
-        !is_proved
-            && match progress.gap {
-                Some((last, _)) => last == Zxid::ZERO,
-                None => self.has_missed || self.children_of_root != children_of_root,
-            }
+        match progress.gap {
+            Some((last, _)) => last == Zxid::ZERO,
+            None => self.has_missed || self.children_of_root != children_of_root,
+        }
     }
 }
 
@@ -241,6 +257,7 @@ fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), S
         ));
     }
     tree.is_whole()?;
+
     match (progress.digest, progress.gap) {
         (Some(digest), gap) if digest != tree.digest() => {
             let gap =

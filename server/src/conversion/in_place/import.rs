@@ -83,7 +83,7 @@ impl Source {
         self.check_space(volumes, segment_bytes)?;
 
         let target = Target { data: &data, log: log.as_deref(), segment_bytes };
-        let (tree, evidence) = import_with_log(&self.files, target, &mut |note| tracing::warn!("{note}"))?;
+        let (tree, evidence) = import_with_log(&self.files, target, &mut |warning| tracing::warn!("{warning}"))?;
         late_writes::record(&data, number, tree.last_applied())?;
         staged.report = format!("{}; {evidence}", summary(&tree));
 
@@ -110,8 +110,11 @@ impl Staged {
 
     /// The staging directories, as those of a server.
     pub(crate) fn layout(&self) -> DataLayout {
-        let [data_dir, log_home] = self.target.homes().map(|dir| path_of(dir, STAGED, self.number));
-        DataLayout { data_dir, log_home, ..self.target.clone() }
+        DataLayout {
+            data_dir: path_of(&self.target.data_dir, STAGED, self.number),
+            log_home: path_of(&self.target.log_home, STAGED, self.number),
+            ..self.target.clone()
+        }
     }
 
     /// Returns true if ZooKeeper's files have changed. A process in another container cannot be seen, but its writes can.
@@ -181,7 +184,9 @@ fn listing(volumes: Volumes<'_>) -> Result<Listing, StorageError> {
     let mut files = Vec::new();
     for dir in volumes.each().map(|dir| dir.join(LEVEL)) {
         for path in names(&dir)?.into_iter().map(|name| dir.join(name)) {
-            files.extend(metadata(&path)?.map(|file| (path, file.len(), file.modified().ok())));
+            if let Some(file) = metadata(&path)? {
+                files.push((path, file.len(), file.modified().ok()));
+            }
         }
     }
     Ok(files)

@@ -43,24 +43,41 @@ pub(crate) fn run(
     let files = locate(volumes).map_err(explain)?;
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
+
     let member = config.members.as_ref().map(|members| members.me);
-    let mut export = Export::read(&files, member, Some(config), progress, &mut |note| tracing::warn!("{note}"))?;
+    let mut export = Export::read(&files, member, Some(config), progress, &mut |warning| tracing::warn!("{warning}"))?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
     export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
-    let (staged, number, converted) =
-        (volumes.data.join(STAGED), volumes.free_number(REVERTED)?, summary(&export.tree));
-    let written = export.write_with_log(&staged, &volumes.log_home().join(STAGED));
-    written.and_then(|()| volumes.each().try_for_each(prepare)).inspect_err(|_| _ = discard(volumes))?;
 
-    volumes.each().try_for_each(|dir| make_dir(&RealFiles, &path_of(dir, REVERTED, number)))?;
+    let staged = volumes.data.join(STAGED);
+    let number = volumes.free_number(REVERTED)?;
+    let converted = summary(&export.tree);
+    if let Err(error) = stage(export, volumes) {
+        _ = discard(volumes);
+        return Err(error.into());
+    }
+
+    for dir in volumes.each() {
+        make_dir(&RealFiles, &path_of(dir, REVERTED, number))?;
+    }
     rename(&staged, &path_of(volumes.data, COMMITTED, number))?;
     publish(volumes, number)?;
+
     let reminder = members_reminder(volumes.data).map_or(String::new(), |reminder| format!(". {reminder}"));
     Ok(format!(
         "{}: converted {converted}, and ZooKeeper can start here. Corral's files are kept in {REVERTED}{number}{reminder}",
         volumes.data.display()
     ))
+}
+
+/// Writes ZooKeeper's files into the staging directories.
+fn stage(export: Export, volumes: Volumes<'_>) -> Result<(), StorageError> {
+    export.write_with_log(&volumes.data.join(STAGED), &volumes.log_home().join(STAGED))?;
+    for dir in volumes.each() {
+        prepare(dir)?;
+    }
+    Ok(())
 }
 
 /// Completes a committed revert.
@@ -94,11 +111,13 @@ fn prepare(home: &Path) -> Result<(), StorageError> {
 /// Deletes the staged data of a revert that has not reached its commit point.
 pub(super) fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
     // A `dataDir` that is not mounted hides the commit point, and the staged log may be the only one.
-    let has_original = |dir: &Path| [LOG_DIR, SNAPSHOT_DIR, LEVEL].iter().any(|name| dir.join(name).is_dir());
-    match has_original(volumes.data) {
-        true => volumes.each().try_for_each(|dir| remove(&dir.join(STAGED))),
-        false => Ok(()),
+    let has_original = [LOG_DIR, SNAPSHOT_DIR, LEVEL].iter().any(|name| volumes.data.join(name).is_dir());
+    if has_original {
+        for dir in volumes.each() {
+            remove(&dir.join(STAGED))?;
+        }
     }
+    Ok(())
 }
 
 /// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of Corral's. The
@@ -107,6 +126,7 @@ fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     let imported = numbered(home, IMPORTED)?.map(|number| path_of(home, IMPORTED, number));
     let mut models = imported.into_iter().chain([SNAPSHOT_DIR, LOG_DIR].map(|name| home.join(name)));
     let Some(model) = models.find_map(|dir| metadata(&dir).ok().flatten()) else { return Ok(()) };
+
     let dir = home.join(STAGED);
     let files = names(&dir)?.into_iter().map(|name| (dir.join(name), 0o666));
     for (path, bits) in files.chain([(dir.clone(), 0o7777)]) {

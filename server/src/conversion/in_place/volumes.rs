@@ -49,7 +49,12 @@ impl<'a> Volumes<'a> {
 
     /// Returns true if ZooKeeper would find a snapshot or a log here.
     pub(super) fn has_apache_data(self) -> Result<bool, StorageError> {
-        self.each().try_fold(false, |found, dir| Ok(found || has_apache_data(dir)?))
+        for dir in self.each() {
+            if has_apache_data(dir)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// ZooKeeper's directory from before the latest import, if it is still here.
@@ -60,14 +65,18 @@ impl<'a> Volumes<'a> {
     /// Puts up the fences that are missing. ZooKeeper has no data here.
     pub(super) fn fence(self) -> Result<(), ConversionError> {
         let number = self.free_number(IMPORTED)?;
-        Ok(self.each().try_for_each(|dir| fence(dir, number))?)
+        for dir in self.each() {
+            fence(dir, number)?;
+        }
+        Ok(())
     }
 
     /// A number for which no directory's name is `prefix` and that number. It is higher than all that are in use.
     pub(super) fn free_number(self, prefix: &str) -> Result<u32, StorageError> {
-        let highest = self
-            .each()
-            .try_fold(0, |highest, dir| Ok::<_, StorageError>(numbered(dir, prefix)?.unwrap_or(0).max(highest)))?;
+        let mut highest = 0;
+        for dir in self.each() {
+            highest = numbered(dir, prefix)?.unwrap_or(0).max(highest);
+        }
         Ok(highest.saturating_add(1))
     }
 
@@ -78,6 +87,7 @@ impl<'a> Volumes<'a> {
             Some(log) if device(log) != device(self.data) => vec![(self.data, data_bytes), (log, log_bytes)],
             _ => vec![(self.data, data_bytes + log_bytes)],
         };
+
         for (dir, needed) in needs {
             let free = RealFiles.room(dir).map_err(StorageError::io("read the free space of", dir))?;
             if free < needed {
@@ -113,6 +123,7 @@ pub(super) fn fence(dir: &Path, number: u32) -> Result<(), StorageError> {
             if exchange(&theirs, &quarantined).inspect_err(|_| _ = RealFiles.remove(&quarantined))? {
                 return sync_dir(&RealFiles, dir);
             }
+
             // Nothing slow may happen between the last two renames, because ZooKeeper could start empty there.
             let waiting = theirs.with_extension("new");
             rename(&quarantined, &waiting)?;
@@ -133,6 +144,7 @@ pub(super) fn unfence(dir: &Path, exported: &Path) -> Result<(), StorageError> {
         // This is the fence now.
         return remove(exported);
     }
+
     if is_fenced {
         RealFiles.remove(&theirs).map_err(StorageError::io("delete", &theirs))?;
     }
@@ -173,7 +185,9 @@ pub(super) fn is_mount_point(path: &Path) -> bool {
 
 /// Moves the entries with these names from one directory to another.
 pub(super) fn move_entries(names: &[String], from: &Path, to: &Path) -> Result<(), StorageError> {
-    names.iter().try_for_each(|name| rename(&from.join(name), &to.join(name)))?;
+    for name in names {
+        rename(&from.join(name), &to.join(name))?;
+    }
     sync_dir(&RealFiles, to)?;
     sync_dir(&RealFiles, from)
 }
@@ -207,6 +221,7 @@ pub(super) fn names(dir: &Path) -> Result<Vec<String>, StorageError> {
     if !is_dir(dir)? {
         return Ok(Vec::new());
     }
+
     let io = StorageError::io("list", dir);
     let entries = fs::read_dir(dir).map_err(io)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names: Vec<String> = entries.collect::<Result<_, _>>().map_err(io)?;
