@@ -26,6 +26,7 @@ pub(super) fn access(
     if skip {
         warnings.push("skipACL is yes: everybody who can connect may read and change everything".into());
     }
+
     let name = given.text("DigestAuthenticationProvider.digestAlg");
     let hash = Hash::ALL.into_iter().find(|known| known.name() == name).expect("the table lists the same names");
     let super_digest = given.get(SUPER_DIGEST).map(|setting| setting.value.clone());
@@ -34,15 +35,18 @@ pub(super) fn access(
     }
     let has_digest = given.flag("DigestAuthenticationProvider.enabled");
     let digest = has_digest.then_some(DigestOptions { hash, super_digest });
+
     // The start replaces the name: looking it up reads a file.
     let audited_by = given.flag("audit.enable").then(|| "unknown".into());
     let super_subject = given.get(SUPER_SUBJECT).map(|setting| Arc::from(setting.value.as_str()));
+
     // As with Apache, a member without logins of its own knows the scheme if it is told to. It may lead others.
     let has_provider = given.family("authProvider").any(|setting| setting.value == keys::SASL_PROVIDER);
     let sasl = (has_jaas || has_provider).then(|| SaslOptions {
         super_users: super_users(given),
         any_user: given.get("letAnySaslUserDoX").map(|setting| setting.value.clone()),
     });
+
     let enforced = enforced(given, has_digest, sasl.is_some())?;
     Ok(AccessOptions { skip, digest, super_subject, sasl, enforced, checks_early, audited_by })
 }
@@ -60,12 +64,13 @@ fn enforced(given: &EffectiveSettings, has_digest: bool, has_sasl: bool) -> Resu
     if given.flag("sessionRequireClientSASLAuth") {
         return Ok(vec![Scheme::Sasl]);
     }
-    let Some(by) = given.get("enforce.auth.enabled").filter(|_| given.flag("enforce.auth.enabled")) else {
+    let Some(by) = given.enabled("enforce.auth.enabled") else {
         return Ok(Vec::new());
     };
     let Some(setting) = given.get("enforce.auth.schemes") else {
         return Err(bad(by, "enforce.auth.schemes is not set".into(), "true only with enforce.auth.schemes"));
     };
+
     let scheme = |name: &str| {
         let known = Scheme::from_name(name).filter(|scheme| match scheme {
             Scheme::Digest => has_digest,

@@ -62,13 +62,16 @@ pub fn load_in(environment: &Environment, path: Option<&Path>) -> Result<(Client
     if let Some(dir) = environment.get(DIR).filter(|dir| !dir.is_empty()) {
         return from_sources(path, Some(Path::new(dir)), environment);
     }
+
     // The scripts of a server may have passwords, and be readable only for its user.
     let is_denied =
         |script: &PathBuf| File::open(script).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let denied = SCRIPTS.map(|script| Path::new(DEFAULT_DIR).join(script)).into_iter().find(is_denied);
-    let (settings, mut warnings) = from_sources(path, denied.is_none().then_some(Path::new(DEFAULT_DIR)), environment)?;
+    let Some(script) = denied else { return from_sources(path, Some(Path::new(DEFAULT_DIR)), environment) };
+
+    let (settings, mut warnings) = from_sources(path, None, environment)?;
     let advice = format!("so its client flags are ignored; set {DIR} to a directory of your own");
-    warnings.extend(denied.map(|script| format!("{}: this user may not read it, {advice}", script.display())));
+    warnings.push(format!("{}: this user may not read it, {advice}", script.display()));
     Ok((settings, warnings))
 }
 
@@ -106,6 +109,7 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
     if is_off("zookeeper.sasl.client") {
         return None;
     }
+
     let path = java_flags::path(&value(JAAS)?);
     let section = value("zookeeper.sasl.clientconfig");
     let service = value("zookeeper.sasl.client.username").unwrap_or_else(|| "zookeeper".to_owned());
@@ -118,6 +122,7 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
             None => {}
         }
     }
+
     Some(LoginSettings {
         is_needed: section.is_some() || in_file(JAAS).is_some(),
         section: section.unwrap_or_else(|| CLIENT.to_owned()),
@@ -128,7 +133,9 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
 
 /// Reports TLS keys in another letter case, which Java ignores. It is an error if the connection would be plaintext as a result.
 fn check_letter_case(settings: &[Setting], warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-    let secure = settings.iter().rfind(|setting| setting.key == SECURE).and_then(|it| keys::parse_bool(&it.value));
+    let secure = settings.iter().rfind(|setting| setting.key == SECURE);
+    let secure = secure.and_then(|setting| keys::parse_bool(&setting.value));
+
     for Setting { key, value, origin } in settings {
         let lower = key.to_ascii_lowercase();
         let (expected, is_fatal) = if lower == SECURE && key != SECURE {
@@ -148,7 +155,7 @@ fn check_letter_case(settings: &[Setting], warnings: &mut Vec<String>) -> Result
     Ok(())
 }
 
-fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<ClientOptions>, ConfigError> {
+fn tls(settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<ClientOptions>, ConfigError> {
     check_letter_case(&settings, warnings)?;
 
     let Some(secure) = settings.iter().rfind(|setting| setting.key == SECURE).cloned() else {
@@ -157,9 +164,10 @@ fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<
             setting.key.to_ascii_lowercase().ends_with("client.secure")
                 || setting.key.starts_with("zookeeper.ssl.") && !setting.key.starts_with("zookeeper.ssl.quorum.")
         };
-        let idle = settings.iter().find(is_for_tls);
-        let why = format!("has no effect, and the connection is not encrypted; set {SECURE}=true");
-        warnings.extend(idle.map(|Setting { key, origin, .. }| format!("{origin}: {key} {why}")));
+        if let Some(Setting { key, origin, .. }) = settings.iter().find(is_for_tls) {
+            let why = format!("has no effect, and the connection is not encrypted; set {SECURE}=true");
+            warnings.push(format!("{origin}: {key} {why}"));
+        }
         return Ok(None);
     };
     match keys::parse_bool(&secure.value) {
@@ -167,22 +175,27 @@ fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<
         Some(false) => return Ok(None),
         Some(true) => {}
     }
+
     // The rest has the same names as the settings of a server.
-    settings.retain_mut(|setting| match setting.key.strip_prefix("zookeeper.").map(str::to_owned) {
-        Some(key) if key.starts_with("ssl.") && !key.starts_with("ssl.quorum.") => {
-            setting.key = key;
-            true
+    let mut tls_settings = Vec::new();
+    for setting in settings {
+        if let Some(key) = setting.key.strip_prefix("zookeeper.")
+            && key.starts_with("ssl.")
+            && !key.starts_with("ssl.quorum.")
+        {
+            tls_settings.push(Setting { key: key.to_owned(), ..setting });
         }
-        _ => false,
-    });
-    let given = EffectiveSettings::new(settings);
+    }
+
+    let given = EffectiveSettings::new(tls_settings);
     given.check(false)?;
-    if let Some(setting) = given.get("ssl.crl").filter(|_| given.flag("ssl.crl")) {
+    if let Some(setting) = given.enabled("ssl.crl") {
         return Err(bad(setting, "only servers check certificate revocation".into(), "false"));
     }
     if let Some(Setting { origin, key, .. }) = given.get("ssl.crl.location") {
         warnings.push(format!("{origin}: {key} has no effect: only servers check certificate revocation"));
     }
+
     let named = |location: &'static str| {
         let mut store = store(&given, location)?;
         store.setting.insert_str(0, "zookeeper.");
@@ -196,6 +209,7 @@ fn tls(mut settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<
         key: "zookeeper.ssl.trustStore.location",
         allowed: "a file with the server's certificate, or with that of its CA".into(),
     })?;
+
     let verification = given.get("ssl.hostnameVerification").and_then(|setting| keys::parse_bool(&setting.value));
     Ok(Some(ClientOptions {
         key_store: named("ssl.keyStore.location"),

@@ -26,30 +26,17 @@ impl EffectiveSettings {
     /// Checks each setting against the table of keys. Returns the warnings. With `peers`, keys for ensembles
     /// that have no effect here are listed in the warning too.
     pub(super) fn check(&self, peers: bool) -> Result<Vec<String>, ConfigError> {
-        let (mut not_yet, mut warnings) = (Vec::new(), Vec::new());
+        let mut not_yet = Vec::new();
+        let mut warnings = Vec::new();
+
         for setting in &self.0 {
-            let (origin, key) = (setting.origin.clone(), setting.key.clone());
+            let origin = setting.origin.clone();
+            let key = setting.key.clone();
             let Some(known) = keys::find(&key) else {
                 return Err(ConfigError::UnknownKey { origin, nearest: keys::nearest(&key), key });
             };
-            let is_path_or_host = matches!(known.kind, Kind::Path | Kind::Host);
-            // Nobody has such a directory or host.
-            let quoted = (is_path_or_host && setting.value.starts_with(QUOTES)).then_some("is invalid");
-            if let Some(wrong) = known.kind.wrong(&setting.value).or(quoted) {
-                return Err(bad(setting, format!("{:?} {wrong}", setting.value), &known.kind.to_string()));
-            }
-            if let (Kind::YesNo, KeySupport::Supported { default, .. }) = (known.kind, known.support)
-                && !matches!(&*setting.value, "yes" | "no")
-            {
-                warnings.push(format!(
-                    "{}: {key}: {:?} is treated as {default}; allowed: yes or no",
-                    setting.origin, setting.value
-                ));
-            }
-            if has_comment(&setting.value) && is_path_or_host {
-                let (origin, value) = (&setting.origin, &setting.value);
-                warnings.push(format!("{origin}: {key}: {value:?} is read as a single value; {COMMENTS}"));
-            }
+            check_value(setting, known, &mut warnings)?;
+
             match known.support {
                 // It asks for nothing that this server lacks.
                 KeySupport::NotYet | KeySupport::Ignored(_) if is_off(known.kind, &setting.value) => {}
@@ -63,6 +50,7 @@ impl EffectiveSettings {
                 }
             }
         }
+
         if !not_yet.is_empty() {
             warnings.push(format!("not supported yet, ignored: {}", not_yet.join(", ")));
         }
@@ -82,6 +70,12 @@ impl EffectiveSettings {
         #[cfg(test)]
         assert!(keys::find(key).is_some(), "{key} is not listed in the table");
         self.0.iter().find(|setting| setting.key == key)
+    }
+
+    /// The setting of the boolean `key`, if it is set and turned on.
+    pub(super) fn enabled(&self, key: &str) -> Option<&Setting> {
+        let setting = self.get(key)?;
+        self.flag(key).then_some(setting)
     }
 
     /// All settings whose keys start with `prefix`, in order.
@@ -127,6 +121,30 @@ impl EffectiveSettings {
             _ => keys::parse_bool(text).expect("the value was checked before"),
         }
     }
+}
+
+/// Checks that the value of a setting is of the kind that its key requires.
+fn check_value(setting: &Setting, known: &Key, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
+    let Setting { key, value, origin } = setting;
+    let is_path_or_host = matches!(known.kind, Kind::Path | Kind::Host);
+
+    if let Some(wrong) = known.kind.wrong(value) {
+        return Err(bad(setting, format!("{value:?} {wrong}"), &known.kind.to_string()));
+    }
+    // Nobody has such a directory or host.
+    if is_path_or_host && value.starts_with(QUOTES) {
+        return Err(bad(setting, format!("{value:?} is invalid"), &known.kind.to_string()));
+    }
+
+    if let (Kind::YesNo, KeySupport::Supported { default, .. }) = (known.kind, known.support)
+        && !matches!(value.as_str(), "yes" | "no")
+    {
+        warnings.push(format!("{origin}: {key}: {value:?} is treated as {default}; allowed: yes or no"));
+    }
+    if is_path_or_host && has_comment(value) {
+        warnings.push(format!("{origin}: {key}: {value:?} is read as a single value; {COMMENTS}"));
+    }
+    Ok(())
 }
 
 /// Returns true if the setting turns something off.

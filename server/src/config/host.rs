@@ -29,15 +29,22 @@ pub(super) fn host(given: &EffectiveSettings, defaults: &Defaults) -> Result<Hos
         (None, 0) => defaults.cores.max(1),
         (None, count) => count,
     };
-    if let Some(setting) = given.get("cpu.pin").filter(|_| !processors.is_empty() && processors.len() != core_threads) {
+    if let Some(setting) = given.get("cpu.pin")
+        && !processors.is_empty()
+        && processors.len() != core_threads
+    {
         let wrong = format!("{} CPUs for {core_threads} threads (coreThreads)", processors.len());
         return Err(bad(setting, wrong, "one CPU per thread"));
     }
+
     let replica_own_core = given.flag("replica.ownCore");
-    if let Some(setting) = given.get("replica.ownCore").filter(|_| replica_own_core && core_threads < 2) {
+    if let Some(setting) = given.enabled("replica.ownCore")
+        && core_threads < 2
+    {
         let wrong = "leaves no thread for clients, coreThreads is 1".to_owned();
         return Err(bad(setting, wrong, "false, or coreThreads of at least 2"));
     }
+
     Ok(HostConfig {
         core_threads,
         replica_own_core,

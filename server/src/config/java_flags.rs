@@ -96,6 +96,7 @@ impl JavaFlags {
     ) -> Result<JavaFlags, ConfigError> {
         let (own, other) = side.variables();
         let passed = [OF_JVM[0], OF_JVM[1], own, "JVMFLAGS", OF_JVM[2]];
+
         let mut shell = Shell::new(environment, read);
         for name in passed.into_iter().chain([other]) {
             shell.set(name, environment.get(name).map_or("", String::as_str));
@@ -107,8 +108,12 @@ impl JavaFlags {
                 shell.source(&dir.join(script), true).map_err(|(location, why)| error(&location, why))?;
             }
         }
+
         let mut flags = JavaFlags::default();
-        shell.unsupported.iter().try_for_each(|doubt| flags.judge(side, doubt))?;
+        for construct in &shell.unsupported {
+            flags.report_unsupported(side, construct)?;
+        }
+
         let passed: Vec<&str> =
             passed.into_iter().filter(|name| !OF_JVM.contains(name) || shell.is_exported(name)).collect();
         for word in passed.iter().flat_map(|name| shell.get(name).words(OF_JVM.contains(name))) {
@@ -151,13 +156,17 @@ impl JavaFlags {
                 errors.push(error(&location, why));
             }
         }
-        for doubt in &shell.unsupported {
-            errors.extend(flags.judge(side, doubt).err());
+        for construct in &shell.unsupported {
+            if let Err(error) = flags.report_unsupported(side, construct) {
+                errors.push(error);
+            }
         }
 
         let words = passed.iter().flat_map(|name| shell.get(name).words(*name == JAVA_OPTS || OF_JVM.contains(name)));
         for word in without_copies(words.collect()) {
-            errors.extend(flags.take(side, word, environment).err());
+            if let Err(error) = flags.take(side, word, environment) {
+                errors.push(error);
+            }
         }
 
         flags.skipped.extend(errors.iter().map(old_package::skipped));
@@ -168,29 +177,35 @@ impl JavaFlags {
 
     /// What `${name}` stands for in a JAAS file.
     pub(super) fn for_jaas(&self, environment: &Environment) -> BTreeMap<String, String> {
-        let built_in = [("user.home", "HOME"), ("user.name", "USER")].into_iter();
-        let built_in =
-            built_in.filter_map(|(name, variable)| Some((name.to_owned(), environment.get(variable)?.clone())));
-        built_in.chain(self.properties.iter().map(|it| (it.key.clone(), it.value.clone()))).collect()
+        let mut properties = BTreeMap::new();
+        for (name, variable) in [("user.home", "HOME"), ("user.name", "USER")] {
+            if let Some(value) = environment.get(variable) {
+                properties.insert(name.to_owned(), value.clone());
+            }
+        }
+
+        properties.extend(self.properties.iter().map(|property| (property.key.clone(), property.value.clone())));
+        properties
     }
 
-    fn judge(&mut self, side: Side, doubt: &Unsupported) -> Result<(), ConfigError> {
+    fn report_unsupported(&mut self, side: Side, construct: &Unsupported) -> Result<(), ConfigError> {
         let advice = "the script is not executed, so write plain NAME=\"…\" lines, and full paths";
-        match doubt {
-            Unsupported::Command(location, text) => side.mentioned(text).map_or(Ok(()), |name| {
-                Err(error(location, format!("{name} is set in a line that is not understood; {advice}")))
-            }),
+        match construct {
+            Unsupported::Command(location, text) => {
+                if let Some(name) = side.mentioned(text) {
+                    return Err(error(location, format!("{name} is set in a line that is not understood; {advice}")));
+                }
+            }
             Unsupported::Opaque(location) => {
                 self.skipped.push(format!("{location}: any flags that this line sets are ignored; {advice}"));
-                Ok(())
             }
             Unsupported::MissingScript(location) => {
                 let why =
                     "the included script does not exist, so its flags are missing; restore it, or delete this line";
                 self.skipped.push(format!("{location}: {why}"));
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// Warns of unset variables among the flags. ZooKeeper's service may have set them.
@@ -223,34 +238,23 @@ impl JavaFlags {
         Ok(())
     }
 
-    fn parse_argument(
-        &mut self,
-        side: Side,
-        Word { text, location, doubt }: Word,
-        environment: &Environment,
-    ) -> Result<(), ConfigError> {
+    fn parse_argument(&mut self, side: Side, word: Word, environment: &Environment) -> Result<(), ConfigError> {
+        let Word { text, location, doubt } = word;
         let word =
             ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(&text);
         let Some(flag) = word.strip_prefix("-D") else {
-            if PREFIXES.iter().any(|it| word.starts_with(it)) || word.contains("Dzookeeper.") || word.contains(JAAS) {
-                return Err(error(
-                    &location,
-                    "a property does not begin with -D, or lacks a space before it; correct it".into(),
-                ));
-            }
-            if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") {
-                self.skipped
-                    .push(format!("{location}: flags from a command or another file are not read; write them here"));
-            } else if let Some(name) = side.mentioned(word) {
-                self.skipped.push(format!("{location}: {name} is a part of another flag; put a space before it"));
-            }
-            return Ok(());
+            return self.check_other_argument(side, word, &location);
         };
-        let (key, (_, value)) = (name_in(flag), flag.split_once('=').unwrap_or_default());
-        self.warnings.extend(why_java_only(key, value, environment).map(|why| format!("{location}: {key} {why}")));
+
+        let key = name_in(flag);
+        let (_, value) = flag.split_once('=').unwrap_or_default();
+        if let Some(why) = why_java_only(key, value, environment) {
+            self.warnings.push(format!("{location}: {key} {why}"));
+        }
         if let Some(name) = side.mentioned(value) {
             return Err(error(&location, format!("{name} is a part of the value of {key}; put a space before it")));
         }
+
         let is_whole = matches!(flag[key.len()..].chars().next(), None | Some('='));
         match (doubt, side.mentioned(word)) {
             (Some(doubt), Some(name)) => {
@@ -277,31 +281,50 @@ impl JavaFlags {
         Ok(())
     }
 
+    /// Checks that an argument without `-D` neither hides a property nor was meant to be one.
+    fn check_other_argument(&mut self, side: Side, word: &str, location: &str) -> Result<(), ConfigError> {
+        let has_prefix = PREFIXES.iter().any(|prefix| word.starts_with(prefix));
+        if has_prefix || word.contains("Dzookeeper.") || word.contains(JAAS) {
+            let why = "a property does not begin with -D, or lacks a space before it; correct it";
+            return Err(error(location, why.into()));
+        }
+
+        if word.starts_with([OUTPUT, '@']) || word.starts_with("-XX:VMOptionsFile") {
+            self.skipped
+                .push(format!("{location}: flags from a command or another file are not read; write them here"));
+        } else if let Some(name) = side.mentioned(word) {
+            self.skipped.push(format!("{location}: {name} is a part of another flag; put a space before it"));
+        }
+        Ok(())
+    }
+
     /// Warns of properties that reach neither side: their variable is overwritten, or is not passed on.
     fn find_strays(&mut self, side: Side, shell: &Shell<'_>, passed: &[&str]) {
         let (own, other) = side.variables();
         let identify = |word: &Word| Some((side.mentioned(&word.text)?, word.location.clone()));
         let used = passed.iter().chain([&other]).flat_map(|name| shell.get(name).words(false));
         let mut seen: BTreeSet<_> = used.filter_map(|word| identify(&word)).collect();
+
         for (variable, value) in shell.assigned.iter().filter(|(variable, _)| variable != other) {
             for word in value.words(false) {
-                let Some((name, location)) = identify(&word).filter(|flag| seen.insert(flag.clone())) else { continue };
-                let why = match variable.as_str() {
-                    variable if passed.contains(&variable) => {
-                        format!("a later line replaces {variable}; add ${variable} to that line")
-                    }
-                    variable if OF_JVM.contains(&variable) => format!("{variable} is not exported; use {own}"),
-                    variable => match word.text.strip_prefix(&format!("-D{JAAS}=")) {
-                        Some(path) if side == Side::Server && word.doubt.is_none() => {
-                            self.stray_jaas = Some(Setting {
-                                key: name,
-                                value: path.into(),
-                                origin: Origin::Java(location.to_string()),
-                            });
-                            continue;
-                        }
-                        _ => format!("ZooKeeper's scripts do not pass {variable} on; use {own}"),
-                    },
+                let Some((name, location)) = identify(&word) else { continue };
+                if !seen.insert((name.clone(), location.clone())) {
+                    continue;
+                }
+
+                let why = if passed.contains(&variable.as_str()) {
+                    format!("a later line replaces {variable}; add ${variable} to that line")
+                } else if OF_JVM.contains(&variable.as_str()) {
+                    format!("{variable} is not exported; use {own}")
+                } else if let Some(path) = word.text.strip_prefix(&format!("-D{JAAS}="))
+                    && side == Side::Server
+                    && word.doubt.is_none()
+                {
+                    let origin = Origin::Java(location.to_string());
+                    self.stray_jaas = Some(Setting { key: name, value: path.into(), origin });
+                    continue;
+                } else {
+                    format!("ZooKeeper's scripts do not pass {variable} on; use {own}")
                 };
                 self.warnings.push(format!("{location}: {name} has no effect: {why}"));
             }
@@ -348,7 +371,7 @@ fn error(location: &str, why: String) -> ConfigError {
 
 /// Returns true if a property changes what a server or client of ZooKeeper does.
 pub(super) fn is_of_zookeeper(name: &str) -> bool {
-    let is_logging = LOGGING.iter().any(|it| name.starts_with(it)) || name.ends_with(".threshold");
+    let is_logging = LOGGING.iter().any(|prefix| name.starts_with(prefix)) || name.ends_with(".threshold");
     name == JAAS || PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !is_logging
 }
 

@@ -41,13 +41,51 @@ pub(super) fn merge(
     environment: &Environment,
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> Result<Merged, ConfigError> {
-    let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
+    let flags = read_flags(&settings, file, environment, read)?;
+    let properties = flags.for_jaas(environment);
+    let JavaFlags { properties: mut given, stray_jaas, skipped, mut warnings } = flags;
+
+    if let Some(stray) = stray_jaas
+        && !properties.contains_key(JAAS)
+    {
+        let why =
+            "is in a variable that ZooKeeper's scripts do not pass on; it is used, but move it to SERVER_JVMFLAGS";
+        warnings.push(format!("{}: {JAAS} {why}", stray.origin));
+        given.push(stray);
+    }
+
+    let mut weaker = Vec::new();
+    let mut stronger = Vec::new();
+    for property in given {
+        match effect_of(property, &settings, &mut warnings)? {
+            Effect::WeakerThanFile(setting) => weaker.push(setting),
+            Effect::StrongerThanFile(setting) => stronger.push(setting),
+            Effect::Ignored => {}
+        }
+    }
+
+    let (of_command_line, of_file): (Vec<_>, Vec<_>) =
+        settings.into_iter().partition(|setting| setting.origin == Origin::CommandLine);
+    Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, skipped, warnings })
+}
+
+/// Reads the flags in the variables, in ZooKeeper's scripts, and in the files of Debian's package.
+fn read_flags(
+    settings: &[Setting],
+    file: Option<&Path>,
+    environment: &Environment,
+    read: &dyn Fn(&Path) -> io::Result<String>,
+) -> Result<JavaFlags, ConfigError> {
     let scripts = |dir: &Path| SCRIPTS.map(|script| read(&dir.join(script)).map_err(|error| error.kind()));
     let has_scripts = |dir: &&Path| scripts(dir).iter().any(|text| *text != Err(io::ErrorKind::NotFound));
-    let named = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new).filter(has_scripts);
-    let mut flags = JavaFlags::read(Side::Server, named.or(beside), environment, read)?;
-    if let Some((_, beside)) =
-        named.zip(beside.filter(has_scripts)).filter(|(named, beside)| scripts(named) != scripts(beside))
+    let beside = file.and_then(Path::parent).map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
+    let named = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new);
+
+    let preferred = named.filter(has_scripts);
+    let mut flags = JavaFlags::read(Side::Server, preferred.or(beside), environment, read)?;
+    if let Some(beside) = beside.filter(has_scripts)
+        && let Some(preferred) = preferred
+        && scripts(preferred) != scripts(beside)
     {
         flags.warnings.push(format!(
             "{}: the Java flag scripts there are not read, because {DIR} points elsewhere",
@@ -55,53 +93,63 @@ pub(super) fn merge(
         ));
     }
 
-    let package_dir = environment.get(DIR).filter(|dir| !dir.is_empty()).map(Path::new);
-    for dir in beside.into_iter().chain(package_dir.filter(|dir| Some(*dir) != beside)) {
-        add_package_flags(&mut flags, JavaFlags::of_package(dir, environment, read), &settings);
+    for dir in beside.into_iter().chain(named.filter(|dir| Some(*dir) != beside)) {
+        add_package_flags(&mut flags, JavaFlags::of_package(dir, environment, read), settings);
+    }
+    Ok(flags)
+}
+
+/// The setting that a system property becomes, with its precedence.
+enum Effect {
+    WeakerThanFile(Setting),
+    StrongerThanFile(Setting),
+    Ignored,
+}
+
+/// Translates a system property. `settings` are those of the file and the command line.
+fn effect_of(property: Setting, settings: &[Setting], warnings: &mut Vec<String>) -> Result<Effect, ConfigError> {
+    let Setting { key: name, value, origin } = property;
+    if name == JAAS {
+        let value = java_flags::path(&value).display().to_string();
+        return Ok(Effect::WeakerThanFile(Setting { key: "sasl.jaasFile".into(), value, origin }));
     }
 
-    let properties = flags.for_jaas(environment);
-    let JavaFlags { properties: mut given, stray_jaas, skipped, mut warnings } = flags;
-    if let Some(stray) = stray_jaas.filter(|_| !properties.contains_key(JAAS)) {
-        let why =
-            "is in a variable that ZooKeeper's scripts do not pass on; it is used, but move it to SERVER_JVMFLAGS";
-        warnings.push(format!("{}: {JAAS} {why}", stray.origin));
-        given.push(stray);
-    }
-    let (mut weaker, mut stronger) = (Vec::new(), Vec::new());
-    for Setting { key: name, value, origin } in given {
-        let key = name.strip_prefix("zookeeper.").unwrap_or(&name).to_owned();
-        let begins_with = |list: &str| list.split(' ').any(|start| key.starts_with(start));
-        let (is_known, setting) = (keys::find(&key).is_some(), Setting { key: key.clone(), value, origin });
-        let origin = &setting.origin;
-        if name == JAAS {
-            let value = java_flags::path(&setting.value).display().to_string();
-            weaker.push(Setting { key: "sasl.jaasFile".into(), value, ..setting });
-        } else if !is_of_zookeeper(&name) {
-            if is_known && key == name && security::is_security_key(&key) {
-                warnings.push(format!("{origin}: {name} has no effect without the prefix; write -Dzookeeper.{name}"));
-            }
-        } else if begins_with(CLIENTS_ONLY) {
-        } else if !is_known {
-            let nearest = keys::nearest(&key);
-            if is_misspelt_security_key(&key) {
-                return Err(ConfigError::UnknownKey { origin: setting.origin, key, nearest });
-            }
-            let nearest = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
-            warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{nearest}"));
-        } else if !begins_with(FILE_ONLY) {
-            if key == name { stronger.push(setting) } else { weaker.push(setting) }
-        } else if !settings.iter().any(|other| other.key == key && other.value == setting.value) {
-            let why = "ZooKeeper reads this key only from zoo.cfg, so the flag has no effect";
-            if security::is_security_key(&key) && !settings.iter().any(|other| other.key == key) {
-                return Err(bad(&setting, why.into(), "a line in zoo.cfg instead of the flag"));
-            }
-            warnings.push(format!("{origin}: {key}: {why}; move it there"));
+    let key = name.strip_prefix("zookeeper.").unwrap_or(&name);
+    let has_prefix = key != name;
+    let is_known = keys::find(key).is_some();
+    if !is_of_zookeeper(&name) {
+        if is_known && !has_prefix && security::is_security_key(key) {
+            warnings.push(format!("{origin}: {name} has no effect without the prefix; write -Dzookeeper.{name}"));
         }
+        return Ok(Effect::Ignored);
     }
-    let (of_command_line, of_file): (Vec<_>, Vec<_>) =
-        settings.into_iter().partition(|it| it.origin == Origin::CommandLine);
-    Ok(Merged { settings: [weaker, of_file, stronger, of_command_line].concat(), properties, skipped, warnings })
+    if is_client_only(key) {
+        return Ok(Effect::Ignored);
+    }
+
+    if !is_known {
+        let nearest = keys::nearest(key);
+        if is_misspelt_security_key(key) {
+            return Err(ConfigError::UnknownKey { origin, key: key.to_owned(), nearest });
+        }
+        let hint = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
+        warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{hint}"));
+        return Ok(Effect::Ignored);
+    }
+
+    let setting = Setting { key: key.to_owned(), value, origin };
+    if !is_file_only(key) {
+        return Ok(if has_prefix { Effect::WeakerThanFile(setting) } else { Effect::StrongerThanFile(setting) });
+    }
+
+    if !settings.iter().any(|other| other.key == key && other.value == setting.value) {
+        let why = "ZooKeeper reads this key only from zoo.cfg, so the flag has no effect";
+        if security::is_security_key(key) && !settings.iter().any(|other| other.key == key) {
+            return Err(bad(&setting, why.into(), "a line in zoo.cfg instead of the flag"));
+        }
+        warnings.push(format!("{}: {key}: {why}; move it there", setting.origin));
+    }
+    Ok(Effect::Ignored)
 }
 
 /// Adds the flags of Debian's package as the weakest source. Its files may be stale, so they only fill in what is set
@@ -184,13 +232,21 @@ const FROM_PACKAGE: [&str; 9] = [
     "globalOutstandingLimit",
 ];
 
+fn is_client_only(key: &str) -> bool {
+    CLIENTS_ONLY.split(' ').any(|start| key.starts_with(start))
+}
+
+fn is_file_only(key: &str) -> bool {
+    FILE_ONLY.split(' ').any(|start| key.starts_with(start))
+}
+
 fn is_misspelt_security_key(key: &str) -> bool {
-    let is_known = keys::find(key).is_some() || CLIENTS_ONLY.split(' ').any(|start| key.starts_with(start));
+    let is_known = keys::find(key).is_some() || is_client_only(key);
     !is_known && keys::nearest(key).is_some_and(security::is_security_key)
 }
 
 fn must_be_in_zoo_cfg(key: &str) -> bool {
-    if security::is_security_key(key) && FILE_ONLY.split(' ').any(|start| key.starts_with(start)) {
+    if security::is_security_key(key) && is_file_only(key) {
         return true;
     }
 

@@ -143,8 +143,9 @@ pub(super) fn parse_int(value: &str) -> Option<i64> {
 
 /// Parses the number of [`Kind::Interval`]. Apache's releases since 3.10 allow a unit, in upper or lower case.
 fn parse_interval(value: &str) -> Option<i64> {
-    let (value, units) = (value.to_ascii_lowercase(), ["ms", "s", "m", "h", "d"]);
-    parse_int(units.iter().find_map(|unit| value.strip_suffix(unit)).unwrap_or(&value))
+    let value = value.to_ascii_lowercase();
+    let without_unit = ["ms", "s", "m", "h", "d"].iter().find_map(|unit| value.strip_suffix(unit));
+    parse_int(without_unit.unwrap_or(&value))
 }
 
 /// Returns true if a value of [`Kind::Interval`] is a time. 0 and negative numbers mean never.
@@ -160,7 +161,7 @@ pub(super) fn parse_bool(value: &str) -> Option<bool> {
 /// Parses the id of a history for [`Kind::History`]. `None` for `no`.
 pub(super) fn parse_history(value: &str) -> Option<u64> {
     let is_number = value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-    u64::from_str_radix(value, 16).ok().filter(|_| is_number)
+    if is_number { u64::from_str_radix(value, 16).ok() } else { None }
 }
 
 /// Returns true if the value of a key `authProvider.N` names a provider that is always there.
@@ -196,22 +197,33 @@ pub fn nearest(key: &str) -> Option<&'static str> {
     if let Some((_, known)) = GUIDE.iter().find(|(name, _)| *name == key) {
         return Some(known);
     }
+
     let lower = key.to_ascii_lowercase();
     // Apache's guides and scripts often use the name of the system property.
     let lower = lower.strip_prefix("zookeeper.").unwrap_or(&lower);
-    let near = |known: &&Key| strsim::jaro_winkler(lower, &known.name.to_ascii_lowercase());
-    let best = KEYS.iter().max_by(|a, b| near(a).total_cmp(&near(b)))?;
-    let has_same_words = |known: &&Key| has_same_words(key, known.name);
-    (near(&best) >= NEAR).then_some(best).or_else(|| KEYS.iter().find(has_same_words)).map(|known| known.name)
+    let similarity = |known: &Key| strsim::jaro_winkler(lower, &known.name.to_ascii_lowercase());
+    let best = KEYS.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+    if similarity(best) >= NEAR {
+        return Some(best.name);
+    }
+
+    KEYS.iter().map(|known| known.name).find(|name| has_same_words(key, name))
 }
 
 /// Returns true if both names consist of the same words, in any order. A word may be shorter than the other.
 fn has_same_words(a: &str, b: &str) -> bool {
-    let (a, mut b) = (words(a), words(b));
-    let is_name = a.len() > 1 && a.len() == b.len();
+    let wanted = words(a);
+    let mut unmatched = words(b);
+    if wanted.len() < 2 || wanted.len() != unmatched.len() {
+        return false;
+    }
+
     let is_same = |a: &str, b: &str| a.len().min(b.len()) >= 3 && (a.starts_with(b) || b.starts_with(a));
-    let is_in_b = |word: &String| b.iter().position(|other| is_same(word, other)).map(|at| b.remove(at)).is_some();
-    is_name && a.iter().all(is_in_b)
+    for word in &wanted {
+        let Some(index) = unmatched.iter().position(|other| is_same(word, other)) else { return false };
+        unmatched.remove(index);
+    }
+    true
 }
 
 /// The words of a name such as `tickTime`, in lower case.
@@ -221,7 +233,9 @@ fn words(name: &str) -> Vec<String> {
         if !c.is_ascii_alphanumeric() || c.is_ascii_uppercase() {
             words.push(String::new());
         }
-        words.last_mut().expect("never empty").extend(c.is_ascii_alphanumeric().then(|| c.to_ascii_lowercase()));
+        if c.is_ascii_alphanumeric() {
+            words.last_mut().expect("never empty").push(c.to_ascii_lowercase());
+        }
     }
     words.retain(|word| !word.is_empty());
     words

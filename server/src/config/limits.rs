@@ -10,11 +10,14 @@ use std::time::Duration;
 pub(super) fn throttle(given: &EffectiveSettings) -> Option<ThrottleOptions> {
     let number = |key: &str| given.int::<u32>(&format!("connection_throttle_{key}"));
     let fraction = |key: &str| given.fraction(&format!("connection_throttle_{key}"));
-    let (is_weighted, lowest) = (given.flag("connection_throttle_weight_enabled"), number("local_session_weight"));
+
+    let is_weighted = given.flag("connection_throttle_weight_enabled");
+    let lowest = number("local_session_weight");
     let weight = |key: &str| if is_weighted { number(key).max(lowest) } else { 1 };
     let new_session = weight("global_session_weight");
     // As with Apache, the configured numbers of tokens are numbers of new sessions.
     let tokens = number("tokens").saturating_mul(new_session);
+
     let every_ms = u64::try_from(given.int::<i64>("connection_throttle_freeze_time")).ok();
     let random = every_ms.map(|every_ms| RandomRefusals {
         every: Duration::from_millis(every_ms),
@@ -22,6 +25,7 @@ pub(super) fn throttle(given: &EffectiveSettings) -> Option<ThrottleOptions> {
         decrease: fraction("drop_decrease"),
         missing_max: (f64::from(tokens) * fraction("decrease_ratio")).round() as u32,
     });
+
     (tokens > 0).then(|| ThrottleOptions {
         tokens,
         refill: number("fill_count").saturating_mul(new_session),

@@ -138,9 +138,12 @@ pub fn review_settings(
             }
             Err(error) => error,
         };
+
         // A key that was removed here is not missing, whatever its spelling.
-        let was_removed =
-            matches!(&error, ConfigError::Missing { key, .. } if review.errors.iter().any(|it| it.means(key)));
+        let was_removed = match &error {
+            ConfigError::Missing { key, .. } => review.errors.iter().any(|earlier| earlier.means(key)),
+            _ => false,
+        };
         let count = settings.len();
         settings.retain(|setting| error.key() != Some(&setting.key));
         if !was_removed {

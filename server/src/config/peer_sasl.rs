@@ -36,7 +36,8 @@ pub(super) fn peer_sasl(
     let dials = needs("quorum.auth.learnerRequireSasl", "quorum.auth.enableSasl")?;
     needs("quorum.auth.serverRequireSasl", "quorum.auth.enableSasl")?;
     let is_required = needs("quorum.auth.serverRequireSasl", "quorum.auth.learnerRequireSasl")?;
-    let Some(enabled) = given.get("quorum.auth.enableSasl").filter(|_| given.flag("quorum.auth.enableSasl")) else {
+
+    let Some(enabled) = given.enabled("quorum.auth.enableSasl") else {
         return Ok(None);
     };
     if members.is_none() {
@@ -46,6 +47,7 @@ pub(super) fn peer_sasl(
         let allowed = "true only with sasl.jaasFile, the file with the quorum login sections";
         return Err(bad(enabled, "there is no JAAS file".into(), allowed));
     }
+
     let section = |key: &str| given.text(key).to_owned();
     Ok(Some(PeerSaslConfig {
         dials,

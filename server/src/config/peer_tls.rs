@@ -51,11 +51,12 @@ pub(super) fn peer_tls(
     hosts: &Arc<Hosts>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<PeerTlsConfig>, ConfigError> {
-    let on = |key: &str| given.get(key).filter(|_| given.flag(key));
-    let of_members = on("sslQuorum").or(on("portUnification"));
-    let of_operators = on("admin.forceHttps").or(on("admin.portUnification"));
-    let used = of_members.filter(|_| members.is_some());
-    let Some(reason) = used.or(of_operators.filter(|_| given.flag("admin.enableServer"))) else {
+    let of_members = given.enabled("sslQuorum").or(given.enabled("portUnification"));
+    let of_operators = given.enabled("admin.forceHttps").or(given.enabled("admin.portUnification"));
+    let used_by_members = members.and(of_members);
+    let used_by_operators = if given.flag("admin.enableServer") { of_operators } else { None };
+
+    let Some(reason) = used_by_members.or(used_by_operators) else {
         let idle: Vec<&str> = given.family("ssl.quorum.").map(|setting| &*setting.key).collect();
         if !idle.is_empty() && of_members.or(of_operators).is_none() {
             let idle = idle.join(", ");
@@ -63,18 +64,15 @@ pub(super) fn peer_tls(
         }
         return Ok(None);
     };
+
     let file = |location: &'static str, what: &str| {
-        store(given, location).ok_or_else(|| {
-            bad(
-                reason,
-                "there is no key store or no trust store for it".into(),
-                &format!("only with {location}, {what}"),
-            )
-        })
+        let wrong = "there is no key store or no trust store for it";
+        store(given, location).ok_or_else(|| bad(reason, wrong.into(), &format!("only with {location}, {what}")))
     };
     let key_store = file("ssl.quorum.keyStore.location", "the file with this server's key and certificate")?;
     let trust_store =
         file("ssl.quorum.trustStore.location", "the file with the certificates of the other members or of their CA")?;
+
     let checks_name = given.flag("ssl.quorum.hostnameVerification");
     let checks_callers = checks_name && given.flag("ssl.quorum.clientHostnameVerification");
     let needs_operators = given.flag("admin.needClientAuth");
@@ -88,9 +86,9 @@ pub(super) fn peer_tls(
             client_auth: client_auth(given, "ssl.quorum."),
             hosts: checks_callers.then(|| hosts.clone()),
             operator_auth: if needs_operators { ClientAuth::Need } else { ClientAuth::None },
-            member: used.and(members).map(member_hosts),
+            member: used_by_members.and(members).map(member_hosts),
         },
-        members: used.map(|_| MemberTls {
+        members: used_by_members.is_some().then(|| MemberTls {
             dials: given.flag("sslQuorum"),
             takes_plain: given.flag("portUnification"),
             detection: given.millis("ssl.quorum.handshakeDetectionTimeoutMillis"),
@@ -102,8 +100,9 @@ pub(super) fn peer_tls(
 /// something else.
 fn member_hosts(members: &Members) -> MemberHosts {
     let others: Vec<String> =
-        members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, it)| it.host.clone()).collect();
+        members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, member)| member.host.clone()).collect();
     let own = &members.own_address().host;
+
     let are_names = others.iter().all(|other| other.parse::<IpAddr>().is_err());
     let is_only_local = own.parse().is_ok_and(|address: IpAddr| address.is_unspecified() || are_names)
         || is_loopback(own) && !others.iter().all(|other| is_loopback(other));
@@ -112,10 +111,12 @@ fn member_hosts(members: &Members) -> MemberHosts {
 
 /// What the admin server speaks.
 pub(super) fn https(given: &EffectiveSettings) -> Https {
-    match (given.flag("admin.forceHttps"), given.flag("admin.portUnification")) {
-        (true, _) => Https::Only,
-        (false, true) => Https::Also,
-        (false, false) => Https::Off,
+    if given.flag("admin.forceHttps") {
+        Https::Only
+    } else if given.flag("admin.portUnification") {
+        Https::Also
+    } else {
+        Https::Off
     }
 }
 

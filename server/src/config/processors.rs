@@ -8,7 +8,9 @@ pub(crate) fn parse(list: &str) -> Option<Vec<usize>> {
     let mut all = Vec::new();
     for part in list.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (usize, usize) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        let first: usize = first.trim().parse().ok()?;
+        let last: usize = last.trim().parse().ok()?;
+
         let is_new = |processor: usize| processor < COUNT_MAX && !all.contains(&processor);
         if first > last || !(first..=last).all(is_new) {
             return None;
@@ -27,6 +29,7 @@ pub(crate) fn listed(processors: impl IntoIterator<Item = usize>) -> String {
             _ => ranges.push((processor, processor)),
         }
     }
+
     let range =
         |(first, last): (usize, usize)| if first == last { first.to_string() } else { format!("{first}-{last}") };
     ranges.into_iter().map(range).collect::<Vec<_>>().join(",")

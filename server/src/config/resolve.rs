@@ -86,121 +86,47 @@ fn validate(
     let listed = server_lines::listed(&given)?;
     warnings.extend(given.check(listed.len() > 1)?);
     warnings.extend(given.overruled(&merged.settings));
+    check_data_dirs(&given, file, &mut warnings)?;
 
-    if let Some(file) = file
-        && given.get("dataDir").is_none()
-    {
-        return Err(missing(file, "dataDir"));
-    }
-    for setting in ["dataDir", "dataLogDir"].into_iter().filter_map(|key| given.get(key)) {
-        if !["/", "./", "../"].iter().any(|start| setting.value.starts_with(start)) {
-            let (key, value) = (&setting.key, &setting.value);
-            warnings.push(format!("{key}: {value:?} is relative. Prepend ./ to indicate that you're sure!"));
-        }
-    }
+    let own = server_lines::own_line(&listed, merged, &data_dir, my_id)?;
+    let members = server_lines::members(&given, &listed, own.as_ref(), merged, &data_dir, &mut warnings)?;
+    let only_line = if listed.len() == 1 { listed.first() } else { None };
+    let mine = own.as_ref().or(only_line);
 
     let jaas = jaas(&given);
-    let own = server_lines::own_line(&listed, merged, &data_dir, my_id)?;
-    let members = server_lines::members(&given, (&listed, own.as_ref()), merged, &data_dir, &mut warnings)?;
-    let (me, mine) = (own.as_ref().map(|own| own.id), own.as_ref().or(listed.first().filter(|_| listed.len() == 1)));
     let tls = tls(&given, mine, &mut warnings)?;
     let hosts = Arc::new(Hosts::new(members.iter().flat_map(Members::hosts)));
     let peer_tls = peer_tls(&given, members.as_ref(), &hosts, &mut warnings)?;
     let peer_sasl = peer_sasl(&given, members.as_ref(), jaas.as_ref())?;
+
     let is_secure = tls.as_ref().is_some_and(|tls| tls.port.is_some());
     let (client_address, client_port) = server_lines::client(&given, file, mine, is_secure)?;
-    if let Some(address) = client_address.as_deref().filter(|address| is_loopback(address) && !is_secure)
-        && members.iter().flat_map(|members| members.all.values()).any(|member| !is_loopback(&member.host))
-    {
-        warnings.push(format!(
-            "this member serves clients only on {address}, so those on other hosts cannot reach it; remove that address from \
-             clientPortAddress, or from its server line"
-        ));
+    if !is_secure {
+        warn_of_loopback(client_address.as_deref(), members.as_ref(), &mut warnings);
     }
+
     let tick_ms: u32 = given.int("tickTime");
     let (min_session_timeout_ms, max_session_timeout_ms) = session_timeouts(&given, tick_ms)?;
-
-    let mut sync = log_sync(&given)?;
-    let reconfig = given.flag("reconfigEnabled").then(|| ReconfigRules {
-        voters_min: if given.flag("standaloneEnabled") { 2 } else { 1 },
-        allows_multiple_addresses: given.flag("multiAddress.enabled"),
-    });
-    let is_observer = members.as_ref().is_some_and(|members| members.own_address().is_observer);
-    if sync == NO_SYNC {
-        warnings.push(
-            "log.sync is none: acknowledged writes can be lost in an operating system crash or a power failure".into(),
-        );
-    } else if is_observer && !(given.flag("syncEnabled") && given.flag("observer.syncEnabled")) {
-        match reconfig {
-            // No acknowledged write depends on an observer's disk.
-            None => sync = NO_SYNC,
-            Some(_) => warnings
-                .push("syncEnabled=false is ignored, because a reconfiguration can make this observer a voter".into()),
-        }
-    }
-    let log = LogConfig {
-        io: Choice::named(given.text("log.io"), &LogIo::ALL),
-        sync,
-        measure: given.flag("log.measure"),
-        pipeline_depth: given.int("log.pipelineDepth"),
-        group_commit_delay_us: given.int("log.groupCommitDelayUs"),
-        #[expect(deprecated, reason = "released programs may read it")]
-        heeds_stolen_time: false,
-        block: given.text("log.blockBytes").parse().ok().and_then(BlockSize::new),
-        segment_bytes: share(&given, "preAllocSize", 16),
-        slow_sync_ms: given.int("fsync.warningthresholdms"),
-    };
-
-    if given.int::<u32>("autopurge.snapRetainCount") < SNAP_RETAIN_MIN {
-        warnings.push(format!("autopurge.snapRetainCount is corrected to {SNAP_RETAIN_MIN}, the minimum"));
-    }
-    if given.int::<u64>("snapCount") < SNAP_COUNT_MIN {
-        warnings.push(format!("snapCount is corrected to {SNAP_COUNT_MIN}, the minimum"));
-    }
-    let snapshots = SnapshotConfig {
-        count: given.int::<u64>("snapCount").max(SNAP_COUNT_MIN),
-        follows_size: given.get("snapCount").is_none(),
-        log_bytes: share(&given, "snapSizeLimitInKb", 8),
-        compression: compression(&given)?,
-        rate_limit: given.int::<u64>("snapshot.rateLimitMiB") << 20,
-        retain: keys::is_interval_on(given.text("autopurge.purgeInterval"))
-            .then(|| given.int::<u32>("autopurge.snapRetainCount").max(SNAP_RETAIN_MIN) as usize),
-    };
-
-    let scrub = ScrubConfig {
-        every: given.positive("scrub.intervalSeconds").map(|seconds| Duration::from_secs(seconds.into())),
-        rate_limit: given.int::<u64>("scrub.rateLimitMiB") << 20,
-    };
-
+    let log = log(&given, members.as_ref(), &mut warnings)?;
+    let snapshots = snapshots(&given, &mut warnings)?;
     let outstanding_max = outstanding_max(&given, members.as_ref());
     let access = access(&given, members.is_some(), jaas.is_some(), &mut warnings)?;
     let read_only = given.flag("readonlymode.enabled");
+
     let config = Config {
-        server_id: me.unwrap_or_default(),
-        local_sessions: match members.is_some() && given.flag("localSessionsEnabled") {
-            false => LocalSessions::Off,
-            true if given.flag("localSessionsUpgradingEnabled") => LocalSessions::WithUpgrade,
-            true => LocalSessions::WithoutUpgrade,
-        },
+        server_id: own.map(|own| own.id).unwrap_or_default(),
+        local_sessions: local_sessions(&given, members.as_ref()),
         members,
-        reconfig,
+        reconfig: reconfig_rules(&given),
         observer_master_port: Some(given.int("observerMasterPort")).filter(|port| *port > 0),
         init_limit: given.int("initLimit"),
         connect_limit: given.positive("connectToLearnerMasterLimit").unwrap_or_else(|| given.int("initLimit")),
         sync_limit: given.int("syncLimit"),
-        election: ElectionTimeouts {
-            repeat_min: given.millis("fastleader.minNotificationInterval"),
-            repeat_max: given.millis("fastleader.maxNotificationInterval"),
-            ..ElectionTimeouts::default()
-        },
-        epoch_wait: (given.int::<i64>("leader.maxTimeToWaitForEpoch") >= 0)
-            .then(|| given.millis("leader.maxTimeToWaitForEpoch")),
+        election: election_timeouts(&given),
+        epoch_wait: epoch_wait(&given),
         leader_serves: given.flag("leaderServes"),
         commit_log_count: given.int("commitLogCount"),
-        sync_limits: SyncLimits {
-            snapshots: given.int("leader.maxConcurrentSnapSyncs"),
-            transactions: given.int("leader.maxConcurrentDiffSyncs"),
-        },
+        sync_limits: sync_limits(&given),
         read_only_after_ms: read_only.then(|| tick_ms.max(READ_ONLY_AFTER_MS)),
         snapshot_size_factor: snapshot_size_factor(&given, &mut warnings),
         quorum_listen_on_all: given.flag("quorumListenOnAllIPs"),
@@ -234,27 +160,169 @@ fn validate(
         access,
         sasl: sasl(&given, jaas.as_ref())?,
         jaas,
-        rules: SequencerOptions {
-            ttl_nodes: given.flag("extendedTypesEnabled"),
-            digests: given.flag("digest.enabled"),
-            enforces_quotas: given.flag("enforceQuota"),
-            keeper_extensions: given.flag("keeper.extensions"),
-            removal_bytes_max: FRAME_BYTES_MAX.min(given.int("jute.maxbuffer")) as usize,
-        },
+        rules: sequencer_options(&given),
         reaping: reaping(&given),
         tick_ms,
         min_session_timeout_ms,
         max_session_timeout_ms,
         log,
         snapshots,
-        scrub,
+        scrub: scrub(&given),
         host: host(&given, defaults)?,
         words: words(given.text("4lw.commands.whitelist"), read_only, &mut warnings),
         http: http(&given),
         settings,
     };
+
     warnings.extend(without_effect(&given, &config));
     Ok((config, warnings))
+}
+
+/// Checks that a configuration `file` sets `dataDir`, and warns of paths that may be relative by mistake.
+fn check_data_dirs(
+    given: &EffectiveSettings,
+    file: Option<&Path>,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
+    if let Some(file) = file
+        && given.get("dataDir").is_none()
+    {
+        return Err(missing(file, "dataDir"));
+    }
+
+    for key in ["dataDir", "dataLogDir"] {
+        let Some(Setting { value, .. }) = given.get(key) else { continue };
+        if !["/", "./", "../"].iter().any(|start| value.starts_with(start)) {
+            warnings.push(format!("{key}: {value:?} is relative. Prepend ./ to indicate that you're sure!"));
+        }
+    }
+    Ok(())
+}
+
+/// Warns if the client port is on a loopback address although the members are not.
+fn warn_of_loopback(client_address: Option<&str>, members: Option<&Members>, warnings: &mut Vec<String>) {
+    if let Some(address) = client_address
+        && is_loopback(address)
+        && let Some(members) = members
+        && members.all.values().any(|member| !is_loopback(&member.host))
+    {
+        warnings.push(format!(
+            "this member serves clients only on {address}, so those on other hosts cannot reach it; remove that \
+             address from clientPortAddress, or from its server line"
+        ));
+    }
+}
+
+fn log(
+    given: &EffectiveSettings,
+    members: Option<&Members>,
+    warnings: &mut Vec<String>,
+) -> Result<LogConfig, ConfigError> {
+    let mut sync = log_sync(given)?;
+    let is_observer = members.is_some_and(|members| members.own_address().is_observer);
+    if sync == NO_SYNC {
+        warnings.push(
+            "log.sync is none: acknowledged writes can be lost in an operating system crash or a power failure".into(),
+        );
+    } else if is_observer && !(given.flag("syncEnabled") && given.flag("observer.syncEnabled")) {
+        if given.flag("reconfigEnabled") {
+            warnings
+                .push("syncEnabled=false is ignored, because a reconfiguration can make this observer a voter".into());
+        } else {
+            // No acknowledged write depends on an observer's disk.
+            sync = NO_SYNC;
+        }
+    }
+
+    Ok(LogConfig {
+        io: Choice::named(given.text("log.io"), &LogIo::ALL),
+        sync,
+        measure: given.flag("log.measure"),
+        pipeline_depth: given.int("log.pipelineDepth"),
+        group_commit_delay_us: given.int("log.groupCommitDelayUs"),
+        #[expect(deprecated, reason = "released programs may read it")]
+        heeds_stolen_time: false,
+        block: given.text("log.blockBytes").parse().ok().and_then(BlockSize::new),
+        segment_bytes: share(given, "preAllocSize", 16),
+        slow_sync_ms: given.int("fsync.warningthresholdms"),
+    })
+}
+
+fn snapshots(given: &EffectiveSettings, warnings: &mut Vec<String>) -> Result<SnapshotConfig, ConfigError> {
+    let mut retain: u32 = given.int("autopurge.snapRetainCount");
+    if retain < SNAP_RETAIN_MIN {
+        warnings.push(format!("autopurge.snapRetainCount is corrected to {SNAP_RETAIN_MIN}, the minimum"));
+        retain = SNAP_RETAIN_MIN;
+    }
+
+    let mut count: u64 = given.int("snapCount");
+    if count < SNAP_COUNT_MIN {
+        warnings.push(format!("snapCount is corrected to {SNAP_COUNT_MIN}, the minimum"));
+        count = SNAP_COUNT_MIN;
+    }
+
+    Ok(SnapshotConfig {
+        count,
+        follows_size: given.get("snapCount").is_none(),
+        log_bytes: share(given, "snapSizeLimitInKb", 8),
+        compression: compression(given)?,
+        rate_limit: given.int::<u64>("snapshot.rateLimitMiB") << 20,
+        retain: keys::is_interval_on(given.text("autopurge.purgeInterval")).then_some(retain as usize),
+    })
+}
+
+fn scrub(given: &EffectiveSettings) -> ScrubConfig {
+    ScrubConfig {
+        every: given.positive("scrub.intervalSeconds").map(|seconds| Duration::from_secs(seconds.into())),
+        rate_limit: given.int::<u64>("scrub.rateLimitMiB") << 20,
+    }
+}
+
+fn local_sessions(given: &EffectiveSettings, members: Option<&Members>) -> LocalSessions {
+    if members.is_none() || !given.flag("localSessionsEnabled") {
+        LocalSessions::Off
+    } else if given.flag("localSessionsUpgradingEnabled") {
+        LocalSessions::WithUpgrade
+    } else {
+        LocalSessions::WithoutUpgrade
+    }
+}
+
+fn reconfig_rules(given: &EffectiveSettings) -> Option<ReconfigRules> {
+    given.flag("reconfigEnabled").then(|| ReconfigRules {
+        voters_min: if given.flag("standaloneEnabled") { 2 } else { 1 },
+        allows_multiple_addresses: given.flag("multiAddress.enabled"),
+    })
+}
+
+fn election_timeouts(given: &EffectiveSettings) -> ElectionTimeouts {
+    ElectionTimeouts {
+        repeat_min: given.millis("fastleader.minNotificationInterval"),
+        repeat_max: given.millis("fastleader.maxNotificationInterval"),
+        ..ElectionTimeouts::default()
+    }
+}
+
+fn epoch_wait(given: &EffectiveSettings) -> Option<Duration> {
+    let millis: i64 = given.int("leader.maxTimeToWaitForEpoch");
+    u64::try_from(millis).ok().map(Duration::from_millis)
+}
+
+fn sync_limits(given: &EffectiveSettings) -> SyncLimits {
+    SyncLimits {
+        snapshots: given.int("leader.maxConcurrentSnapSyncs"),
+        transactions: given.int("leader.maxConcurrentDiffSyncs"),
+    }
+}
+
+fn sequencer_options(given: &EffectiveSettings) -> SequencerOptions {
+    SequencerOptions {
+        ttl_nodes: given.flag("extendedTypesEnabled"),
+        digests: given.flag("digest.enabled"),
+        enforces_quotas: given.flag("enforceQuota"),
+        keeper_extensions: given.flag("keeper.extensions"),
+        removal_bytes_max: FRAME_BYTES_MAX.min(given.int("jute.maxbuffer")) as usize,
+    }
 }
 
 fn http(given: &EffectiveSettings) -> HttpConfig {
@@ -292,9 +360,13 @@ fn session_timeouts(given: &EffectiveSettings, tick_ms: u32) -> Result<(u32, u32
         (0, Some(setting)) => Err(bad(setting, "a session timeout cannot be 0".into(), "-1 or a positive number")),
         _ => Ok(given.positive(key).unwrap_or(ticks * tick_ms)),
     };
-    let (min, max) = (timeout("minSessionTimeout", 2)?, timeout("maxSessionTimeout", 20)?);
+    let min = timeout("minSessionTimeout", 2)?;
+    let max = timeout("maxSessionTimeout", 20)?;
+
     // If neither is set, the defaults of 2 and 20 ticks are in order.
-    if let Some(setting) = given.get("minSessionTimeout").or(given.get("maxSessionTimeout")).filter(|_| min > max) {
+    if min > max
+        && let Some(setting) = given.get("minSessionTimeout").or(given.get("maxSessionTimeout"))
+    {
         let wrong = format!("minSessionTimeout ({min} ms) is larger than maxSessionTimeout ({max} ms)");
         return Err(bad(setting, wrong, "minSessionTimeout not above maxSessionTimeout"));
     }
@@ -331,11 +403,13 @@ const NO_SYNC: Choice<LogSync> = Choice::Only(LogSync::None);
 /// `forceSync` is Apache's key for a part of `log.sync`. Both may be set if they do not contradict each
 /// other.
 fn log_sync(given: &EffectiveSettings) -> Result<Choice<LogSync>, ConfigError> {
-    let (force, name) = (given.flag("forceSync"), given.text("log.sync"));
+    let force = given.flag("forceSync");
+    let name = given.text("log.sync");
     let sync = Choice::named(name, &LogSync::ALL);
     let (Some(by), Some(own)) = (given.get("forceSync"), given.get("log.sync")) else {
         return Ok(if force { sync } else { NO_SYNC });
     };
+
     match (force, sync) {
         _ if own.origin.outranks(&by.origin) => Ok(sync),
         (true, NO_SYNC) if by.origin.outranks(&own.origin) => Ok(Choice::Auto),
@@ -353,6 +427,7 @@ fn compression(given: &EffectiveSettings) -> Result<Compression, ConfigError> {
     let name = given.text("snapshot.compression");
     let own = Compression::ALL.into_iter().find(|known| known.name() == name).expect("the table lists the same names");
     let Some(by) = given.get("snapshot.compression.method") else { return Ok(own) };
+
     let similar = match &*by.value {
         "gz" => Compression::Zstd,
         "snappy" => Compression::Lz4,
@@ -375,9 +450,11 @@ fn words(list: &str, read_only: bool, warnings: &mut Vec<String>) -> FourLetterW
     if listed.contains("*") {
         return FourLetterWords::All;
     }
+
     for word in listed.iter().filter(|word| !FourLetterWords::KNOWN.contains(word)) {
         warnings.push(format!("4lw.commands.whitelist: unknown four-letter word {word:?}"));
     }
+
     let always = ["srvr"].into_iter().chain(read_only.then_some("isro"));
     FourLetterWords::Listed(listed.into_iter().chain(always).map(str::to_owned).collect())
 }

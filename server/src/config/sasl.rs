@@ -64,11 +64,14 @@ pub(super) fn jaas(given: &EffectiveSettings) -> Option<JaasFile> {
 /// How clients log in. `jaas` is the file with the users.
 pub(super) fn sasl(given: &EffectiveSettings, jaas: Option<&JaasFile>) -> Result<SaslConfig, ConfigError> {
     let section = given.get("sasl.serverconfig");
-    let required = given.get("sessionRequireClientSASLAuth").filter(|_| given.flag("sessionRequireClientSASLAuth"));
-    if let Some(setting) = required.filter(|_| jaas.is_none()) {
+    let required = given.enabled("sessionRequireClientSASLAuth");
+    if let Some(setting) = required
+        && jaas.is_none()
+    {
         let wrong = "no client could log in, because there is no JAAS file with users".into();
         return Err(bad(setting, wrong, "true only with sasl.jaasFile"));
     }
+
     let rules = NameRules::parse(given.text("security.auth_to_local"));
     let mut rules = match (rules, given.get("security.auth_to_local")) {
         (Ok(rules), _) => rules,
@@ -77,6 +80,7 @@ pub(super) fn sasl(given: &EffectiveSettings, jaas: Option<&JaasFile>) -> Result
     };
     rules.removes_host = given.flag("kerberos.removeHostFromPrincipal");
     rules.removes_realm = given.flag("kerberos.removeRealmFromPrincipal");
+
     let super_password = given.get("SASLAuthenticationProvider.superPassword");
     Ok(SaslConfig {
         section: section.map_or(SERVER, |setting| &setting.value).to_owned(),

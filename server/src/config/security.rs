@@ -24,10 +24,14 @@ pub(super) fn is_security_key(key: &str) -> bool {
 impl Config {
     /// The security settings that are in effect, each key once. Those that are not listed have their defaults.
     pub fn security_settings(&self) -> Vec<&Setting> {
-        let is_last =
-            |(nth, setting): &(usize, &Setting)| self.settings[nth + 1..].iter().all(|it| it.key != setting.key);
-        let effective = self.settings.iter().enumerate().filter(is_last).map(|(_, setting)| setting);
-        effective.filter(|setting| is_security_key(&setting.key)).collect()
+        let mut effective = Vec::new();
+        for (index, setting) in self.settings.iter().enumerate() {
+            let is_last = self.settings[index + 1..].iter().all(|later| later.key != setting.key);
+            if is_last && is_security_key(&setting.key) {
+                effective.push(setting);
+            }
+        }
+        effective
     }
 }
 
@@ -38,8 +42,10 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
     let asks_clients = tls.as_ref().is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
     let asks_operators = http.admin.is_some() && http.https != Https::Off && is_on("admin.needClientAuth");
     let of_members = peer_tls.as_ref().filter(|tls| tls.members.is_some()).map(|tls| &tls.options);
-    let (needs_login, enforces) = (is_on("sessionRequireClientSASLAuth"), |scheme| access.enforced.contains(&scheme));
+    let needs_login = is_on("sessionRequireClientSASLAuth");
+    let enforces = |scheme| access.enforced.contains(&scheme);
     let has_own_logger = given.get("audit.impl.class").is_some_and(|class| !class.value.starts_with(AUDIT_LOGGERS));
+
     #[rustfmt::skip] // One rule in each row: the keys, when they are without effect, and why.
     let rules = [
         ("admin.needClientAuth", http.admin.is_some() && http.https == Https::Off,
@@ -73,7 +79,8 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("allowSaslFailedClients SASLAuthenticationProvider.superPassword sasl.serverconfig security.auth_to_local", jaas.is_none(),
             "has no effect without logins; set sasl.jaasFile"),
         ("zookeeper.superUser", true, "makes a super user here, although ZooKeeper ignores it in zoo.cfg; write superUser, or remove it"),
-        ("ssl.quorum.clientHostnameVerification", of_members.is_some_and(|it| !it.checks_name || it.client_auth == ClientAuth::None),
+        ("ssl.quorum.clientHostnameVerification",
+            of_members.is_some_and(|options| !options.checks_name || options.client_auth == ClientAuth::None),
             "has no effect; it needs ssl.quorum.hostnameVerification=true and ssl.quorum.clientAuth=need"),
         ("ssl.quorum.clientAuth", peer_tls.is_some() && of_members.is_none() && !asks_operators && config.members.is_some(),
             "has no effect; set sslQuorum=true for members, or admin.needClientAuth=true for operators"),
@@ -84,11 +91,14 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("secureClientPort", given.get("clientPort").is_none() && config.members.is_none() && config.client_port == Some(2181),
             "does not close the plain port 2181, which is the default without a configuration file; use a file without clientPort"),
     ];
+
     let mut warnings = Vec::new();
     for (keys, _, why) in rules.into_iter().filter(|(_, applies, _)| *applies) {
-        let set = keys.split(' ').filter_map(|key| given.get(key));
-        let asking = set.filter(|setting| !setting.value.is_empty() && !setting.value.eq_ignore_ascii_case("false"));
-        warnings.extend(asking.map(|Setting { key, origin, .. }| format!("{origin}: {key} {why}")));
+        for Setting { key, value, origin } in keys.split(' ').filter_map(|key| given.get(key)) {
+            if !value.is_empty() && !value.eq_ignore_ascii_case("false") {
+                warnings.push(format!("{origin}: {key} {why}"));
+            }
+        }
     }
     warnings
 }

@@ -79,6 +79,7 @@ pub(super) fn own_line<'a>(
     let Ok(id) = server_id(value) else {
         return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
     };
+
     let remembered = merged.own_line.as_ref().map(member).transpose()?;
     let own = remembered.into_iter().chain(listed.iter().cloned()).find(|line| line.id == id);
     let own = own.ok_or_else(|| wrong_id(path, format!("server {id} is not in the list of servers"), listed))?;
@@ -98,30 +99,32 @@ fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigEr
 /// The ensemble of the `listed` servers, in which this one has the line `own`. `None` for a standalone server.
 pub(super) fn members(
     given: &EffectiveSettings,
-    (listed, own): (&[ServerLine<'_>], Option<&ServerLine<'_>>),
+    listed: &[ServerLine<'_>],
+    own: Option<&ServerLine<'_>>,
     merged: &MergedMembers,
     data_dir: &Path,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Members>, ConfigError> {
     let voters = listed.iter().filter(|member| !member.spec.is_observer).count();
-    if let Some(setting) = given.get("standaloneEnabled").filter(|_| voters == 0 && !given.flag("standaloneEnabled")) {
+    if voters == 0
+        && let Some(setting) = given.get("standaloneEnabled")
+        && !given.flag("standaloneEnabled")
+    {
         if let Some(file) = given.get("dynamicConfigFile") {
             return Err(bad(file, format!("{:?} lists no participant", file.value), "a file with server.N lines"));
         }
         return Err(bad(setting, "there is no participant".to_owned(), "true, or a line server.N for this server"));
     }
     let Some(last) = listed.last() else { return Ok(None) };
+
     // A member that has shrunk to one voter stays a member, whatever its own setting says. Otherwise it would split off.
     let is_reconfigurable = given.flag("reconfigEnabled");
     let is_established = is_reconfigurable && merged.version > Zxid::ZERO && voters > 0;
     if voters < 2 && given.flag("standaloneEnabled") && !is_established {
         if let Some(observer) = listed.iter().find(|member| member.spec.is_observer) {
             let wrong = "an observer needs an ensemble".to_owned();
-            return Err(bad(
-                observer.setting,
-                wrong,
-                "only with at least two participants, or with standaloneEnabled=false",
-            ));
+            let allowed = "only with at least two participants, or with standaloneEnabled=false";
+            return Err(bad(observer.setting, wrong, allowed));
         }
         warnings.push(format!(
             "only one server is configured (server.{}): running standalone, without an ensemble",
@@ -129,55 +132,81 @@ pub(super) fn members(
         ));
         return Ok(None);
     }
+
     let Some(own) = own else {
-        return Err(wrong_id(
-            data_dir.join("myid"),
-            "the file is missing, it must contain the number of this server".to_owned(),
-            listed,
-        ));
+        let wrong = "the file is missing, it must contain the number of this server".to_owned();
+        return Err(wrong_id(data_dir.join("myid"), wrong, listed));
     };
+
     // What the ensemble has agreed on must not keep a member from starting.
     if !is_established {
-        listed.iter().try_for_each(|member| check_addresses(given, member, listed))?;
+        for member in listed {
+            check_addresses(given, member, listed)?;
+        }
     }
-    if voters % 2 == 0 {
-        warnings.push(format!(
-            "{voters} participants tolerate no more failures than {}: consider an odd number",
-            voters - 1
-        ));
-    }
-    if let Some(large) = listed.iter().find(|member| member.id.0 > 254 && given.flag("extendedTypesEnabled")) {
-        let key = &large.setting.key;
-        warnings.push(format!("{key}: with extendedTypesEnabled, ZooKeeper accepts only server ids up to 254"));
-    }
-    let (me, role) = (own.id, if own.spec.is_observer { "observer" } else { "participant" });
-    if listed.iter().all(|member| member.id != me) {
-        warnings.push(format!(
-            "server.{me} is not a member: it was removed, or is not added yet. It follows without a vote"
-        ));
-    } else if let Some(setting) = given.get("peerType").filter(|setting| !setting.value.eq_ignore_ascii_case(role)) {
-        warnings.push(format!("peerType={} is ignored: server.{me} is listed as {role}", setting.value));
-    }
+    warn_of_ensemble(given, listed, own, voters, warnings);
+
     // Apache's servers accept groups and weights of servers that have left.
     let may_name = |id: &ServerId| is_established || listed.iter().any(|member| member.id == *id);
-    let (groups, weights) = (groups(given, may_name)?, weights(given, may_name)?);
-    if let Some(setting) = given.family("weight.").next().filter(|_| groups.is_empty()) {
+    let groups = groups(given, may_name)?;
+    let weights = weights(given, may_name)?;
+    if groups.is_empty()
+        && let Some(setting) = given.family("weight.").next()
+    {
         let wrong = "a weight counts only in a group, and there is none".to_owned();
         return Err(bad(setting, wrong, "lines group.G=server:server… with all participants, or no weights"));
     }
+
     let servers = listed.iter().map(|member| (member.id, member.spec.clone())).collect();
     let committed = Configuration::new(servers, groups, weights).map_err(|why| {
         let setting = given.family("group.").chain(given.family("weight.")).next().unwrap_or(last.setting);
         bad(setting, why.to_string(), "each participant in one group, and weights above 0")
     })?;
+
     let has_pending = is_reconfigurable && !mutation::is_on(Mutation::PendingChangesAreForgottenAtStartup);
     let pending = if has_pending { merged.pending.clone() } else { None };
-    let membership = Membership::new(Arc::new(committed.with_version(merged.version)), pending);
-    let membership = if merged.is_edited { membership.edited() } else { membership }.replacing(merged.replaces);
-    Ok(Some(Members {
-        rewritable_file: merged.rewritable_file.clone(),
-        ..Members::new(me, membership, own.spec.clone())
-    }))
+    let mut membership = Membership::new(Arc::new(committed.with_version(merged.version)), pending);
+    if merged.is_edited {
+        membership = membership.edited();
+    }
+
+    let members = Members::new(own.id, membership.replacing(merged.replaces), own.spec.clone());
+    Ok(Some(Members { rewritable_file: merged.rewritable_file.clone(), ..members }))
+}
+
+/// Warns of what is valid in the list of servers, but probably not intended.
+fn warn_of_ensemble(
+    given: &EffectiveSettings,
+    listed: &[ServerLine<'_>],
+    own: &ServerLine<'_>,
+    voters: usize,
+    warnings: &mut Vec<String>,
+) {
+    if voters.is_multiple_of(2) {
+        warnings.push(format!(
+            "{voters} participants tolerate no more failures than {}: consider an odd number",
+            voters - 1
+        ));
+    }
+
+    if let Some(large) = listed.iter().find(|member| member.id.0 > 254)
+        && given.flag("extendedTypesEnabled")
+    {
+        let key = &large.setting.key;
+        warnings.push(format!("{key}: with extendedTypesEnabled, ZooKeeper accepts only server ids up to 254"));
+    }
+
+    let me = own.id;
+    let role = if own.spec.is_observer { "observer" } else { "participant" };
+    if listed.iter().all(|member| member.id != me) {
+        warnings.push(format!(
+            "server.{me} is not a member: it was removed, or is not added yet. It follows without a vote"
+        ));
+    } else if let Some(setting) = given.get("peerType")
+        && !setting.value.eq_ignore_ascii_case(role)
+    {
+        warnings.push(format!("peerType={} is ignored: server.{me} is listed as {role}", setting.value));
+    }
 }
 
 /// Checks the addresses of a member for other members.
@@ -188,21 +217,19 @@ fn check_addresses(
 ) -> Result<(), ConfigError> {
     let endpoints = |line: &ServerLine<'_>| [line.spec.quorum_endpoints(), line.spec.election_endpoints()].concat();
     let own = endpoints(member);
-    let collides = |other: &&ServerLine<'_>| other.id < member.id && endpoints(other).iter().any(|it| own.contains(it));
-    if let Some(other) = listed.iter().find(collides) {
+    let collides = |other: &ServerLine<'_>| endpoints(other).iter().any(|endpoint| own.contains(endpoint));
+    if let Some(other) = listed.iter().find(|other| other.id < member.id && collides(other)) {
         let wrong = format!("{:?} has the same host and port as server.{}", member.setting.value, other.id);
         return Err(bad(member.setting, wrong, "different ports for servers on the same host"));
     }
+
     if member.spec.has_port_conflict() {
         let wrong = "the quorum port and the election port are the same".to_owned();
         return Err(bad(member.setting, wrong, "host:quorumPort:electionPort"));
     }
     if member.spec.addresses.len() > 1 && !given.flag("multiAddress.enabled") {
-        return Err(bad(
-            member.setting,
-            "the server has several addresses".to_owned(),
-            "one address, or multiAddress.enabled=true",
-        ));
+        let wrong = "the server has several addresses".to_owned();
+        return Err(bad(member.setting, wrong, "one address, or multiAddress.enabled=true"));
     }
     Ok(())
 }
@@ -245,8 +272,20 @@ fn weights(
     given.family("weight.").map(weight).collect()
 }
 
+/// The setting of `key` with the host that it names, if it is set.
+pub(super) fn host_setting<'a>(
+    given: &'a EffectiveSettings,
+    key: &str,
+) -> Result<Option<(&'a Setting, String)>, ConfigError> {
+    let Some(setting) = given.get(key) else { return Ok(None) };
+    let Some(host) = strip_brackets(&setting.value) else {
+        return Err(bad(setting, format!("{:?} is not an address", setting.value), "a host name or address"));
+    };
+    Ok(Some((setting, host)))
+}
+
 /// Removes the brackets around an IPv6 address.
-pub(super) fn strip_brackets(host: &str) -> Option<String> {
+fn strip_brackets(host: &str) -> Option<String> {
     let inner = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,
         None => host,
@@ -264,28 +303,27 @@ pub(super) fn client(
     is_secure: bool,
 ) -> Result<(Option<String>, Option<u16>), ConfigError> {
     let port = given.get("clientPort").map(|setting| (setting, given.int::<u16>("clientPort")));
-    let mut address = None;
-    if let Some(setting) = given.get("clientPortAddress") {
-        let Some(host) = strip_brackets(&setting.value) else {
-            return Err(bad(setting, format!("{:?} is not an address", setting.value), "a host name or address"));
-        };
-        address = Some((setting, host));
-    }
-    let line = member.and_then(|member| member.spec.client.as_ref().map(|client| (member, host_and_port(client))));
-    if let Some((member, (line_host, line_port))) = line {
+    let address = host_setting(given, "clientPortAddress")?;
+
+    if let Some(member) = member
+        && let Some(endpoint) = &member.spec.client
+    {
+        let (line_host, line_port) = host_and_port(endpoint);
+        if member.is_reconfigured {
+            return Ok((line_host.or(address.map(|(_, host)| host)), Some(line_port)));
+        }
+
         let differs = |setting: &Setting| {
             let wrong = format!("{:?} differs from the client address in server.{}", setting.value, member.id);
             bad(setting, wrong, "the same, or only one of the two")
         };
-        if member.is_reconfigured {
-            return Ok((line_host.or(address.map(|(_, host)| host)), Some(line_port)));
-        }
         let wins = |setting: &Setting| setting.origin.outranks(&member.setting.origin);
         let port = match port {
             Some((setting, port)) if port != line_port && !wins(setting) => return Err(differs(setting)),
             Some((_, port)) => port,
             None => line_port,
         };
+
         // As with Apache, "all addresses" does not contradict one of them.
         let is_any = |host: &str| host.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
         let address = address.filter(|(setting, host)| line_host.is_none() || !is_any(host) || wins(setting));
@@ -298,13 +336,13 @@ pub(super) fn client(
         };
         return Ok((address, Some(port)));
     }
-    match (port, file) {
-        (None, Some(file)) if !is_secure => Err(missing(file, "clientPort")),
-        (port, Some(_)) => Ok((address.map(|(_, host)| host), port.map(|(_, port)| port))),
-        (port, None) => {
-            let host = address.map_or_else(|| "127.0.0.1".to_owned(), |(_, host)| host);
-            Ok((Some(host), Some(port.map_or(2181, |(_, port)| port))))
-        }
+
+    let host = address.map(|(_, host)| host);
+    let port = port.map(|(_, port)| port);
+    match file {
+        Some(file) if port.is_none() && !is_secure => Err(missing(file, "clientPort")),
+        Some(_) => Ok((host, port)),
+        None => Ok((Some(host.unwrap_or_else(|| "127.0.0.1".to_owned())), Some(port.unwrap_or(2181)))),
     }
 }
 

@@ -8,7 +8,7 @@
 use super::ConfigError;
 use super::effective::{EffectiveSettings, bad};
 use super::file::Setting;
-use super::server_lines::{ServerLine, strip_brackets};
+use super::server_lines::{ServerLine, host_setting};
 use corral_net::tls::{ClientAuth, Offer, Password, ServerOptions, StoreFile};
 
 /// How many handshakes may be in progress if nothing else is configured. Each takes some 20 kB.
@@ -34,7 +34,7 @@ pub(super) fn tls(
     warnings: &mut Vec<String>,
 ) -> Result<Option<TlsConfig>, ConfigError> {
     let port = port(given, mine)?;
-    let unified = given.get("client.portUnification").filter(|_| given.flag("client.portUnification"));
+    let unified = given.enabled("client.portUnification");
     let set = given.get("secureClientPort").or(unified);
     if port.is_none() && unified.is_none() {
         let is_for_clients = |setting: &&Setting| !setting.key.starts_with("ssl.quorum.");
@@ -45,6 +45,7 @@ pub(super) fn tls(
         }
         return Ok(None);
     }
+
     let Some(key_store) = store(given, "ssl.keyStore.location") else {
         let allowed = "only with ssl.keyStore.location, the file with this server's key and certificate";
         return match (set, mine) {
@@ -58,6 +59,7 @@ pub(super) fn tls(
             (None, None) => Ok(None),
         };
     };
+
     let mut client_auth = client_auth(given, "ssl.");
     let trust_store = store(given, "ssl.trustStore.location");
     if trust_store.is_none() && client_auth != ClientAuth::None {
@@ -69,6 +71,7 @@ pub(super) fn tls(
         warnings.push("ssl.clientAuth=want has no effect, because ssl.trustStore.location is not set".into());
         client_auth = ClientAuth::None;
     }
+
     let revoked = revoked(given, "ssl.")?;
     let handshakes_max = given.positive("netty.server.outstandingHandshake.limit");
     Ok(Some(TlsConfig {
@@ -84,16 +87,9 @@ fn port(
     given: &EffectiveSettings,
     mine: Option<&ServerLine<'_>>,
 ) -> Result<Option<(Option<String>, u16)>, ConfigError> {
-    let address = match given.get("secureClientPortAddress") {
-        Some(setting) => match strip_brackets(&setting.value) {
-            Some(host) => Some((setting, host)),
-            None => {
-                return Err(bad(setting, format!("{:?} is not an address", setting.value), "a host name or address"));
-            }
-        },
-        None => None,
-    };
+    let address = host_setting(given, "secureClientPortAddress")?;
     let line = mine.and_then(|mine| mine.secure().map(|secure| (mine, secure)));
+
     match (given.get("secureClientPort"), line, address) {
         (_, Some((mine, (host, port))), address) if mine.is_reconfigured => {
             Ok(Some((host.or(address.map(|(_, host)| host)), port)))
@@ -128,30 +124,36 @@ pub(super) fn client_auth(given: &EffectiveSettings, prefix: &str) -> ClientAuth
 
 /// The file with lists of revoked certificates.
 pub(super) fn revoked(given: &EffectiveSettings, prefix: &'static str) -> Result<Option<StoreFile>, ConfigError> {
-    let (key, location) = (format!("{prefix}crl"), format!("{prefix}crl.location"));
+    let location = format!("{prefix}crl.location");
     let file = given.get(&location).map(|setting| StoreFile {
         setting: location.clone(),
         path: setting.value.clone().into(),
         password: Password::None,
     });
-    match given.get(&key) {
-        Some(setting) if given.flag(&key) && file.is_none() => {
-            let wrong = "certificate revocation lists are not downloaded".into();
-            Err(bad(setting, wrong, &format!("true only with {location}, a file with such lists")))
-        }
-        _ => Ok(file),
+
+    if let Some(setting) = given.enabled(&format!("{prefix}crl"))
+        && file.is_none()
+    {
+        let wrong = "certificate revocation lists are not downloaded".into();
+        return Err(bad(setting, wrong, &format!("true only with {location}, a file with such lists")));
     }
+    Ok(file)
 }
 
 /// The file that `location` names, with its password.
 pub(super) fn store(given: &EffectiveSettings, location: &'static str) -> Option<StoreFile> {
     let path = given.get(location)?.value.clone().into();
     let prefix = location.trim_end_matches("location");
-    let of = |name: &str| given.family(prefix).find(|setting| setting.key[prefix.len()..] == *name);
-    let text = |setting: &Setting| Password::Text(setting.value.clone());
-    let password = match (of("passwordPath"), of("password").filter(|setting| !setting.value.is_empty())) {
-        (Some(setting), _) => Password::File(setting.value.clone().into()),
-        (None, password) => password.map_or(Password::None, text),
+    let get = |name: &str| given.family(prefix).find(|setting| setting.key[prefix.len()..] == *name);
+
+    let password = if let Some(setting) = get("passwordPath") {
+        Password::File(setting.value.clone().into())
+    } else if let Some(setting) = get("password")
+        && !setting.value.is_empty()
+    {
+        Password::Text(setting.value.clone())
+    } else {
+        Password::None
     };
     Some(StoreFile { setting: location.into(), path, password })
 }
@@ -160,32 +162,39 @@ pub(super) fn store(given: &EffectiveSettings, location: &'static str) -> Option
 pub(super) fn offer(given: &EffectiveSettings, prefix: &str, warnings: &mut Vec<String>) -> Result<Offer, ConfigError> {
     let get = |key: &str| given.get(&format!("{prefix}{key}"));
     let mut offer = Offer::default();
-    let mut choose = |setting: &Setting, unknown: Vec<&str>, is_usable: bool, allowed: &str| {
-        if !is_usable {
-            return Err(bad(
-                setting,
-                format!("{:?} contains nothing that this server supports", setting.value),
-                allowed,
-            ));
-        }
-        if !unknown.is_empty() {
-            warnings.push(format!("{}: not supported, ignored: {}", setting.key, unknown.join(", ")));
-        }
-        Ok(())
-    };
+
     // `TLS` is Java's name for all versions.
     let protocol = get("protocol").filter(|setting| setting.value != "TLS");
     if let Some(setting) = get("enabledProtocols").or(protocol) {
         let unknown = offer.set_versions(&setting.value);
-        choose(setting, unknown, offer.is_usable(), "TLSv1.3, TLSv1.2")?;
+        check_offer(&offer, setting, &unknown, "TLSv1.3, TLSv1.2", warnings)?;
     }
+
     if let Some(setting) = get("ciphersuites") {
         let unknown = offer.set_suites(&setting.value);
         let allowed = "suites of the enabled TLS versions, such as TLS_AES_128_GCM_SHA256 (1.3) and \
                        TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 (1.2), or remove this key";
-        choose(setting, unknown, offer.is_usable(), allowed)?;
+        check_offer(&offer, setting, &unknown, allowed, warnings)?;
     }
     Ok(offer)
+}
+
+/// Checks that `setting` has left a usable offer, and warns of the `unknown` names in it.
+fn check_offer(
+    offer: &Offer,
+    setting: &Setting,
+    unknown: &[&str],
+    allowed: &str,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
+    if !offer.is_usable() {
+        return Err(bad(setting, format!("{:?} contains nothing that this server supports", setting.value), allowed));
+    }
+
+    if !unknown.is_empty() {
+        warnings.push(format!("{}: not supported, ignored: {}", setting.key, unknown.join(", ")));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,21 +20,29 @@ const SECURITY_WORDS: &str = "ssl tls auth acl secur sasl jaas kerberos passw ce
 /// Removes the unknown keys that need not stop the server. Returns a warning for each.
 pub(super) fn drop_harmless(settings: &mut Vec<Setting>, environment: &Environment) -> Vec<String> {
     let mut warnings = Vec::new();
-    settings.retain(|setting @ Setting { key, origin, .. }| {
-        if !setting.is_from_file() || keys::find(key).is_some() || looks_like_security(key) {
-            return true;
+    for setting in std::mem::take(settings) {
+        match warning_if_harmless(&setting, environment) {
+            Some(warning) => warnings.push(warning),
+            None => settings.push(setting),
         }
-        let advice = match keys::nearest(key) {
-            None => "remove it".to_owned(),
-            Some(nearest) if environment.contains_key(IMAGE_VARIABLE) && !is_security_key(nearest) => {
-                format!("THIS LOOKS LIKE A TYPO: did you mean {nearest}?")
-            }
-            Some(_) => return true,
-        };
-        warnings.push(format!("{origin}: {}: unknown key, ignored as in ZooKeeper; {advice}", one_line(key)));
-        false
-    });
+    }
     warnings
+}
+
+fn warning_if_harmless(setting: &Setting, environment: &Environment) -> Option<String> {
+    let Setting { key, origin, .. } = setting;
+    if !setting.is_from_file() || keys::find(key).is_some() || looks_like_security(key) {
+        return None;
+    }
+
+    let advice = match keys::nearest(key) {
+        None => "remove it".to_owned(),
+        Some(nearest) if environment.contains_key(IMAGE_VARIABLE) && !is_security_key(nearest) => {
+            format!("THIS LOOKS LIKE A TYPO: did you mean {nearest}?")
+        }
+        Some(_) => return None,
+    };
+    Some(format!("{origin}: {}: unknown key, ignored as in ZooKeeper; {advice}", one_line(key)))
 }
 
 /// Returns true if the name of a key or a variable suggests a security setting.

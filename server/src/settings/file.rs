@@ -86,14 +86,15 @@ impl Setting {
 
 /// Escapes control characters, so that an error message stays on one line.
 pub(crate) fn one_line(text: &str) -> String {
-    text.chars().fold(String::new(), |mut out, c| {
+    let mut out = String::new();
+    for c in text.chars() {
         if c.is_control() {
             out.extend(c.escape_default());
         } else {
             out.push(c);
         }
-        out
-    })
+    }
+    out
 }
 
 /// White space within a line, as Java's properties files define it.
@@ -104,12 +105,14 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
     let mut settings = Vec::new();
     // The current logical line, and the number of its first line.
     let mut open: Option<(usize, String)> = None;
+
     for (index, line) in text.lines().enumerate() {
         let line = line.trim_start_matches(BLANK);
         // If lines are joined, only the first one can be a comment or blank.
         if open.is_none() && (line.is_empty() || line.starts_with(['#', '!'])) {
             continue;
         }
+
         let (first, mut whole) = open.take().unwrap_or((index + 1, String::new()));
         // An even number of backslashes at the end are escaped backslashes, and do not join the next line.
         let joins = line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
@@ -120,8 +123,11 @@ pub fn parse(path: &Path, text: &str) -> Result<Vec<Setting>, ConfigError> {
             settings.push(setting(path, first, &whole)?);
         }
     }
+
     // As in Java, a backslash at the end of the file is ignored.
-    if let Some((first, whole)) = open.filter(|(_, whole)| !whole.is_empty()) {
+    if let Some((first, whole)) = open
+        && !whole.is_empty()
+    {
         settings.push(setting(path, first, &whole)?);
     }
     Ok(settings)
@@ -142,6 +148,7 @@ fn setting(path: &Path, line: usize, whole: &str) -> Result<Setting, ConfigError
     if whole.contains(char::REPLACEMENT_CHARACTER) {
         return Err(ConfigError::Syntax { origin, why: "this setting is not UTF-8".into() });
     }
+
     let (key, rest) = whole.split_at(key_len(whole));
     let rest = rest.trim_start_matches(BLANK);
     let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANK);
@@ -177,6 +184,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
             out.push(c);
             continue;
         }
+
         match chars.next() {
             Some('n') => out.push('\n'),
             Some('r') => out.push('\r'),
@@ -184,11 +192,8 @@ fn unescape(text: &str) -> Result<String, &'static str> {
             Some('f') => out.push('\x0c'),
             Some('u') => {
                 let (digits, rest) = chars.as_str().split_at_checked(4).unwrap_or(("", ""));
-                let digits = Some(digits).filter(|d| d.len() == 4 && d.bytes().all(|byte| byte.is_ascii_hexdigit()));
-                // Half of a surrogate pair is not a character. Such characters must be written directly, not
-                // as `\u` escapes.
-                let code = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()).and_then(char::from_u32);
-                out.push(code.ok_or("\\u must be followed by four hexadecimal digits that name a character")?);
+                let escaped = parse_code_point(digits);
+                out.push(escaped.ok_or("\\u must be followed by four hexadecimal digits that name a character")?);
                 chars = rest.chars();
             }
             // Java removes the backslash before any other character.
@@ -197,6 +202,16 @@ fn unescape(text: &str) -> Result<String, &'static str> {
         }
     }
     Ok(out)
+}
+
+fn parse_code_point(digits: &str) -> Option<char> {
+    if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+
+    // Half of a surrogate pair is not a character. Such characters must be written directly, not
+    // as `\u` escapes.
+    char::from_u32(u32::from_str_radix(digits, 16).ok()?)
 }
 
 #[cfg(test)]

@@ -30,7 +30,8 @@ pub(crate) fn is_member_key(key: &str) -> bool {
 /// The members in `settings`, if they are valid.
 pub(crate) fn configured_members(settings: &[Setting]) -> Option<Configuration> {
     let members = settings.iter().filter(|setting| is_member_key(&setting.key));
-    Configuration::parse(&members.map(|it| format!("{}={}\n", it.key, it.value)).collect::<String>()).ok()
+    let text: String = members.map(|member| format!("{}={}\n", member.key, member.value)).collect();
+    Configuration::parse(&text).ok()
 }
 
 /// Inserts `members` with the precedence of a file.

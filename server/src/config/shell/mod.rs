@@ -17,7 +17,7 @@ use super::Environment;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use syntax::{Cursor, Flow, ends_word, name_len};
+use syntax::{Block, Cursor, Flow, ends_word, name_len};
 
 /// Upper bound for the characters that are read and copied in all. A variable can double with each line.
 const WORK_MAX: usize = 4 << 20;
@@ -69,15 +69,44 @@ impl From<Failure> for Stop {
     }
 }
 
+/// A command whose words have been expanded, and whose assignments have been made.
+#[derive(Default)]
+struct SimpleCommand {
+    /// The words that are no assignments and no keywords.
+    words: Vec<String>,
+    /// The values that the assignments have replaced, each with its variable.
+    replaced: Vec<(String, Option<Value>)>,
+    /// The command follows `else`, `elif` or `!`.
+    is_negated: bool,
+}
+
+impl SimpleCommand {
+    /// Returns true if it consists of assignments, or is one of the [`DECLARATIONS`].
+    fn is_declaration(&self) -> bool {
+        self.words.first().is_none_or(|program| DECLARATIONS.contains(&program.as_str()))
+    }
+}
+
 impl<'a> Shell<'a> {
     /// A shell with these variables. `read` reads scripts.
     pub(super) fn new(environment: &Environment, read: &'a dyn Fn(&Path) -> io::Result<String>) -> Shell<'a> {
-        let (variables, assigned, unsupported) = Default::default();
-        let exported = environment.keys().cloned().collect();
-        let mut shell =
-            Shell { read, variables, exported, exports_all: false, assigned, unsupported, work: 0, depth: 0 };
-        PRESET.split(' ').for_each(|name| shell.set(name, &UNKNOWN.to_string()));
-        environment.iter().for_each(|(name, text)| shell.set(name, text));
+        let mut shell = Shell {
+            read,
+            variables: BTreeMap::new(),
+            exported: environment.keys().cloned().collect(),
+            exports_all: false,
+            assigned: Vec::new(),
+            unsupported: Vec::new(),
+            work: 0,
+            depth: 0,
+        };
+
+        for name in PRESET.split(' ') {
+            shell.set(name, &UNKNOWN.to_string());
+        }
+        for (name, text) in environment {
+            shell.set(name, text);
+        }
         shell
     }
 
@@ -104,12 +133,16 @@ impl<'a> Shell<'a> {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(()),
             Err(error) => return Err((location, format!("cannot be read: {error}"))),
         };
+
         self.depth += 1;
         self.charge(text.len(), &location)?;
-        let (mut cursor, mut flow) = (Cursor::new(path, &text), Flow::default());
+
+        let mut cursor = Cursor::new(path, &text);
+        let mut flow = Flow::default();
         flow.is_lost = !is_certain;
         while !cursor.rest.is_empty() {
-            let (start, location) = (cursor.rest, cursor.location.clone());
+            let start = cursor.rest;
+            let location = cursor.location.clone();
             match self.command(&mut cursor, &mut flow) {
                 Ok(true) => {}
                 Ok(false) | Err(Stop::Unclosed) => {
@@ -119,6 +152,7 @@ impl<'a> Shell<'a> {
             }
             flow.separate(&mut cursor);
         }
+
         self.depth -= 1;
         Ok(())
     }
@@ -130,100 +164,131 @@ impl<'a> Shell<'a> {
     /// Counts work, and checks the bounds.
     fn charge(&mut self, work: usize, location: &Location) -> Result<(), Failure> {
         self.work += work;
-        match self.depth <= DEPTH_MAX && self.work <= WORK_MAX {
-            true => Ok(()),
-            false => Err((location.clone(), "the script is too large, or nests too deeply; shorten it".into())),
+        if self.depth > DEPTH_MAX || self.work > WORK_MAX {
+            return Err((location.clone(), "the script is too large, or nests too deeply; shorten it".into()));
         }
+        Ok(())
     }
 
     /// Reads one command up to its separator. Returns false if it is not understood.
     fn command(&mut self, cursor: &mut Cursor<'_>, flow: &mut Flow) -> Result<bool, Stop> {
-        let (location, is_certain, mut tested) = (cursor.location.clone(), flow.conditions() == 0, flow.tested.take());
-        // The words that are no assignments and no keywords, and the values that the assignments have replaced.
-        let (mut words, mut replaced) = (Vec::<String>::new(), Vec::new());
-        let (assigned, mut is_negated) = (self.assigned.len(), false);
-        loop {
-            while cursor.eat(" ") || cursor.eat("\t") || cursor.eat("\\\n") {}
-            if cursor.peek().is_none_or(|c| c == '#' || ends_word(c)) {
-                break;
-            }
-            let after_name = &cursor.rest[name_len(cursor.rest)..];
-            let is_assignment =
-                after_name.len() < cursor.rest.len() && (after_name.starts_with('=') || after_name.starts_with("+="));
-            if is_assignment && words.first().is_none_or(|program| DECLARATIONS.contains(&program.as_str())) {
-                let (location, name) = (cursor.location.clone(), cursor.name());
-                let mut value = if cursor.eat("+") { self.copy(&name, &location)? } else { Value::default() };
-                cursor.eat("=");
-                value.0.extend(self.word(cursor, None)?.0);
-                words.extend(words.first().map(|_| name.clone()));
-                replaced.push((name.clone(), self.assign(&name, value, &location, flow)?));
-                continue;
-            }
-            let word = self.word(cursor, None)?.text();
-            match (words.first().map(String::as_str), word.as_str()) {
-                (None, "then" | "do") => {}
-                (None, "else" | "elif" | "!") => (tested, is_negated) = (None, true),
-                (None, "if" | "while" | "until" | "{") | (Some("function"), "{") => {
-                    flow.blocks.push(word == "{");
-                    words.clear();
-                }
-                (None, "fi" | "done" | "esac" | "}") => _ = flow.blocks.pop(),
-                _ => words.push(word),
-            }
+        let location = cursor.location.clone();
+        let is_certain = flow.conditions() == 0;
+        let assigned_before = self.assigned.len();
+        let mut tested = flow.tested.take();
+
+        let command = self.read_command(cursor, flow)?;
+        if command.is_negated {
+            tested = None;
         }
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let declares = words.first().is_none_or(|program| DECLARATIONS.contains(program));
-        let is_in_subshell =
-            ["|", "&"].iter().any(|it| cursor.rest.starts_with(it) && !cursor.rest[1..].starts_with(it));
-        if !declares || is_in_subshell {
+
+        let keeps_assignments = command.is_declaration() && !cursor.is_at_subshell_operator();
+        if !keeps_assignments {
             // Such assignments hold only for this command.
-            self.assigned.truncate(assigned);
-            for (name, old) in replaced.into_iter().rev() {
-                self.variables.remove(&name);
-                self.variables.extend(old.map(|old| (name, old)));
-            }
+            self.assigned.truncate(assigned_before);
+            self.restore(command.replaced);
         }
-        if let Some(at) = words.iter().position(|word| word.starts_with("<<") && !word.starts_with("<<<")) {
-            let end = Some(words[at].trim_start_matches(['<', '-'])).filter(|end| !end.is_empty());
-            flow.document_end = end.or(words.get(at + 1).copied()).map(str::to_owned);
-        }
+
+        let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
+        flow.detect_here_document(&words);
         match words[..] {
             [] => flow.tested = tested,
             ["[" | "[[", "-f" | "-e" | "-r" | "-s", path, _] | ["test", "-f" | "-e" | "-r" | "-s", path] => {
-                flow.tested = (is_certain && !is_negated).then(|| path.to_owned());
+                flow.tested = (is_certain && !command.is_negated).then(|| path.to_owned());
             }
             ["." | "source", path, ..] => {
-                let is_beside = cursor.path.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
-                match path.contains([UNKNOWN, OUTPUT, '*', '?', '[']) || !path.starts_with('/') && !is_beside {
-                    true => self.unsupported.push(Unsupported::Opaque(location)),
-                    false if flow.conditions() == 0 && self.is_missing(Path::new(path)) => {
-                        self.unsupported.push(Unsupported::MissingScript(location));
-                    }
+                if !is_known_path(path, cursor.path) {
+                    self.unsupported.push(Unsupported::Opaque(location));
+                } else if flow.conditions() == 0 && self.is_missing(Path::new(path)) {
+                    self.unsupported.push(Unsupported::MissingScript(location));
+                } else {
                     // A script that is missing changes nothing, so a test for it is no condition.
-                    false => {
-                        self.source(Path::new(path), flow.conditions() <= usize::from(tested.as_deref() == Some(path)))?
-                    }
+                    let existence_tests = usize::from(tested.as_deref() == Some(path));
+                    self.source(Path::new(path), flow.conditions() <= existence_tests)?;
                 }
             }
             _ => self.run(&words, &location, flow)?,
         }
-        let is_name =
-            |word: &&str| word.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        Ok(declares && !is_in_subshell && words.iter().all(is_name))
+
+        Ok(keeps_assignments && words.iter().all(|word| is_name_or_option(word)))
+    }
+
+    /// Reads the words of a command. Its assignments and keywords take effect as they are read.
+    fn read_command(&mut self, cursor: &mut Cursor<'_>, flow: &mut Flow) -> Result<SimpleCommand, Stop> {
+        let mut command = SimpleCommand::default();
+        loop {
+            cursor.skip_blanks();
+            if cursor.peek().is_none_or(|c| c == '#' || ends_word(c)) {
+                return Ok(command);
+            }
+
+            if cursor.is_at_assignment() && command.is_declaration() {
+                self.read_assignment(cursor, flow, &mut command)?;
+                continue;
+            }
+
+            let word = self.word(cursor, None)?.text();
+            match (command.words.first().map(String::as_str), word.as_str()) {
+                (None, "then" | "do") => {}
+                (None, "else" | "elif" | "!") => command.is_negated = true,
+                (None, "if" | "while" | "until") => flow.blocks.push(Block::Control),
+                (None | Some("function"), "{") => {
+                    flow.blocks.push(Block::Braces);
+                    command.words.clear();
+                }
+                (None, "fi" | "done" | "esac" | "}") => _ = flow.blocks.pop(),
+                _ => command.words.push(word),
+            }
+        }
+    }
+
+    fn read_assignment(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        flow: &Flow,
+        command: &mut SimpleCommand,
+    ) -> Result<(), Stop> {
+        let location = cursor.location.clone();
+        let name = cursor.name();
+        let mut value = if cursor.eat("+") { self.copy(&name, &location)? } else { Value::default() };
+        cursor.eat("=");
+        value.0.extend(self.word(cursor, None)?.0);
+
+        // A declaration such as `export` also takes the name as an argument.
+        if !command.words.is_empty() {
+            command.words.push(name.clone());
+        }
+
+        let old = self.assign(&name, value, &location, flow)?;
+        command.replaced.push((name, old));
+        Ok(())
+    }
+
+    /// Undoes assignments, the last one first.
+    fn restore(&mut self, replaced: Vec<(String, Option<Value>)>) {
+        for (name, old) in replaced.into_iter().rev() {
+            match old {
+                Some(old) => self.variables.insert(name, old),
+                None => self.variables.remove(&name),
+            };
+        }
     }
 
     /// Does what a command other than `source` does to the variables and to the flow.
     fn run(&mut self, words: &[&str], location: &Location, flow: &mut Flow) -> Result<(), Failure> {
         let Some((program, arguments)) = words.split_first() else { return Ok(()) };
         let names = || arguments.iter().filter(|word| !word.is_empty() && name_len(word) == word.len());
+
         match *program {
-            "case" => flow.blocks.push(false),
+            "case" => flow.blocks.push(Block::Control),
             "for" | "select" | "read" | "mapfile" => {
                 let is_loop = matches!(*program, "for" | "select");
                 for name in names().take(if is_loop { 1 } else { usize::MAX }) {
                     self.assign(name, Value(vec![(OUTPUT, location.clone())]), location, flow)?;
                 }
-                flow.blocks.extend(is_loop.then_some(false));
+                if is_loop {
+                    flow.blocks.push(Block::Control);
+                }
             }
             "unset" => {
                 for name in names() {
@@ -233,7 +298,7 @@ impl<'a> Shell<'a> {
                     }
                 }
             }
-            "return" => flow.is_lost |= !flow.blocks.contains(&true),
+            "return" => flow.is_lost |= !flow.blocks.contains(&Block::Braces),
             "set" => self.exports_all |= arguments.contains(&"-a") || arguments == ["-o", "allexport"],
             "eval" => self.unsupported.push(Unsupported::Opaque(location.clone())),
             _ if !DECLARATIONS.contains(program) => {}
@@ -269,22 +334,28 @@ impl<'a> Shell<'a> {
     /// A copy of a variable's value.
     fn copy(&mut self, name: &str, location: &Location) -> Result<Value, Failure> {
         let value = self.get(name);
-        self.charge(value.0.len(), location).map(|()| value)
+        self.charge(value.0.len(), location)?;
+        Ok(value)
     }
 
     /// Reads and expands a word, or with `close` the text up to that character.
     fn word(&mut self, cursor: &mut Cursor<'_>, close: Option<char>) -> Result<Value, Stop> {
-        let (mut value, mut quote) = (Value::default(), None);
-        if cursor.rest.starts_with("~/") && cursor.eat("~") {
+        let mut value = Value::default();
+        if cursor.rest.starts_with("~/") {
+            cursor.eat("~");
             value =
                 self.variables.get("HOME").cloned().unwrap_or_else(|| Value(vec![(UNKNOWN, cursor.location.clone())]));
             self.charge(value.0.len(), &cursor.location)?;
         }
+
+        let mut quote = None;
         loop {
             if quote.is_none() && close.is_none() && cursor.peek().is_none_or(ends_word) {
                 return Ok(value);
             }
-            let (location, start) = (cursor.location.clone(), cursor.rest);
+
+            let location = cursor.location.clone();
+            let start = cursor.rest;
             match (cursor.take().ok_or(Stop::Unclosed)?, quote) {
                 (c, None) if Some(c) == close => return Ok(value),
                 (c, Some(open)) if c == open => quote = None,
@@ -292,7 +363,9 @@ impl<'a> Shell<'a> {
                 (c @ ('"' | '\''), None) => quote = Some(c),
                 ('\\', _) if cursor.eat("\n") => {}
                 ('\\', _) if quote.is_none() || cursor.rest.starts_with(['$', '`', '"', '\\']) => {
-                    value.0.extend(cursor.take().map(|c| (c, location)));
+                    if let Some(escaped) = cursor.take() {
+                        value.0.push((escaped, location));
+                    }
                 }
                 (c @ ('$' | '`'), _) => match self.expansion(cursor, c)? {
                     Some(expanded) => value.0.extend(expanded.0),
@@ -308,36 +381,61 @@ impl<'a> Shell<'a> {
 
     /// Expands what follows a dollar sign or a backtick. `None`: only a command, or a feature that is missing here, could tell.
     fn expansion(&mut self, cursor: &mut Cursor<'_>, sign: char) -> Result<Option<Value>, Stop> {
-        let (location, start) = (cursor.location.clone(), cursor.rest);
+        let location = cursor.location.clone();
+        let start = cursor.rest;
         if sign == '`' || cursor.eat("(") {
             let skipped = if sign == '`' { cursor.skip_to(None, '`') } else { cursor.skip_to(Some('('), ')') };
             skipped.ok_or(Stop::Unclosed)?;
+
             // This is how a script finds its own directory.
             let command = cursor.since(start).replace(['"', '{', '}', '(', ')', '`'], "").replace("[0]", "");
-            let dir = cursor.path.parent().filter(|_| command == "dirname $BASH_SOURCE");
-            return Ok(dir.map(|dir| Value::new(&dir.to_string_lossy(), &location)));
+            if command != "dirname $BASH_SOURCE" {
+                return Ok(None);
+            }
+            return Ok(cursor.path.parent().map(|dir| Value::new(&dir.to_string_lossy(), &location)));
         }
+
         let has_braces = cursor.eat("{");
         let name = cursor.name();
         if name.is_empty() && !has_braces {
             return Ok(Some(Value::new("$", &location)));
         }
-        let (value, is_set) = (self.copy(&name, &location)?, self.variables.contains_key(&name));
+
+        let value = self.copy(&name, &location)?;
+        let is_set = self.variables.contains_key(&name);
         if !has_braces || cursor.eat("}") {
             return Ok(Some(if is_set { value } else { Value(vec![(UNKNOWN, location)]) }));
         }
+
         let has_value = if cursor.eat(":") { !value.0.is_empty() } else { is_set };
         let is_default = cursor.eat("-");
         if !is_default && !cursor.eat("+") {
-            return cursor.skip_to(Some('{'), '}').map(|()| None).ok_or(Stop::Unclosed);
+            cursor.skip_to(Some('{'), '}').ok_or(Stop::Unclosed)?;
+            return Ok(None);
         }
+
         self.depth += 1;
         let other = self.word(cursor, Some('}'));
         self.depth -= 1;
-        Ok(Some(match (other?, value.is_uncertain()) {
-            (other, true) => (if is_default { value } else { Value::default() }).or(&other, &location),
-            (other, false) if has_value != is_default => other,
-            _ => value,
-        }))
+        let other = other?;
+
+        if value.is_uncertain() {
+            let otherwise = if is_default { value } else { Value::default() };
+            return Ok(Some(otherwise.or(&other, &location)));
+        }
+        let uses_other = if is_default { !has_value } else { has_value };
+        Ok(Some(if uses_other { other } else { value }))
     }
+}
+
+/// Returns true if it is certain which file `script` means by `path`.
+fn is_known_path(path: &str, script: &Path) -> bool {
+    let is_literal = !path.contains([UNKNOWN, OUTPUT, '*', '?', '[']);
+    let is_beside = script.parent().is_some_and(|dir| Path::new(path).starts_with(dir));
+    is_literal && (path.starts_with('/') || is_beside)
+}
+
+fn is_name_or_option(word: &str) -> bool {
+    let name = word.trim_start_matches('-');
+    name_len(name) == name.len()
 }

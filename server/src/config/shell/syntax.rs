@@ -45,9 +45,29 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn eat(&mut self, text: &str) -> bool {
-        let is_next = self.rest.starts_with(text);
-        text.chars().filter(|_| is_next).for_each(|_| _ = self.take());
-        is_next
+        if !self.rest.starts_with(text) {
+            return false;
+        }
+
+        for _ in text.chars() {
+            self.take();
+        }
+        true
+    }
+
+    /// Skips spaces, tabs and line continuations.
+    pub(super) fn skip_blanks(&mut self) {
+        while self.eat(" ") || self.eat("\t") || self.eat("\\\n") {}
+    }
+
+    pub(super) fn is_at_assignment(&self) -> bool {
+        let (name, after) = self.rest.split_at(name_len(self.rest));
+        !name.is_empty() && (after.starts_with('=') || after.starts_with("+="))
+    }
+
+    /// Returns true at a single `|` or `&`, which runs the preceding command in a subshell.
+    pub(super) fn is_at_subshell_operator(&self) -> bool {
+        self.rest.starts_with(['|', '&']) && !self.rest.starts_with("||") && !self.rest.starts_with("&&")
     }
 
     /// The name of a variable, which may be empty.
@@ -64,7 +84,8 @@ impl<'a> Cursor<'a> {
             match self.take()? {
                 '\\' => _ = self.take(),
                 c if c == close => depth -= 1,
-                c => depth += usize::from(Some(c) == open),
+                c if Some(c) == open => depth += 1,
+                _ => {}
             }
         }
         Some(())
@@ -80,11 +101,20 @@ pub(super) fn ends_word(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | ';' | '&' | '|' | '(' | ')')
 }
 
+/// A compound command.
+#[derive(PartialEq, Eq)]
+pub(super) enum Block {
+    /// Braces, which enclose functions.
+    Braces,
+    /// A conditional or a loop.
+    Control,
+}
+
 /// The conditions around the commands at the cursor.
 #[derive(Default)]
 pub(super) struct Flow {
-    /// The open blocks. True for braces, which enclose functions.
-    pub(super) blocks: Vec<bool>,
+    /// The open blocks.
+    pub(super) blocks: Vec<Block>,
     subshells: usize,
     /// An `&&`, `||` or `|` has come before in this list of commands.
     is_chained: bool,
@@ -93,13 +123,22 @@ pub(super) struct Flow {
     /// The last command was `[ -f PATH ]` with this path, under no other condition.
     pub(super) tested: Option<String>,
     /// The line that ends the here-document after this line.
-    pub(super) document_end: Option<String>,
+    document_end: Option<String>,
 }
 
 impl Flow {
     /// The number of conditions. Without any, a command is executed for certain.
     pub(super) fn conditions(&self) -> usize {
         self.blocks.len() + self.subshells + usize::from(self.is_chained) + usize::from(self.is_lost)
+    }
+
+    /// Records the delimiter if a command with these `words` has a here-document.
+    pub(super) fn detect_here_document(&mut self, words: &[&str]) {
+        let Some(at) = words.iter().position(|word| word.starts_with("<<") && !word.starts_with("<<<")) else { return };
+
+        let attached = words[at].trim_start_matches(['<', '-']);
+        let delimiter = if attached.is_empty() { words.get(at + 1).copied() } else { Some(attached) };
+        self.document_end = delimiter.map(str::to_owned);
     }
 
     /// Takes the separators, comments and here-documents up to the next command.
@@ -110,14 +149,22 @@ impl Flow {
             cursor.take();
             match c {
                 '#' => _ = cursor.line(),
-                '&' => (self.is_chained, has_operator) = (true, true),
-                '|' => (self.is_chained, has_operator, self.tested) = (true, true, None),
+                '&' | '|' => {
+                    self.is_chained = true;
+                    has_operator = true;
+                    if c == '|' {
+                        self.tested = None;
+                    }
+                }
                 '\n' | ';' => self.is_chained = has_operator,
                 '(' => self.subshells += 1,
                 ')' => self.subshells = self.subshells.saturating_sub(1),
                 _ => {}
             }
-            if let Some(end) = self.document_end.take_if(|_| c == '\n') {
+
+            if c == '\n'
+                && let Some(end) = self.document_end.take()
+            {
                 while cursor.line().trim() != end && cursor.take().is_some() {}
             }
         }

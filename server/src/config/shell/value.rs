@@ -42,7 +42,10 @@ impl Value {
     /// The words into which it is split. The shell ignores quotes in a value, and the JVM `honours_quotes` in its own variables. An
     /// unset variable before a word is left out.
     pub(in crate::config) fn words(&self, honours_quotes: bool) -> Vec<Word> {
-        let (mut words, mut quote, mut is_in_word) = (Vec::new(), None, false);
+        let mut words = Vec::new();
+        let mut quote = None;
+        let mut is_in_word = false;
+
         for (c, location) in &self.0 {
             match (*c, quote) {
                 (c, Some(open)) if c == open => quote = None,
@@ -50,12 +53,15 @@ impl Value {
                 (c, None) if c.is_ascii_whitespace() => is_in_word = false,
                 (UNKNOWN, _) if !is_in_word => {}
                 (c, _) => {
-                    if !std::mem::replace(&mut is_in_word, true) {
+                    if !is_in_word {
+                        is_in_word = true;
                         words.push(Word { text: String::new(), location: location.clone(), doubt: None });
                     }
                     let word = words.last_mut().expect("a word has begun");
                     word.text.push(c);
-                    word.doubt = word.doubt.take().or_else(|| is_marker(c).then(|| location.clone()));
+                    if is_marker(c) && word.doubt.is_none() {
+                        word.doubt = Some(location.clone());
+                    }
                 }
             }
         }
@@ -86,6 +92,7 @@ impl Value {
             }
             marked
         };
+
         let text = new.text();
         Value(match text.find(&self.text()).map(|at| text[..at].chars().count()) {
             Some(at) => [doubted(&new.0[..at]), self.0.clone(), doubted(&new.0[at + self.0.len()..])].concat(),
