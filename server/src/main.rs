@@ -16,7 +16,7 @@ use corral_server::os::host_defaults;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
 use corral_server::storage::{self, risks};
-use crossbeam::channel::{Sender, bounded, select};
+use crossbeam::channel::{Receiver, Sender, bounded, select};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
@@ -56,6 +56,11 @@ struct Options {
     logging: LoggingOptions,
 }
 
+const EXIT_FAILURE: u8 = 1;
+const EXIT_INVALID_CONFIG: u8 = 2;
+const EXIT_UNUSABLE_DATA: u8 = 3;
+const EXIT_CANNOT_BIND: u8 = 14;
+
 /// Parses the file that is named without an option.
 fn parse_file(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
@@ -67,6 +72,7 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_asked(Options::command) {
         return code;
     }
+
     let mut launch = match container::enter() {
         ControlFlow::Continue(launch) => launch,
         ControlFlow::Break(code) => return code,
@@ -76,41 +82,43 @@ fn main() -> ExitCode {
         Ok(options) => options,
         Err(error) => return usage::explain("corral-server", &error),
     };
-    let (file, defaults) = (config.or(file), host_defaults());
+
+    let file = config.or(file);
+    let defaults = host_defaults();
     if check_config {
         return check(&launch, file.as_deref(), &settings, &defaults);
     }
+
     let logger = Logger::install(logging);
-    let fail = |code: u8, error: &str| {
-        logger.fail(error);
-        ExitCode::from(code)
-    };
     warn_of_settings(&launch.warnings);
-    let mut config = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
-        Ok((config, warnings)) => {
-            warn_of_settings(&warnings);
-            config
-        }
-        Err(error) => return fail(2, &error.to_string()),
+    let (config, warnings) = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
+        Ok(loaded) => loaded,
+        Err(error) => return fail(&logger, EXIT_INVALID_CONFIG, &error.to_string()),
     };
+    warn_of_settings(&warnings);
+
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
     }
+
     // Install the handlers before the server becomes visible: a client that sees it running may stop it at
     // once. A start can take long and is simply broken off. A conversion that is broken off must not look successful.
     let is_starting = Arc::new(AtomicBool::new(true));
-    let ((signal_sender, signals), reverts) = (bounded(1), revert || launch.reverts);
+    let (signal_sender, signals) = bounded(1);
+    let reverts = revert || launch.reverts;
     if let Err(error) = watch_signals(signal_sender, &is_starting, i32::from(reverts)) {
-        return fail(1, &format!("cannot install the signal handlers: {error}"));
+        return fail(&logger, EXIT_FAILURE, &format!("cannot install the signal handlers: {error}"));
     }
+
     if reverts {
         let report = match storage::revert(&config) {
             Ok(report) => report,
-            Err(error) => return fail(3, &error.to_string()),
+            Err(error) => return fail(&logger, EXIT_UNUSABLE_DATA, &error.to_string()),
         };
         is_starting.store(false, Ordering::SeqCst);
         logger.end();
         logger.banner(&report);
+
         if !revert {
             launch.reverted();
             tracing::warn!("CORRAL_REVERT is set, so no server runs; replace this container by ZooKeeper's");
@@ -119,6 +127,18 @@ fn main() -> ExitCode {
         logger.end();
         return ExitCode::SUCCESS;
     }
+
+    serve(config, &mut launch, &logger, &is_starting, &signals)
+}
+
+/// Starts the server, and runs it until a signal arrives or it fails.
+fn serve(
+    mut config: config::Config,
+    launch: &mut Launch,
+    logger: &Logger,
+    is_starting: &AtomicBool,
+    signals: &Receiver<&'static str>,
+) -> ExitCode {
     // systemd sets this for a service. Someone who tries the server by hand needs no such warning.
     if launch.environment.contains_key("NOTIFY_SOCKET") {
         warn_of_settings(&path_warnings(&config));
@@ -127,22 +147,25 @@ fn main() -> ExitCode {
     }
     match launch.check(&config) {
         Ok(warnings) => warn_of_settings(&warnings),
-        Err(error) => return fail(3, &error),
+        Err(error) => return fail(logger, EXIT_UNUSABLE_DATA, &error),
     }
+
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
     let (mut server, banner) = match start_with(config, launch.dropped_voters) {
         Ok(started) => started,
-        Err(error @ StartError::Store(_)) => return fail(3, &error.to_string()),
-        Err(error @ StartError::Ports(_)) => return fail(14, &error.to_string()),
-        Err(error) => return fail(1, &error.to_string()),
+        Err(error @ StartError::Store(_)) => return fail(logger, EXIT_UNUSABLE_DATA, &error.to_string()),
+        Err(error @ StartError::Ports(_)) => return fail(logger, EXIT_CANNOT_BIND, &error.to_string()),
+        Err(error) => return fail(logger, EXIT_FAILURE, &error.to_string()),
     };
+
     is_starting.store(false, Ordering::SeqCst);
     logger.banner(&banner);
     if let Err(error) = launch.started(&data_dir) {
         _ = server.stop();
-        return fail(1, &error);
+        return fail(logger, EXIT_FAILURE, &error);
     }
+
     // Without systemd this does nothing.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
     let check_every = sd_notify::watchdog_enabled().map_or(Duration::MAX, |limit| limit / 4);
@@ -158,14 +181,20 @@ fn main() -> ExitCode {
             }
         }
     };
+
     let _ = sd_notify::notify(&[NotifyState::Stopping]);
     match (failure, server.stop()) {
         (None, Ok(())) => {
             logger.end();
             ExitCode::SUCCESS
         }
-        (Some(error), _) | (None, Err(error)) => fail(1, &error),
+        (Some(error), _) | (None, Err(error)) => fail(logger, EXIT_FAILURE, &error),
     }
+}
+
+fn fail(logger: &Logger, code: u8, error: &str) -> ExitCode {
+    logger.fail(error);
+    ExitCode::from(code)
 }
 
 /// A line for each data directory that may not survive a restart.
@@ -197,11 +226,11 @@ fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &D
 
     // An error here is among those that were just printed.
     let Ok((config, _)) = config::load_in(&launch.environment, file, settings, defaults) else {
-        return ExitCode::from(2);
+        return ExitCode::from(EXIT_INVALID_CONFIG);
     };
     if let Err(error) = check_files(launch, &config) {
         print_line(&format!("error: {error}"));
-        return ExitCode::from(2);
+        return ExitCode::from(EXIT_INVALID_CONFIG);
     }
 
     report_data(&config);
@@ -267,6 +296,7 @@ fn watch_signals(
     for signal in [SIGTERM, SIGINT] {
         register_conditional_shutdown(signal, exit_code, is_starting.clone())?;
     }
+
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGCHLD])?;
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
         for signal in signals.forever() {

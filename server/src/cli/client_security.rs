@@ -24,7 +24,10 @@ pub fn client_security(file: Option<&Path>) -> Result<ClientSecurity, String> {
 /// The same with these variables instead of the process's.
 pub(crate) fn client_security_in(environment: &Environment, file: Option<&Path>) -> Result<ClientSecurity, String> {
     let (settings, warnings) = client::load_in(environment, file).map_err(|error| error.to_string())?;
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    for warning in &warnings {
+        eprintln!("warning: {warning}");
+    }
+
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64);
     let tls = settings.tls.map(|options| options.load(now)).transpose().map_err(|error| error.to_string())?;
     let login = settings.login.map(login).transpose()?.flatten();

@@ -76,11 +76,14 @@ impl Logger {
             Zone::Local => TimeZone::system(),
         };
         let logger = Logger { format, zone, writer: StderrWriter::new() };
-        let (writer, print) = (logger.writer.clone(), std::panic::take_hook());
+
+        let writer = logger.writer.clone();
+        let print = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             writer.flush(FLUSH_TIMEOUT);
             print(panic);
         }));
+
         let limited = LimitedLogger { logger: logger.clone(), callsites: Mutex::default() };
         let mut levels = options.levels;
         if levels.iter().all(|(target, _)| target != audit::TARGET) {
@@ -118,8 +121,10 @@ impl Logger {
     }
 
     fn write(&self, level: Level, target: &str, message: &str) {
-        let (now, is_audit) = (Timestamp::now(), target == audit::TARGET);
-        if let Some(count) = self.writer.take_left_out(is_audit) {
+        let now = Timestamp::now();
+        let is_audit = target == audit::TARGET;
+
+        if let Some(count) = self.writer.take_dropped(is_audit) {
             let why = format!("{count} log messages were dropped: stderr was not being read, and the queue was full");
             self.writer.write(is_audit, self.line(now, Level::ERROR, target, &why));
         }
@@ -131,12 +136,13 @@ impl Logger {
             let format = if self.zone == TimeZone::UTC { "%FT%T%.6fZ" } else { "%FT%T%.6f%:z" };
             now.to_zoned(self.zone.clone()).strftime(format).to_string()
         };
+
         if self.format == Format::Json {
-            let (time, level) = (time(), level.as_str());
-            return serde_json::json!({ "time": time, "level": level, "target": target, "message": message })
-                .to_string()
-                + "\n";
+            let json =
+                serde_json::json!({ "time": time(), "level": level.as_str(), "target": target, "message": message });
+            return format!("{json}\n");
         }
+
         let target = if target == audit::TARGET { "audit: " } else { "" };
         let message = message.replace(|c: char| c.is_control() && c != '\t', " ");
         match self.format {
@@ -151,7 +157,9 @@ const SETTINGS: &str = "corral_server::config";
 
 /// Logs warnings about the configuration.
 pub fn warn_of_settings(warnings: &[String]) {
-    warnings.iter().for_each(|warning| tracing::warn!(target: SETTINGS, "{warning}"));
+    for warning in warnings {
+        tracing::warn!(target: SETTINGS, "{warning}");
+    }
 }
 
 /// The priority of syslog for a level.
@@ -180,20 +188,23 @@ struct LimitedLogger {
 struct Credit {
     left: u32,
     since: Instant,
-    /// Messages left out since the last one that was written.
-    left_out: u64,
+    /// Messages suppressed since the last one that was written.
+    suppressed: u64,
 }
 
 impl Credit {
     /// Returns true if a message may be written now.
-    fn admits(&mut self, most: u32, now: Instant) -> bool {
+    fn admits(&mut self, burst: u32, now: Instant) -> bool {
         let gained = now.saturating_duration_since(self.since).as_secs();
         self.since += Duration::from_secs(gained);
-        self.left = self.left.saturating_add(gained as u32).min(most);
-        let is_admitted = self.left > 0;
-        self.left -= u32::from(is_admitted);
-        self.left_out += u64::from(!is_admitted);
-        is_admitted
+        self.left = self.left.saturating_add(gained as u32).min(burst);
+
+        if self.left == 0 {
+            self.suppressed += 1;
+            return false;
+        }
+        self.left -= 1;
+        true
     }
 }
 
@@ -204,30 +215,40 @@ fn credit_max(level: Level) -> u32 {
 }
 
 impl LimitedLogger {
-    /// Returns the number of messages left out since the last one, or `None` if this one is left out too.
+    /// Returns the number of messages suppressed since the last one, or `None` if this one is suppressed too.
     fn admit(&self, metadata: &Metadata<'_>) -> Option<u64> {
         if [audit::TARGET, SETTINGS].contains(&metadata.target()) {
             return Some(0);
         }
-        let (mut callsites, now) = (self.callsites.lock(), Instant::now());
-        let (id, most) = (metadata.callsite(), credit_max(*metadata.level()));
-        let at = callsites.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
-            callsites.push((id, Credit { left: most, since: now, left_out: 0 }));
-            callsites.len() - 1
-        });
-        let credit = &mut callsites[at].1;
-        credit.admits(most, now).then(|| std::mem::take(&mut credit.left_out))
+
+        let mut callsites = self.callsites.lock();
+        let now = Instant::now();
+        let id = metadata.callsite();
+        let burst = credit_max(*metadata.level());
+        let index = match callsites.iter().position(|(known, _)| *known == id) {
+            Some(index) => index,
+            None => {
+                callsites.push((id, Credit { left: burst, since: now, suppressed: 0 }));
+                callsites.len() - 1
+            }
+        };
+
+        let (_, credit) = &mut callsites[index];
+        if !credit.admits(burst, now) {
+            return None;
+        }
+        Some(std::mem::take(&mut credit.suppressed))
     }
 }
 
 impl<S: Subscriber> Layer<S> for LimitedLogger {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
-        let Some(left_out) = self.admit(metadata) else { return };
+        let Some(suppressed) = self.admit(metadata) else { return };
         let mut message = Message(String::new());
         event.record(&mut message);
-        if left_out > 0 {
-            let _ = write!(message.0, " ({left_out} similar messages were suppressed)");
+        if suppressed > 0 {
+            let _ = write!(message.0, " ({suppressed} similar messages were suppressed)");
         }
         self.logger.write(*metadata.level(), metadata.target(), &message.0);
     }
@@ -267,8 +288,8 @@ mod tests {
     #[test]
     fn a_message_that_repeats_is_written_once_a_second() {
         let start = Instant::now();
-        let mut credit = Credit { left: 3, since: start, left_out: 0 };
+        let mut credit = Credit { left: 3, since: start, suppressed: 0 };
         let written = (0..100).filter(|tenth| credit.admits(3, start + Duration::from_millis(100 * tenth))).count();
-        assert_eq!((written, credit.left_out), (3 + 9, 100 - 12));
+        assert_eq!((written, credit.suppressed), (3 + 9, 100 - 12));
     }
 }

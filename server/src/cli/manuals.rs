@@ -13,25 +13,30 @@ const OPTION: &str = "--write-manuals";
 /// Writes the files if the program's first argument asks for that, and then returns its exit code.
 pub fn write_if_asked(command: impl FnOnce() -> Command) -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|first| first == OPTION)?;
+    if arguments.next()? != OPTION {
+        return None;
+    }
+
     let command = command();
     let name = command.get_name().to_owned();
-    let (Some(dir), None) =
-        (arguments.next().filter(|dir| !dir.as_encoded_bytes().starts_with(b"-")), arguments.next())
-    else {
+    let dir = arguments.next().filter(|dir| !dir.as_encoded_bytes().starts_with(b"-"));
+    let (Some(dir), None) = (dir, arguments.next()) else {
         eprintln!("{name}: {OPTION} takes one directory, such as ~/.local/share");
         return Some(ExitCode::from(2));
     };
-    let written = write(command, dir.as_ref()).inspect_err(|error| {
+
+    if let Err(error) = write(command, dir.as_ref()) {
         eprintln!("{name}: cannot write below {}: {error}; name a writable directory", dir.display());
-    });
-    Some(written.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+        return Some(ExitCode::FAILURE);
+    }
+    Some(ExitCode::SUCCESS)
 }
 
 fn write(mut command: Command, share: &Path) -> io::Result<()> {
     let name = command.get_name().to_owned();
     let subdirectory = |path: &str| fs::create_dir_all(share.join(path)).map(|()| share.join(path));
     clap_mangen::generate_to(command.clone(), subdirectory("man/man1")?)?;
+
     for (shell, dir, file) in [
         (Shell::Bash, "bash-completion/completions", name.clone()),
         (Shell::Zsh, "zsh/vendor-completions", Shell::Zsh.file_name(&name)),

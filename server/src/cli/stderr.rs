@@ -39,7 +39,7 @@ struct State {
     /// The lines, each with its kind (`is_audit`).
     lines: VecDeque<(bool, String)>,
     bytes: [usize; 2],
-    left_out: [u64; 2],
+    dropped: [u64; 2],
     is_writing: bool,
 }
 
@@ -64,7 +64,7 @@ impl StderrWriter {
                 let _ = out.write_all(line.as_bytes());
             }
         });
-        StderrWriter { queue: thread.ok().map(|_| queue) }
+        StderrWriter { queue: thread.is_ok().then_some(queue) }
     }
 
     /// Writes a line, now or soon.
@@ -75,12 +75,15 @@ impl StderrWriter {
         }
     }
 
-    /// The number of lines of this kind that were left out since the last call, if there is room again.
-    pub(crate) fn take_left_out(&self, is_audit: bool) -> Option<u64> {
+    /// The number of lines of this kind that were dropped since the last call, if the queue has capacity again.
+    pub(crate) fn take_dropped(&self, is_audit: bool) -> Option<u64> {
         let mut state = self.queue.as_ref()?.state.lock();
         let kind = usize::from(is_audit);
         let has_capacity = state.bytes[kind] < BYTES_MAX[kind] / 2;
-        (has_capacity && state.left_out[kind] > 0).then(|| std::mem::take(&mut state.left_out[kind]))
+        if !has_capacity || state.dropped[kind] == 0 {
+            return None;
+        }
+        Some(std::mem::take(&mut state.dropped[kind]))
     }
 
     /// Waits until all lines are written, but no longer than this.
@@ -97,9 +100,10 @@ impl Queue {
         let mut state = self.state.lock();
         let kind = usize::from(is_audit);
         if state.bytes[kind] + line.len() > BYTES_MAX[kind] {
-            state.left_out[kind] += 1;
+            state.dropped[kind] += 1;
             return;
         }
+
         state.bytes[kind] += line.len();
         state.lines.push_back((is_audit, line));
         self.has_lines.notify_one();
@@ -133,13 +137,13 @@ mod tests {
         let line = format!("{}\n", "x".repeat(999));
         (0..3000).for_each(|_| writer.write(false, line.clone()));
         writer.write(true, "audit\n".to_owned());
-        assert_eq!(writer.take_left_out(false), None, "there is no room for the message that says so");
+        assert_eq!(writer.take_dropped(false), None, "there is no room for the message that says so");
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
         let before = lines.by_ref().take_while(|line| line != "audit").count();
         writer.flush(Duration::from_secs(60));
-        let left_out = writer.take_left_out(false).expect("there is room again");
-        assert_eq!(before as u64 + left_out, 3000);
+        let dropped = writer.take_dropped(false).expect("there is room again");
+        assert_eq!(before as u64 + dropped, 3000);
         assert!(before >= 1000, "only {before} lines had room");
-        assert_eq!((writer.take_left_out(false), writer.take_left_out(true)), (None, None));
+        assert_eq!((writer.take_dropped(false), writer.take_dropped(true)), (None, None));
     }
 }

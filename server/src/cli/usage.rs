@@ -34,7 +34,10 @@ pub fn explain(program: &str, error: &clap::Error) -> ExitCode {
 /// The option, such as `--auth`, whose password `error` may quote because a space has made it a separate argument.
 fn option_with_split_credentials<'a>(error: &clap::Error, arguments: &'a [String]) -> Option<&'a str> {
     let quoted = [ContextKind::InvalidValue, ContextKind::InvalidArg].into_iter().find_map(|kind| error.get(kind))?;
-    let quoted = Some(quoted.to_string()).filter(|quoted| !quoted.is_empty())?;
+    let quoted = quoted.to_string();
+    if quoted.is_empty() {
+        return None;
+    }
 
     let mut words = arguments.iter();
     while let Some(word) = words.next() {

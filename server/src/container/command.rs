@@ -34,6 +34,7 @@ pub(crate) fn parse(program: &str, arguments: &[String]) -> Option<Result<Comman
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let usage = |usage: &str| Err(format!("{program}: unsupported arguments; allowed: {usage}"));
     let name = program.rsplit('/').next().unwrap_or(program);
+
     Some(match (name, &words[..]) {
         ("docker-entrypoint.sh", _) => entry_point(None, arguments),
         ("entrypoint.sh", _) => entry_point(Some(Layout::Bitnami), arguments),
@@ -88,9 +89,11 @@ fn serve(layout: Option<Layout>, arguments: &[String]) -> Command {
         let prints = ["-h", "--help", "-V", "--version"].contains(&word.as_str());
         is_file || prints || word.starts_with("--config") || word.starts_with("-c") || setting.starts_with("dataDir=")
     };
-    match arguments.iter().enumerate().any(is_complete) {
-        true => Command::ServeConfigured(arguments.into()),
-        false => Command::Serve(layout, arguments.into()),
+
+    if arguments.iter().enumerate().any(is_complete) {
+        Command::ServeConfigured(arguments.into())
+    } else {
+        Command::Serve(layout, arguments.into())
     }
 }
 

@@ -25,6 +25,7 @@ pub(super) fn start(acl: FirstAcl, data_dir: &Path) -> Result<(), String> {
     if !pending.exists() {
         return Ok(());
     }
+
     let flags = jaas_flag(&RuntimeDir::create()?.write("first-acl-jaas.conf", &acl.jaas)?);
     let body = move || {
         while let Err(why) = retry(REMINDER, || set(&acl.users, &flags)) {
@@ -38,8 +39,10 @@ pub(super) fn start(acl: FirstAcl, data_dir: &Path) -> Result<(), String> {
 fn set(users: &[String], flags: &str) -> Result<(), String> {
     let encoded = encode_acls(users.iter().map(|user| Acl { perms: perms::ALL, scheme: Some("sasl"), id: Some(user) }));
     let acl = AclList::from_encoded(&encoded).map_err(|error| error.to_string())?;
+
     let client = BlockingClient::connect(local_server(flags)?, Session::new(TIMEOUT), TIMEOUT);
     let mut client = client.map_err(|error| error.to_string())?;
+
     for path in ["/", "/zookeeper", "/zookeeper/quota"] {
         match client.request(&Request::SetAcl(SetAclRequest { path, acl, version: 0 })) {
             Ok(_) => tracing::info!("{path} is now restricted to ZOO_SERVER_USERS"),

@@ -62,11 +62,14 @@ pub struct Launch {
 }
 
 /// Why a command has failed: its exit code, and one line.
-struct Failure(u8, String);
+struct Failure {
+    code: u8,
+    why: String,
+}
 
 /// An invalid command line or configuration.
 fn invalid(why: String) -> Failure {
-    Failure(2, why)
+    Failure { code: 2, why }
 }
 
 struct RealContainer;
@@ -81,13 +84,15 @@ impl Container for RealContainer {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        let entry =
-            |it: fs::DirEntry| Entry { is_dir: it.file_type().is_ok_and(|kind| kind.is_dir()), path: it.path() };
+        let convert = |entry: fs::DirEntry| Entry {
+            is_dir: entry.file_type().is_ok_and(|kind| kind.is_dir()),
+            path: entry.path(),
+        };
         match fs::read_dir(dir) {
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 Ok(Vec::new())
             }
-            entries => entries?.map(|it| it.map(entry)).collect(),
+            entries => entries?.map(|entry| entry.map(convert)).collect(),
         }
     }
 
@@ -101,15 +106,15 @@ pub fn enter() -> ControlFlow<ExitCode, Launch> {
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let environment = variables();
     let launch = match words.split_first().and_then(|(program, arguments)| command::parse(program, arguments)) {
-        Some(command) => {
-            command.map_err(invalid).and_then(|command| run(command, layouts::without_image_defaults(environment)))
-        }
+        Some(Ok(command)) => run(command, layouts::without_image_defaults(environment)),
+        Some(Err(why)) => Err(invalid(why)),
         None => Launch::direct(environment).map(Some),
     };
+
     match launch {
         Ok(Some(launch)) => ControlFlow::Continue(launch),
         Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
-        Err(Failure(code, why)) => {
+        Err(Failure { code, why }) => {
             eprintln!("corral-server: {why}");
             ControlFlow::Break(ExitCode::from(code))
         }
@@ -117,7 +122,8 @@ pub fn enter() -> ControlFlow<ExitCode, Launch> {
 }
 
 fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Failure> {
-    let finished = |result: Result<(), String>| result.map(|()| None).map_err(|why| Failure(1, why));
+    let finished = |result: Result<(), String>| result.map(|()| None).map_err(|why| Failure { code: 1, why });
+
     match command {
         Command::Serve(layout, arguments) => {
             let plan = layouts::translate(&environment, &RealContainer, layout).map_err(invalid)?;
@@ -128,7 +134,7 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
             Launch::configured(arguments, layouts::with_kafka_flags(environment)).map(Some)
         }
         // A configuration file as the first argument of the entry point.
-        Command::Execute(file, rest) if fs::metadata(&file).is_ok_and(|it| it.is_file() && !is_program(&file, &it)) => {
+        Command::Execute(file, rest) if is_config_file(&file) => {
             Launch::configured([vec![file], rest].concat(), environment).map(Some)
         }
         Command::Execute(program, arguments) => Err(execute(&program, &arguments, &environment)),
@@ -137,7 +143,7 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
         Command::Status => finished(probes::status(&environment)),
         Command::AwaitReady(hosts, timeout) => finished(probes::await_ready(&hosts, timeout)),
         Command::Pravega(Script::Start) => {
-            let file = pravega::prepare().map_err(|why| Failure(1, why))?;
+            let file = pravega::prepare().map_err(|why| Failure { code: 1, why })?;
             let launch = Launch::configured(vec!["--config".into(), file.into()], environment)?;
             Ok(Some(Launch { exposes_admin: true, ..launch }))
         }
@@ -147,16 +153,16 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
 }
 
 /// Mounted configuration files often have all permissions, so their names count too.
-fn is_program(path: &str, metadata: &fs::Metadata) -> bool {
-    metadata.mode() & 0o111 != 0 && ![".cfg", ".properties"].iter().any(|suffix| path.ends_with(suffix))
+fn is_config_file(path: &str) -> bool {
+    let Ok(metadata) = fs::metadata(path) else { return false };
+    let is_executable = metadata.mode() & 0o111 != 0;
+    metadata.is_file() && (!is_executable || path.ends_with(".cfg") || path.ends_with(".properties"))
 }
 
 /// Replaces this process. Clients get the login that Bitnami's variables define. Returns only after a failure.
 fn execute(program: &str, arguments: &[String], environment: &Environment) -> Failure {
     let mut command = std::process::Command::new(program);
-    let jaas = bitnami::client_jaas(environment, &RealContainer)
-        .and_then(|jaas| jaas.map(|jaas| RuntimeDir::create()?.write("client-jaas.conf", &jaas)).transpose());
-    match jaas {
+    match write_client_jaas(environment) {
         Err(why) => return invalid(why),
         Ok(None) => {}
         Ok(Some(path)) => {
@@ -164,16 +170,26 @@ fn execute(program: &str, arguments: &[String], environment: &Environment) -> Fa
             command.env("CLIENT_JVMFLAGS", format!("{} {flags}", runtime_dir::jaas_flag(&path)));
         }
     }
-    Failure(127, format!("{program}: cannot be run, and is no configuration file: {}", command.args(arguments).exec()))
+
+    let error = command.args(arguments).exec();
+    Failure { code: 127, why: format!("{program}: cannot be run, and is no configuration file: {error}") }
+}
+
+/// Writes the JAAS file for clients if the variables define a login, and returns its path.
+fn write_client_jaas(environment: &Environment) -> Result<Option<PathBuf>, String> {
+    let Some(jaas) = bitnami::client_jaas(environment, &RealContainer)? else { return Ok(None) };
+    let path = RuntimeDir::create()?.write("client-jaas.conf", &jaas)?;
+    Ok(Some(path))
 }
 
 impl Launch {
     /// A server that was called under its own name. In the image, it gets the checks of a container, but none of its defaults.
     fn direct(environment: Environment) -> Result<Launch, Failure> {
         let is_in_image = std::env::current_exe().is_ok_and(|program| real_path(Path::new(ENTRY_POINT)) == program);
-        let base = match is_in_image || environment.contains_key(IMAGE_VARIABLE) {
-            true => Launch::in_container(environment)?,
-            false => Launch { environment, ..Launch::default() },
+        let base = if is_in_image || environment.contains_key(IMAGE_VARIABLE) {
+            Launch::in_container(environment)?
+        } else {
+            Launch { environment, ..Launch::default() }
         };
         Ok(Launch { arguments: std::env::args_os().skip(1).collect(), ..base })
     }
@@ -199,18 +215,26 @@ impl Launch {
     /// A server whose configuration is in its arguments.
     fn configured(arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
         environment.entry(IMAGE_VARIABLE.into()).or_default();
+        let warnings = layouts::ignored_variables(&environment, &RealContainer);
+        let reverts = layouts::is_on(&environment, "CORRAL_REVERT").map_err(invalid)?;
+
+        let runtime_dir = RuntimeDir::create().ok();
+        if let Some(dir) = &runtime_dir {
+            dir.forget_last_run();
+        }
+
         Ok(Launch {
             arguments: arguments.into_iter().map(OsString::from).collect(),
-            warnings: layouts::ignored_variables(&environment, &RealContainer),
-            reverts: layouts::is_on(&environment, "CORRAL_REVERT").map_err(invalid)?,
-            runtime_dir: RuntimeDir::create().ok().inspect(RuntimeDir::forget_last_run),
+            warnings,
+            reverts,
+            runtime_dir,
             ..Launch::in_container(environment)?
         })
     }
 
     /// Writes the files of a plan. The user's `arguments` override it.
     fn planned(mut plan: Plan, arguments: Vec<String>, mut environment: Environment) -> Result<Launch, Failure> {
-        write_my_id(&plan).map_err(|why| Failure(3, why))?;
+        write_my_id(&plan).map_err(|why| Failure { code: 3, why })?;
         let is_generated = matches!(plan.source, Source::Generated(_));
 
         let mut own = Vec::new();
@@ -222,8 +246,8 @@ impl Launch {
                     let path = write("jaas.conf", jaas)?;
                     properties.set("sasl.jaasFile", &path.display().to_string(), "the generated JAAS file");
                 }
-                if let Some(port) =
-                    plan.fallback_port.filter(|_| !arguments.iter().any(|it| it.contains("secureClientPort=")))
+                if let Some(port) = plan.fallback_port
+                    && !arguments.iter().any(|word| word.contains("secureClientPort="))
                 {
                     properties.set("clientPort", &port, "ZOO_PORT");
                 }
@@ -233,9 +257,13 @@ impl Launch {
             Source::Overrides => {}
         }
         own.extend(plan.overrides.into_iter().flat_map(|setting| ["-o".into(), setting]));
+
         let has_level = environment.contains_key("CORRAL_LOG")
             || arguments.iter().any(|word| word == "--log" || word.starts_with("--log="));
-        own.extend(plan.log_level.filter(|_| !has_level).map(|level| format!("--log={level}")));
+        if !has_level && let Some(level) = plan.log_level {
+            own.push(format!("--log={level}"));
+        }
+
         environment.append(&mut plan.environment);
         environment.insert(IMAGE_VARIABLE.into(), Layout::name(plan.layout).into());
         Ok(Launch {
@@ -255,12 +283,14 @@ impl Launch {
         if !self.is_in_container {
             return Ok(Vec::new());
         }
+
         let peers = config.members.iter().flat_map(|members| members.all.keys().filter(|id| **id != members.me));
         let directories = Directories {
             data: &config.data_dir,
             log: &config.log_dir,
             peers: peers.map(ToString::to_string).collect(),
         };
+
         let mut warnings = Vec::new();
         if !self.may_start_empty {
             warnings.extend(directories.check_empty_start(&RealContainer).map_err(|refusal| refusal.to_string())?);
@@ -287,27 +317,42 @@ impl Launch {
 
     /// Applies the image's defaults to the configuration, and tells the health checks where the server will listen.
     pub fn prepare(&self, config: &mut Config) {
-        let mut digests = config.settings.iter().rev().filter(|setting| setting.key == layouts::SUPER_DIGEST);
-        if let Some(last) = digests.next().filter(|_| self.environment.contains_key(layouts::SUPER_PASSWORD))
-            && digests.any(|other| other.value != last.value)
-        {
-            let (key, variable) = (layouts::SUPER_DIGEST, layouts::SUPER_PASSWORD);
-            warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
-        }
+        self.warn_of_replaced_digest(config);
+
         let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
-        let [has_address, has_snapshots, has_fence] =
-            ["admin.serverAddress", "admin.snapshot.enabled", "datadir.fence"].map(is_set);
         // Rolling an image back is one command, and it also reaches the members that were added since.
-        config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !has_fence;
+        config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !is_set("datadir.fence");
         // The layout has put the log where ZooKeeper's image has it.
         config.is_log_dir_set |= self.is_generated;
-        if let Some((host, _)) = config.http.admin.as_mut().filter(|_| self.exposes_admin && !has_address) {
+
+        if self.exposes_admin
+            && !is_set("admin.serverAddress")
+            && let Some((host, _)) = &mut config.http.admin
+        {
             "0.0.0.0".clone_into(host);
             // Anyone could download nodes that ACLs protect, which ZooKeeper up to 3.8 does not allow.
-            config.http.snapshot_interval.take_if(|_| !has_snapshots);
+            if !is_set("admin.snapshot.enabled") {
+                config.http.snapshot_interval = None;
+            }
         }
-        if let Some(Err(why)) = self.runtime_dir.as_ref().map(|dir| probes::publish(dir, config)) {
+
+        if let Some(dir) = &self.runtime_dir
+            && let Err(why) = probes::publish(dir, config)
+        {
             tracing::warn!("{why}; health checks assume port 2181");
+        }
+    }
+
+    fn warn_of_replaced_digest(&self, config: &Config) {
+        let key = layouts::SUPER_DIGEST;
+        let variable = layouts::SUPER_PASSWORD;
+
+        let mut digests = config.settings.iter().rev().filter(|setting| setting.key == key);
+        if self.environment.contains_key(variable)
+            && let Some(last) = digests.next()
+            && digests.any(|other| other.value != last.value)
+        {
+            warn_of_settings(&[format!("{key} has no effect, because {variable} replaces it; remove one of the two")]);
         }
     }
 
@@ -316,41 +361,50 @@ impl Launch {
     /// # Errors
     /// One line for the operator.
     pub fn started(&mut self, data_dir: &Path) -> Result<(), String> {
-        self.first_acl.take().map_or(Ok(()), |acl| first_acl::start(acl, data_dir))
+        let Some(acl) = self.first_acl.take() else { return Ok(()) };
+        first_acl::start(acl, data_dir)
     }
 
     /// Lets the health checks pass although no server runs, so that a rollout continues with the next pod.
     pub fn reverted(&self) {
-        if let Some(Err(why)) = self.runtime_dir.as_ref().map(|dir| dir.write(runtime_dir::REVERTED, "")) {
+        if let Some(dir) = &self.runtime_dir
+            && let Err(why) = dir.write(runtime_dir::REVERTED, "")
+        {
             tracing::warn!("{why}; health checks will fail");
         }
     }
 }
 
-/// Writes `myid`, and notes that a new data directory needs its first ACL.
+/// Writes `myid`, and records that a new data directory needs its first ACL.
 fn write_my_id(plan: &Plan) -> Result<(), String> {
-    let (dir, path) = (&plan.data_dir, plan.data_dir.join("myid"));
-    let explain = |error: io::Error| {
-        let owner = dir.ancestors().find_map(|dir| fs::metadata(dir).ok()).map_or(0, |found| found.uid());
-        let uid = rustix::process::geteuid().as_raw();
-        let advice = match error.kind() {
-            io::ErrorKind::PermissionDenied => format!("run the container as its owner, uid {owner}, or chown it"),
-            _ => "mount a writable volume there".to_owned(),
-        };
-        format!("{}: uid {uid} cannot write there: {error}; {advice}", dir.display())
-    };
+    let dir = &plan.data_dir;
+    let path = dir.join("myid");
+    let explain = |error: io::Error| explain_write_error(dir, &error);
+
     let has_data = (&RealContainer as &dyn Container).has_data(dir);
     if has_data {
         rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).map_err(|error| explain(error.into()))?;
     }
+
     let id = match plan.my_id {
         MyId::IfMissing(id) if !path.exists() => id,
         MyId::Always(id) if !config::text::read(&path).is_ok_and(|text| text.trim() == id.to_string()) => id,
         _ => return Ok(()),
     };
+
     fs::create_dir_all(dir).map_err(explain)?;
     if plan.first_acl.is_some() && !has_data {
         write_durably(&dir.join(first_acl::PENDING), "").map_err(explain)?;
     }
     write_durably(&path, &format!("{id}\n")).map_err(explain)
+}
+
+fn explain_write_error(dir: &Path, error: &io::Error) -> String {
+    let owner = dir.ancestors().find_map(|dir| fs::metadata(dir).ok()).map_or(0, |found| found.uid());
+    let uid = rustix::process::geteuid().as_raw();
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied => format!("run the container as its owner, uid {owner}, or chown it"),
+        _ => "mount a writable volume there".to_owned(),
+    };
+    format!("{}: uid {uid} cannot write there: {error}; {advice}", dir.display())
 }

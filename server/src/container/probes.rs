@@ -25,27 +25,38 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Writes how the server with this configuration is reached from within its container.
 pub(super) fn publish(dir: &RuntimeDir, config: &Config) -> Result<(), String> {
     let mut properties = Properties::default();
-    let mut set = |key: &str, value: &str| properties.set(key, value, "");
     let (host, port) = match (config.client_port, config.tls.as_ref().and_then(|tls| tls.port.clone())) {
         (None, Some(secure)) => {
-            set("zookeeper.client.secure", "true");
-            set("zookeeper.ssl.hostnameVerification", "false");
-            let has_trust_store = config.tls.as_ref().is_some_and(|tls| tls.options.trust_store.is_some());
-            let trusted = if has_trust_store { "ssl.trustStore." } else { "ssl.keyStore." };
-            for (from, to) in [("ssl.keyStore.", "keyStore"), (trusted, "trustStore")] {
-                for setting in &config.settings {
-                    if let Some(part) = setting.key.strip_prefix(from) {
-                        set(&format!("zookeeper.ssl.{to}.{part}"), &setting.value);
-                    }
-                }
-            }
+            add_tls_settings(&mut properties, config);
             secure
         }
         (port, _) => (config.client_address.clone(), port.unwrap_or_default()),
     };
-    let named = host.map(|host| server_spec::Endpoint { host, port }).filter(|it| !it.is_wildcard());
-    set(ADDRESS, &named.map_or(format!("127.0.0.1:{port}"), |it| it.to_string()));
-    dir.write(CLIENT_FILE, &properties.text()).map(drop)
+
+    let address = match host.map(|host| server_spec::Endpoint { host, port }) {
+        Some(endpoint) if !endpoint.is_wildcard() => endpoint.to_string(),
+        _ => format!("127.0.0.1:{port}"),
+    };
+    properties.set(ADDRESS, &address, "");
+
+    dir.write(CLIENT_FILE, &properties.text())?;
+    Ok(())
+}
+
+/// Makes a client connect with the server's own key store and trust store.
+fn add_tls_settings(properties: &mut Properties, config: &Config) {
+    properties.set("zookeeper.client.secure", "true", "");
+    properties.set("zookeeper.ssl.hostnameVerification", "false", "");
+
+    let has_trust_store = config.tls.as_ref().is_some_and(|tls| tls.options.trust_store.is_some());
+    let trusted = if has_trust_store { "ssl.trustStore." } else { "ssl.keyStore." };
+    for (from, to) in [("ssl.keyStore.", "keyStore"), (trusted, "trustStore")] {
+        for setting in &config.settings {
+            if let Some(part) = setting.key.strip_prefix(from) {
+                properties.set(&format!("zookeeper.ssl.{to}.{part}"), &setting.value, "");
+            }
+        }
+    }
 }
 
 /// The server in this container. `flags` are the client's Java flags.
@@ -54,6 +65,7 @@ pub(super) fn local_server(flags: &str) -> Result<Endpoint, String> {
     let settings = file.as_ref().and_then(|path| config::parse(path, &config::text::read(path).ok()?).ok());
     let address = settings.into_iter().flatten().find(|setting| setting.key == ADDRESS);
     let address = address.map_or("127.0.0.1:2181".to_owned(), |setting| setting.value);
+
     let security = client_security_in(&Environment::from([("JVMFLAGS".into(), flags.into())]), file.as_deref())?;
     let found = endpoints(&address, &security).map_err(|error| error.to_string())?;
     found.into_iter().next().ok_or_else(|| format!("{address} has no address"))
@@ -66,11 +78,16 @@ pub(super) fn is_reverted() -> bool {
 
 /// The local server's answer to `srvr`.
 fn query(environment: &Environment) -> Result<Srvr, String> {
-    let seconds = environment.get("ZOO_HC_TIMEOUT").and_then(|seconds| seconds.parse().ok()).filter(|it| *it > 0);
-    let answer = Srvr::query(local_server("")?, seconds.map_or(TIMEOUT, Duration::from_secs));
-    Some(answer.map_err(|error| error.to_string())?)
-        .filter(|it| it.first_line().is_some())
-        .ok_or("the server did not answer".into())
+    let timeout = match environment.get("ZOO_HC_TIMEOUT").map(|seconds| seconds.parse::<u64>()) {
+        Some(Ok(seconds)) if seconds > 0 => Duration::from_secs(seconds),
+        _ => TIMEOUT,
+    };
+
+    let answer = Srvr::query(local_server("")?, timeout).map_err(|error| error.to_string())?;
+    if answer.first_line().is_none() {
+        return Err("the server did not answer".into());
+    }
+    Ok(answer)
 }
 
 fn mode(answer: &Srvr) -> Result<&str, String> {
@@ -95,12 +112,15 @@ pub(super) fn status(environment: &Environment) -> Result<(), String> {
 /// `cub zk-ready`. `hosts` is a connection string.
 pub(super) fn await_ready(hosts: &str, timeout: Duration) -> Result<(), String> {
     let security = client_security(None)?;
-    let serves = |host: &str| {
-        let found = resolve(host, &security)?;
-        let query = |endpoint| mode(&Srvr::query(endpoint, TIMEOUT).map_err(|it| it.to_string())?).map(drop);
-        any(found, query)
-    };
-    retry(timeout, || any(hosts.split('/').next().unwrap_or_default().split(','), serves))
+    let without_chroot = hosts.split('/').next().unwrap_or_default();
+    let check_host = |host: &str| any(resolve(host, &security)?, check_serving);
+    retry(timeout, || any(without_chroot.split(','), check_host))
+}
+
+fn check_serving(endpoint: Endpoint) -> Result<(), String> {
+    let answer = Srvr::query(endpoint, TIMEOUT).map_err(|error| error.to_string())?;
+    mode(&answer)?;
+    Ok(())
 }
 
 pub(super) fn resolve(host: &str, security: &ClientSecurity) -> Result<Vec<Endpoint>, String> {
@@ -112,8 +132,14 @@ pub(super) fn any<C, T>(
     candidates: impl IntoIterator<Item = C>,
     attempt: impl Fn(C) -> Result<T, String>,
 ) -> Result<T, String> {
-    let none = Err("there is no server".to_owned());
-    candidates.into_iter().fold(none, |result, candidate| result.or_else(|_| attempt(candidate)))
+    let mut last_error = "there is no server".to_owned();
+    for candidate in candidates {
+        match attempt(candidate) {
+            Ok(value) => return Ok(value),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
 }
 
 /// Repeats an attempt until it succeeds, or until `timeout` has passed.

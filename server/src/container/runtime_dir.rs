@@ -27,13 +27,16 @@ fn candidates() -> impl Iterator<Item = PathBuf> {
 impl RuntimeDir {
     /// Creates the directory, unless it exists.
     pub(super) fn create() -> Result<RuntimeDir, String> {
-        let is_usable = |path: &PathBuf| {
-            _ = DirBuilder::new().mode(0o700).create(path);
-            let uid = rustix::process::geteuid().as_raw();
-            fs::symlink_metadata(path).is_ok_and(|it| it.is_dir() && it.uid() == uid && it.mode() & 0o077 == 0)
-        };
-        let why = || format!("neither {} is writable; mount a tmpfs or an emptyDir at /tmp", PARENTS.join(" nor "));
-        candidates().find(is_usable).map(RuntimeDir).ok_or_else(why)
+        let uid = rustix::process::geteuid().as_raw();
+        for path in candidates() {
+            _ = DirBuilder::new().mode(0o700).create(&path);
+            if fs::symlink_metadata(&path).is_ok_and(|dir| dir.is_dir() && dir.uid() == uid && dir.mode() & 0o077 == 0)
+            {
+                return Ok(RuntimeDir(path));
+            }
+        }
+
+        Err(format!("neither {} is writable; mount a tmpfs or an emptyDir at /tmp", PARENTS.join(" nor ")))
     }
 
     /// The path of a file that the server has written, if it exists.
@@ -50,7 +53,9 @@ impl RuntimeDir {
 
     /// Deletes the state of an earlier run in this container. The data directory has its own copy of a pending reconfiguration.
     pub(super) fn forget_last_run(&self) {
-        [REVERTED, "zoo.cfg.dynamic.next"].iter().for_each(|name| _ = fs::remove_file(self.0.join(name)));
+        for name in [REVERTED, "zoo.cfg.dynamic.next"] {
+            _ = fs::remove_file(self.0.join(name));
+        }
     }
 }
 
@@ -58,7 +63,9 @@ impl RuntimeDir {
 pub(super) fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all())?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+
     fs::rename(&temporary, path)?;
     File::open(path.parent().unwrap_or(path))?.sync_all()
 }

@@ -74,14 +74,17 @@ impl Mount {
     /// Parses a line of `/proc/self/mountinfo`.
     fn parse(line: &str) -> Option<Mount> {
         let mut fields = line.split(' ').skip(3);
-        let (root, at) = (fields.next()?, PathBuf::from(unescape(fields.next()?)));
+        let root = fields.next()?;
+        let at = PathBuf::from(unescape(fields.next()?));
         let is_writable = fields.next()?.starts_with("rw");
+
         // Docker, podman and containerd name such a volume with 64 hexadecimal digits.
         let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_anonymous = matches!(
             Vec::from_iter(root.split('/'))[..],
             [.., "volumes", name] | [.., name, "_data"] if is_id(name)
         );
+
         let is_system = at.parent().is_none() || ["/proc", "/sys", "/dev"].iter().any(|dir| at.starts_with(dir));
         (!is_system).then_some(Mount { at, is_anonymous, is_writable })
     }
@@ -125,7 +128,8 @@ impl dyn Container + '_ {
 
     /// The mounts at `dir` and above it. The last one has the directory.
     fn mounts_above(&self, dir: &Path) -> Vec<Mount> {
-        let (dir, mut mounts) = (self.resolve(dir), self.mounts());
+        let dir = self.resolve(dir);
+        let mut mounts = self.mounts();
         mounts.retain(|mount| dir.starts_with(&mount.at));
         mounts.sort_by_key(|mount| mount.at.components().count());
         mounts
@@ -148,20 +152,22 @@ impl dyn Container + '_ {
     /// Adds the directories with data on the volume at `root`, without entering other `volumes`. Returns why there
     /// may be more.
     fn search(&self, root: &Path, volumes: &[Mount], found: &mut Vec<PathBuf>) -> Option<String> {
-        let (mut queue, mut gap) = (VecDeque::from([(root.to_owned(), 0)]), None);
+        // Storage systems show their snapshots in hidden directories.
+        let is_searched = |entry: &Entry| {
+            entry.is_dir
+                && !entry.name().starts_with('.')
+                && entry.name() != "lost+found"
+                && volumes.iter().all(|volume| volume.at != entry.path)
+        };
+
+        let mut queue = VecDeque::from([(root.to_owned(), 0)]);
+        let mut gap = None;
         for _ in 0..SEARCHED_MAX {
             let Some((dir, depth)) = queue.pop_front() else { return gap };
             match self.list(&dir) {
                 Err(error) => gap = Some(format!("{} cannot be searched for data: {error}", dir.display())),
                 Ok(entries) if entries.iter().any(|entry| self.is_data(entry)) => found.push(dir),
                 Ok(entries) if depth < SEARCH_DEPTH => {
-                    // Storage systems show their snapshots in hidden directories.
-                    let is_searched = |it: &Entry| {
-                        it.is_dir
-                            && !it.name().starts_with('.')
-                            && it.name() != "lost+found"
-                            && volumes.iter().all(|volume| volume.at != it.path)
-                    };
                     queue.extend(entries.into_iter().filter(is_searched).map(|entry| (entry.path, depth + 1)));
                     queue.truncate(SEARCHED_MAX);
                 }
@@ -221,18 +227,24 @@ impl Directories<'_> {
 
     /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may hide.
     pub(super) fn warnings(&self, container: &dyn Container) -> Vec<String> {
-        let warning = |(key, dir): (&str, &Path)| {
+        let mut dirs = vec![("dataDir", self.data)];
+        if self.log != self.data {
+            dirs.push(("dataLogDir", self.log));
+        }
+
+        let mut warnings = Vec::new();
+        for (key, dir) in dirs {
             let place = match container.mounts_above(dir).last() {
-                Some(mount) => mount.is_anonymous.then_some("on an anonymous volume")?,
+                Some(mount) if mount.is_anonymous => "on an anonymous volume",
+                Some(_) => continue,
                 None => "on no volume",
             };
-            Some(format!(
+            warnings.push(format!(
                 "{}: {key} is {place}, so its data is lost with this container; mount a volume there",
                 dir.display()
-            ))
-        };
-        let log = (self.log != self.data).then_some(("dataLogDir", self.log));
-        let mut warnings = Vec::from_iter(std::iter::once(("dataDir", self.data)).chain(log).filter_map(warning));
+            ));
+        }
+
         let is_unused = |dir: &&PathBuf| [self.data, self.log].iter().all(|own| container.resolve(own) != **dir);
         if !container.is_on_volume(self.data)
             && let Some(other) = container.search_volumes().found.iter().find(is_unused)

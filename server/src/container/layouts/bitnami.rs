@@ -54,6 +54,7 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     if !allows_anonymous && !has_logins {
         return Err("ZOO_ENABLE_AUTH is not set; set it to yes, or set ALLOW_ANONYMOUS_LOGIN=yes".into());
     }
+
     let mut plan = Plan::new(Layout::Bitnami, Source::File(FILE.into()), DATA);
     let users = if has_logins { users(variables, "ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS")? } else { Vec::new() };
     if container.exists(Path::new(FILE)) {
@@ -63,48 +64,71 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
             ));
         }
     } else {
-        let mut properties = properties(variables)?;
-        let mut jaas = String::new();
-        if has_logins {
-            let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-            properties.set("authProvider.1", provider, "ZOO_ENABLE_AUTH");
-            properties.set("requireClientAuthScheme", "sasl", "ZOO_ENABLE_AUTH");
-            jaas += &accepting("Server", &users);
-            // Only the shell needs this login.
-            client_login(variables)?;
-        }
-        if variables.is_on("ZOO_ENABLE_QUORUM_AUTH")? {
-            for key in ["enableSasl", "learnerRequireSasl", "serverRequireSasl"] {
-                properties.set(&format!("quorum.auth.{key}"), "true", "ZOO_ENABLE_QUORUM_AUTH");
-            }
-            jaas += &quorum_sections(variables)?;
-        }
-        for name in variables.names("ZOO_CFG_") {
-            properties.set(&name["ZOO_CFG_".len()..].replace('_', "."), &variables.get_or(name, "")?, name);
-        }
-        servers(variables, &mut properties)?;
-        // The generation of the image that has this variable closes the plaintext port of a standalone server.
-        if variables.get("ALLOW_EMPTY_PASSWORD")?.is_some()
-            && variables.is_on("ZOO_TLS_CLIENT_ENABLE")?
-            && !properties.has_servers()
-            && variables.get("ZOO_CFG_clientPort")?.is_none()
-        {
-            properties.remove("clientPort");
-        }
-        (plan.source, plan.jaas) = (Source::Generated(properties), Some(jaas).filter(|jaas| !jaas.is_empty()));
+        generate_files(variables, has_logins.then_some(&users), &mut plan)?;
     }
-    if let Some((user, password)) = users.first().filter(|_| id == 1) {
+
+    if id == 1
+        && let Some((user, password)) = users.first()
+    {
         let jaas = initiating("Client", user, password);
         plan.first_acl = Some(FirstAcl { users: users.into_iter().map(|(user, _)| user).collect(), jaas });
     }
+
     plan.my_id = MyId::IfMissing(id);
-    plan.overrides.extend(variables.get("ZOO_PEER_TYPE")?.map(|role| format!("peerType={role}")));
+    if let Some(role) = variables.get("ZOO_PEER_TYPE")? {
+        plan.overrides.push(format!("peerType={role}"));
+    }
     plan.environment.insert("ZOOCFGDIR".into(), CONF_DIR.into());
     plan.environment.insert("JVMFLAGS".into(), variables.get_or("JVMFLAGS", "")?);
     plan.log_level = variables.log_level("ZOO_LOG_LEVEL")?;
     // The health check reads it.
     variables.get("ZOO_HC_TIMEOUT")?;
     Ok(plan)
+}
+
+/// Adds the generated configuration and JAAS file to the plan. `users` is `None` unless clients log in.
+fn generate_files(
+    variables: &mut Variables<'_>,
+    users: Option<&[(String, String)]>,
+    plan: &mut Plan,
+) -> Result<(), String> {
+    let mut properties = properties(variables)?;
+    let mut jaas = String::new();
+
+    if let Some(users) = users {
+        let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+        properties.set("authProvider.1", provider, "ZOO_ENABLE_AUTH");
+        properties.set("requireClientAuthScheme", "sasl", "ZOO_ENABLE_AUTH");
+        jaas += &accepting("Server", users);
+        // Only the shell needs this login.
+        client_login(variables)?;
+    }
+
+    if variables.is_on("ZOO_ENABLE_QUORUM_AUTH")? {
+        for key in ["enableSasl", "learnerRequireSasl", "serverRequireSasl"] {
+            properties.set(&format!("quorum.auth.{key}"), "true", "ZOO_ENABLE_QUORUM_AUTH");
+        }
+        jaas += &quorum_sections(variables)?;
+    }
+
+    for name in variables.names("ZOO_CFG_") {
+        let key = name["ZOO_CFG_".len()..].replace('_', ".");
+        properties.set(&key, &variables.get_or(name, "")?, name);
+    }
+    servers(variables, &mut properties)?;
+
+    // The generation of the image that has this variable closes the plaintext port of a standalone server.
+    if variables.get("ALLOW_EMPTY_PASSWORD")?.is_some()
+        && variables.is_on("ZOO_TLS_CLIENT_ENABLE")?
+        && !properties.has_servers()
+        && variables.get("ZOO_CFG_clientPort")?.is_none()
+    {
+        properties.remove("clientPort");
+    }
+
+    plan.source = Source::Generated(properties);
+    plan.jaas = if jaas.is_empty() { None } else { Some(jaas) };
+    Ok(())
 }
 
 fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
@@ -116,12 +140,14 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     for (name, key) in SWITCHES {
         properties.set(key, &variables.is_on(name)?.to_string(), name);
     }
+
     if variables.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
         let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
         properties.set("metricsProvider.className", provider, "ZOO_ENABLE_PROMETHEUS_METRICS");
         variables
             .map(&[("ZOO_PROMETHEUS_METRICS_PORT_NUMBER", "metricsProvider.httpPort", "7000")], &mut properties)?;
     }
+
     // Older generations have the admin server on, and health checks use it. Newer ones have it off, so it must not expose any data.
     if variables.get("ZOO_ENABLE_ADMIN_SERVER")?.is_none()
         && properties.get("admin.serverAddress").is_none()
@@ -133,9 +159,11 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
         properties.set("admin.serverAddress", "127.0.0.1", LAYOUT);
         properties.set("admin.snapshot.enabled", "false", LAYOUT);
     }
+
     if properties.get("clientPort") == Some("off") {
         properties.remove("clientPort");
     }
+
     if variables.is_on("ZOO_TLS_CLIENT_ENABLE")? {
         let keys = [("ZOO_TLS_PORT_NUMBER", "secureClientPort", "3181"), ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth", "")];
         variables.map(&keys, &mut properties)?;
@@ -168,6 +196,7 @@ fn servers(variables: &mut Variables<'_>, properties: &mut Properties) -> Result
     if entries.len() == 1 && properties.get("standaloneEnabled") != Some("false") {
         return Ok(());
     }
+
     let port = properties.get("clientPort").map_or(String::new(), |port| format!(";{port}"));
     for (position, entry) in (1..).zip(&entries) {
         let with_id = entry.rsplit_once("::").and_then(|(address, id)| Some((address, id.parse::<u64>().ok()?)));
@@ -187,10 +216,14 @@ fn list(variables: &mut Variables<'_>, name: &str) -> Result<Vec<String>, String
 
 /// Pairs a list of users with that of their passwords.
 fn users(variables: &mut Variables<'_>, names: &str, passwords: &str) -> Result<Vec<(String, String)>, String> {
-    let (users, secrets) = (list(variables, names)?, list(variables, passwords)?);
+    let users = list(variables, names)?;
+    let secrets = list(variables, passwords)?;
     if users.len() != secrets.len() {
-        let (users, secrets) = (users.len(), secrets.len());
-        return Err(format!("{names} has {users} entries, but {passwords} has {secrets}; give each user one password"));
+        return Err(format!(
+            "{names} has {} entries, but {passwords} has {}; give each user one password",
+            users.len(),
+            secrets.len()
+        ));
     }
     Ok(users.into_iter().zip(secrets).collect())
 }
@@ -198,7 +231,9 @@ fn users(variables: &mut Variables<'_>, names: &str, passwords: &str) -> Result<
 fn quorum_sections(variables: &mut Variables<'_>) -> Result<String, String> {
     let missing = |name: &str| format!("{name} is not set; ZOO_ENABLE_QUORUM_AUTH requires it");
     let mut required = |name: &str| variables.get(name)?.ok_or_else(|| missing(name));
-    let (user, password) = (required("ZOO_QUORUM_LEARNER_USER")?, required("ZOO_QUORUM_LEARNER_PASSWORD")?);
+    let user = required("ZOO_QUORUM_LEARNER_USER")?;
+    let password = required("ZOO_QUORUM_LEARNER_PASSWORD")?;
+
     let accepted = users(variables, "ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS")?;
     if accepted.is_empty() {
         return Err(missing("ZOO_QUORUM_SERVER_USERS"));

@@ -55,12 +55,14 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     if properties.get("clientPort").or(properties.get("secureClientPort")).is_none() {
         return Err("ZOOKEEPER_CLIENT_PORT is not set; set it, or ZOOKEEPER_SECURE_CLIENT_PORT".into());
     }
+
     for (name, family) in LISTS {
         let list = variables.get_or(name, "")?;
         for (number, entry) in (1..).zip(list.split(';').map(str::trim).filter(|entry| !entry.is_empty())) {
             properties.set(&format!("{family}.{number}"), entry, name);
         }
     }
+
     let my_id = match variables.server_id(ID)? {
         Some(id) => MyId::Always(id),
         None if properties.has_servers() => return Err(format!("{ID} is not set; ZOOKEEPER_SERVERS requires it")),
@@ -69,6 +71,7 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     let mut plan = Plan::new(Layout::Confluent, Source::Generated(properties), DATA);
     plan.my_id = my_id;
     check_anonymous_volumes(variables, container)?;
+
     let flags: Result<Vec<String>, String> = JAVA_FLAGS.iter().map(|name| variables.get_or(name, "")).collect();
     plan.environment.insert("SERVER_JVMFLAGS".into(), flags?.join(" "));
     plan.log_level = variables.log_level("ZOOKEEPER_LOG4J_ROOT_LOGLEVEL")?;
@@ -82,6 +85,7 @@ fn check_anonymous_volumes(variables: &mut Variables<'_>, container: &dyn Contai
     if container.has_data(DATA) || container.is_mount_point(DATA) || variables.is_on(START_EMPTY)? {
         return Ok(());
     }
+
     let advice = format!(
         "{DATA} is empty; if Confluent's image has kept data in anonymous volumes, mount them at {DATA} and {LOG}"
     );

@@ -25,16 +25,15 @@ const OFFICIAL: &str = "ZOO_MY_ID ZOO_PORT ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR
 /// # Errors
 /// The directories of several layouts have data, or a new server would ignore another layout's volume or security settings.
 pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
-    let file = container.read(Path::new(OFFICIAL_FILE)).ok();
-    let in_file = file.and_then(|text| config::parse(Path::new(OFFICIAL_FILE), &text).ok()).unwrap_or_default();
-    let in_file = in_file.into_iter().rfind(|setting| setting.key == "dataDir").map(|setting| setting.value);
-    let official_dir = in_file.or_else(|| environment.get("ZOO_DATA_DIR").filter(|dir| !dir.is_empty()).cloned());
+    let official_dir = official_data_dir(environment, container);
     let data_dir = |layout| match layout {
         Layout::Official => official_dir.as_deref().unwrap_or(official::DATA),
         Layout::Bitnami => bitnami::DATA,
         Layout::Confluent => confluent::DATA,
     };
-    let with_data: Vec<Layout> = Layout::ALL.into_iter().filter(|it| container.has_data(data_dir(*it))).collect();
+
+    let with_data: Vec<Layout> =
+        Layout::ALL.into_iter().filter(|layout| container.has_data(data_dir(*layout))).collect();
     // The official image's configuration may name the directory of another one.
     if let [first, .., last] = with_data[..]
         && Path::new(data_dir(first)) != Path::new(data_dir(last))
@@ -47,6 +46,7 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
             last.name()
         ));
     }
+
     let has_file = |layout| match layout {
         Layout::Official => container.exists(Path::new(OFFICIAL_FILE)),
         Layout::Bitnami => container.exists(Path::new(bitnami::FILE)),
@@ -54,30 +54,63 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
     };
     let is_mounted = |layout| has_file(layout) || container.is_on_volume(data_dir(layout));
     let variables = |layout| names(environment).filter(|name| owner(name, &environment[*name]) == Some(layout)).count();
+    let rank = |&layout: &Layout| {
+        let is_configured = has_file(layout) || variables(layout) > 0;
+        (with_data.contains(&layout), is_configured, is_mounted(layout), variables(layout))
+    };
     // Of equal elements, the last one is the maximum.
-    let rank =
-        |it: &Layout| (with_data.contains(it), has_file(*it) || variables(*it) > 0, is_mounted(*it), variables(*it));
     let best = Layout::ALL.into_iter().rev().max_by_key(rank).unwrap_or(Layout::Official);
+
     // Only the official image starts without any variable of its own, so this may have been its deployment.
     if with_data.is_empty() && !is_mounted(best) && is_mounted(Layout::Official) {
-        let (dir, best) = (data_dir(Layout::Official), best.name());
+        let dir = data_dir(Layout::Official);
+        let best = best.name();
         return Err(format!(
             "the variables are those of the {best} image, which does not use the volume at {dir}; set {IMAGE_VARIABLE} to official or {best}"
         ));
     }
+
     // With data, the image that has written it ignored these variables, too. Data on an anonymous volume may be a leftover.
-    let is_on =
-        |name: &&str| (with_data.is_empty() || !is_mounted(best)) && parse_bool(&environment[*name]) != Some(false);
-    for name in names(environment).filter(is_on).filter(|name| config::looks_like_security(name)) {
-        if let Some(other) = owner(name, &environment[name]).filter(|other| *other != best) {
-            let (name, best, other) = (name.escape_debug(), best.name(), other.name());
+    if with_data.is_empty() || !is_mounted(best) {
+        check_security_variables(environment, best)?;
+    }
+    Ok(best)
+}
+
+/// The data directory that the official image's configuration file or variable names.
+fn official_data_dir(environment: &Environment, container: &dyn Container) -> Option<String> {
+    let file = Path::new(OFFICIAL_FILE);
+    if let Ok(text) = container.read(file)
+        && let Ok(settings) = config::parse(file, &text)
+        && let Some(setting) = settings.into_iter().rfind(|setting| setting.key == "dataDir")
+    {
+        return Some(setting.value);
+    }
+
+    environment.get("ZOO_DATA_DIR").filter(|dir| !dir.is_empty()).cloned()
+}
+
+/// Fails if the `best` layout would ignore a security setting of another image.
+fn check_security_variables(environment: &Environment, best: Layout) -> Result<(), String> {
+    for name in names(environment) {
+        let value = &environment[name];
+        if parse_bool(value) == Some(false) || !config::looks_like_security(name) {
+            continue;
+        }
+
+        if let Some(other) = owner(name, value)
+            && other != best
+        {
+            let name = name.escape_debug();
+            let best = best.name();
+            let other = other.name();
             return Err(format!(
                 "{name} is a security setting of the {other} image, but the volumes or variables suggest the {best} \
                  one; remove it, or set {IMAGE_VARIABLE} to {other} or {best}"
             ));
         }
     }
-    Ok(best)
+    Ok(())
 }
 
 /// The image that a variable belongs to, if it belongs to only one.

@@ -36,35 +36,50 @@ pub(crate) fn translate(
     container: &dyn Container,
     implied: Option<Layout>,
 ) -> Result<Plan, String> {
-    let layout = match environment.get(IMAGE_VARIABLE).filter(|name| !name.is_empty()) {
-        Some(name) => Layout::ALL
-            .into_iter()
-            .find(|layout| layout.name() == name)
-            .ok_or_else(|| format!("{IMAGE_VARIABLE}: {name:?} is invalid; allowed: official, bitnami, confluent"))?,
-        None => implied.map_or_else(|| detect::layout(environment, container), Ok)?,
-    };
+    let layout = choose_layout(environment, container, implied)?;
     let mut variables = Variables::new(environment, container, layout);
     let mut plan = match layout {
         Layout::Official => official::plan(&mut variables, container)?,
         Layout::Bitnami => bitnami::plan(&mut variables, container)?,
         Layout::Confluent => confluent::plan(&mut variables, container)?,
     };
+
     if let Some(password) = variables.get(SUPER_PASSWORD)? {
         let hash = base64::engine::general_purpose::STANDARD.encode(Sha1::digest(format!("super:{password}")));
         plan.overrides.push(format!("{SUPER_DIGEST}=super:{hash}"));
     }
+
     let others = [official::DATA, bitnami::DATA, confluent::DATA];
     if !container.has_data(&plan.data_dir)
         && let Some(other) = others.into_iter().find(|dir| container.has_data(dir))
     {
         variables.warn(format!("{other} contains data, but the {} layout does not use it", layout.name()));
     }
+
     let reason = match &plan.source {
         Source::File(path) => format!("with {} and the {} layout", path.display(), layout.name()),
         Source::Generated(_) | Source::Overrides => format!("with the {} layout", layout.name()),
     };
     plan.warnings = variables.into_warnings(&reason);
     Ok(plan)
+}
+
+fn choose_layout(
+    environment: &Environment,
+    container: &dyn Container,
+    implied: Option<Layout>,
+) -> Result<Layout, String> {
+    if let Some(name) = environment.get(IMAGE_VARIABLE)
+        && !name.is_empty()
+    {
+        let invalid = || format!("{IMAGE_VARIABLE}: {name:?} is invalid; allowed: official, bitnami, confluent");
+        return Layout::ALL.into_iter().find(|layout| layout.name() == name).ok_or_else(invalid);
+    }
+
+    match implied {
+        Some(layout) => Ok(layout),
+        None => detect::layout(environment, container),
+    }
 }
 
 /// Names the variables of ZooKeeper's images that are set although the command line has the whole configuration.
@@ -92,7 +107,6 @@ pub(crate) fn without_image_defaults(mut environment: Environment) -> Environmen
 /// # Errors
 /// The value is no boolean.
 pub(crate) fn is_on(environment: &Environment, name: &str) -> Result<bool, String> {
-    let value = environment.get(name).filter(|value| !value.is_empty());
-    let invalid = |value| format!("{name}: {value:?} is invalid; allowed: true or false");
-    value.map_or(Ok(false), |value| variables::parse_bool(value).ok_or_else(|| invalid(value)))
+    let Some(value) = environment.get(name).filter(|value| !value.is_empty()) else { return Ok(false) };
+    variables::parse_bool(value).ok_or_else(|| format!("{name}: {value:?} is invalid; allowed: true or false"))
 }

@@ -27,7 +27,9 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     let data_dir = variables.get_or("ZOO_DATA_DIR", DATA)?;
     let conf_dir = variables.get_or("ZOO_CONF_DIR", "/conf")?;
     let file = Path::new(&conf_dir).join("zoo.cfg");
-    let (has_file, used_log) = (container.exists(&file), used_log_dir(container));
+    let has_file = container.exists(&file);
+    let used_log = used_log_dir(container);
+
     let is_official = has_file || !variables.names("ZOO_").is_empty() || used_log == Some(LOG);
     if !is_official {
         let mut plan = Plan::new(Layout::Official, Source::Overrides, DATA);
@@ -36,12 +38,14 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
         plan.overrides = settings.map(str::to_owned).into();
         return Ok(plan);
     }
-    let source = match has_file {
-        true => Source::File(file),
-        false => {
-            Source::Generated(properties(variables, &data_dir, log_dir(container, &data_dir, used_log.unwrap_or(LOG)))?)
-        }
+
+    let source = if has_file {
+        Source::File(file)
+    } else {
+        let log_dir = log_dir(container, &data_dir, used_log.unwrap_or(LOG));
+        Source::Generated(properties(variables, &data_dir, log_dir)?)
     };
+
     let mut plan = Plan::new(Layout::Official, source, &data_dir);
     plan.my_id = MyId::IfMissing(variables.server_id("ZOO_MY_ID")?.unwrap_or(1));
     plan.environment.insert("ZOOCFGDIR".into(), variables.get_or("ZOOCFGDIR", &conf_dir)?);
@@ -60,9 +64,13 @@ fn port(variables: &mut Variables<'_>) -> Result<String, String> {
 
 /// The log directory that has data, or else a volume.
 fn used_log_dir(container: &dyn Container) -> Option<&'static str> {
-    let with_data = [LOG, OWN_LOG].into_iter().find(|dir| container.has_data(dir));
-    let of_zookeeper = (!container.is_empty(Path::new(DATA).join("version-2"))).then_some(LOG);
-    with_data.or(of_zookeeper).or_else(|| [LOG, OWN_LOG].into_iter().find(|dir| container.is_on_volume(dir)))
+    if let Some(dir) = [LOG, OWN_LOG].into_iter().find(|dir| container.has_data(dir)) {
+        return Some(dir);
+    }
+    if !container.is_empty(Path::new(DATA).join("version-2")) {
+        return Some(LOG);
+    }
+    [LOG, OWN_LOG].into_iter().find(|dir| container.is_on_volume(dir))
 }
 
 fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &str) -> Result<Properties, String> {
@@ -70,6 +78,7 @@ fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &str) -> R
     properties.set("dataDir", data_dir, "ZOO_DATA_DIR");
     properties.set("dataLogDir", &variables.get_or("ZOO_DATA_LOG_DIR", log_dir)?, "ZOO_DATA_LOG_DIR");
     variables.map(&KEYS, &mut properties)?;
+
     // These have whole lines of the file, separated by white space.
     for name in ["ZOO_SERVERS", "ZOO_CFG_EXTRA"] {
         let lines = variables.get_or(name, "")?.split_whitespace().collect::<Vec<_>>().join("\n");
@@ -77,6 +86,7 @@ fn properties(variables: &mut Variables<'_>, data_dir: &str, log_dir: &str) -> R
             properties.set(&setting.key, &setting.value, name);
         }
     }
+
     if !properties.has_servers() {
         if properties.get("standaloneEnabled").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
             properties.set("server.1", &format!("localhost:2888:3888;{}", port(variables)?), "ZOO_SERVERS");

@@ -162,13 +162,13 @@ impl Properties {
 
 /// The log directory if no variable names one. It is the image's `default`, unless that would put a new log off the user's only volume.
 pub(super) fn log_dir<'a>(container: &dyn Container, data_dir: &'a str, default: &'a str) -> &'a str {
-    let is_in_data_dir = match container.has_data(data_dir) {
-        true => {
-            let files = container.list(&Path::new(data_dir).join("version-2")).unwrap_or_default();
-            container.exists(&Path::new(data_dir).join("corral-log"))
-                || files.iter().any(|it| log_zxid(it.name()).is_some())
-        }
-        false => container.is_on_volume(data_dir) && !container.is_on_volume(default),
+    let is_in_data_dir = if container.has_data(data_dir) {
+        let files = container.list(&Path::new(data_dir).join("version-2")).unwrap_or_default();
+        container.exists(&Path::new(data_dir).join("corral-log"))
+            || files.iter().any(|file| log_zxid(file.name()).is_some())
+    } else {
+        container.is_on_volume(data_dir) && !container.is_on_volume(default)
     };
+
     if is_in_data_dir && !container.has_data(default) { data_dir } else { default }
 }

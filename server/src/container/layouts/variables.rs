@@ -38,7 +38,9 @@ impl<'a> Variables<'a> {
     /// The value of a variable. In Bitnami's layout, a variable with the suffix `_FILE` may name a file that contains it.
     pub(super) fn get(&mut self, name: &str) -> Result<Option<String>, String> {
         let by_file = format!("{name}_FILE");
-        let value = match (self.layout == Layout::Bitnami).then(|| self.take(&by_file)).flatten() {
+        let path = if self.layout == Layout::Bitnami { self.take(&by_file) } else { None };
+
+        let value = match path {
             Some(path) => {
                 let text = self.container.read(Path::new(&path));
                 let text = text.map_err(|error| format!("{by_file}: {path:?} cannot be read: {error}"))?;
@@ -61,10 +63,11 @@ impl<'a> Variables<'a> {
     /// A boolean that is off by default. As in Bitnami's image, an unknown word means off.
     pub(super) fn is_on(&mut self, name: &str) -> Result<bool, String> {
         let value = self.get_or(name, "no")?;
-        Ok(parse_bool(&value).unwrap_or_else(|| {
+        let Some(is_on) = parse_bool(&value) else {
             self.warnings.push(format!("{name}: {value:?} is treated as no; allowed: yes or no"));
-            false
-        }))
+            return Ok(false);
+        };
+        Ok(is_on)
     }
 
     pub(super) fn server_id(&mut self, name: &str) -> Result<Option<u64>, String> {
@@ -106,7 +109,8 @@ impl<'a> Variables<'a> {
 
     /// The warnings so far, and one that names the unused variables. `reason` completes the phrase "have no effect".
     pub(super) fn into_warnings(mut self, reason: &str) -> Vec<String> {
-        let is_unused = |name: &&str| PREFIXES.iter().any(|it| name.starts_with(it)) && !self.used.contains(*name);
+        let is_unused =
+            |name: &&str| PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !self.used.contains(*name);
         let unused: Vec<String> =
             names(self.environment).filter(is_unused).map(|name| name.escape_debug().to_string()).collect();
         if !unused.is_empty() {

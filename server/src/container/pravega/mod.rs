@@ -39,29 +39,39 @@ fn read(path: &str) -> Result<String, String> {
 }
 
 fn write(path: &str, text: &str) -> Result<(), String> {
-    let parent = Path::new(path).parent().map_or(Ok(()), std::fs::create_dir_all);
-    let written = parent.and_then(|()| write_durably(Path::new(path), text));
-    written.map_err(|error| format!("{path}: cannot be written: {error}; check the pod's runAsUser and fsGroup"))
+    let explain = |error| format!("{path}: cannot be written: {error}; check the pod's runAsUser and fsGroup");
+    if let Some(parent) = Path::new(path).parent() {
+        std::fs::create_dir_all(parent).map_err(explain)?;
+    }
+    write_durably(Path::new(path), text).map_err(explain)
 }
 
 /// `zookeeperStart.sh`: registers a new pod, and returns the path of its configuration file.
 pub(super) fn prepare() -> Result<&'static str, String> {
     let pod = pod()?;
     let has_id = read(MY_ID).is_ok_and(|id| id.trim() == pod.id.to_string());
-    if !(has_id && Path::new(FIRST_MEMBERS).exists() && Path::new(CONFIG).exists()) {
-        let members = if pod.id.0 == 1 && !retry(JOIN, || resolves(&pod.domain))? {
-            pod.line("participant")
-        } else {
-            let add = |endpoint| session(endpoint, |client| reconfig(client, Some(&pod.line("observer")), None));
-            let members = retry(JOIN, || any(resolve(&pod.service, &ClientSecurity::default())?, add));
-            let members = members.map_err(|why| format!("cannot join the ensemble: {why}"))?;
-            members.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join("\n")
-        };
+    let is_registered = has_id && Path::new(FIRST_MEMBERS).exists() && Path::new(CONFIG).exists();
+
+    if !is_registered {
+        let is_new_ensemble = pod.id.0 == 1 && !retry(JOIN, || resolves(&pod.domain))?;
+        let members = if is_new_ensemble { pod.line("participant") } else { join_as_observer(&pod)? };
         write(MY_ID, &format!("{}\n", pod.id))?;
         write(FIRST_MEMBERS, &format!("{members}\n"))?;
     }
-    write(CONFIG, &merged_config(&read("/conf/zoo.cfg")?, &read(CONFIG).unwrap_or_default()))?;
+
+    let of_operator = read("/conf/zoo.cfg")?;
+    let previous = read(CONFIG).unwrap_or_default();
+    write(CONFIG, &merged_config(&of_operator, &previous))?;
     Ok(CONFIG)
+}
+
+/// Adds the pod to the running ensemble, and returns the lines of the members.
+fn join_as_observer(pod: &Pod) -> Result<String, String> {
+    let add = |endpoint| session(endpoint, |client| reconfig(client, Some(&pod.line("observer")), None));
+    let members = retry(JOIN, || any(resolve(&pod.service, &ClientSecurity::default())?, add))
+        .map_err(|why| format!("cannot join the ensemble: {why}"))?;
+
+    Ok(members.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join("\n"))
 }
 
 /// A DNS outage is an error: a first pod that has lost its volume must not take it for the absence of an ensemble, and elect itself.
@@ -80,26 +90,31 @@ pub(super) fn ready() -> Result<(), String> {
     if is_reverted() {
         return Ok(());
     }
-    let (pod, server) = (pod()?, local_server("")?);
+
+    let pod = pod()?;
+    let server = local_server("")?;
     four_letter_word(&server, "srvr", TIMEOUT).map_err(|error| error.to_string())?;
-    retry(TIMEOUT, || {
-        let config = read(CONFIG)?;
-        let file = config.lines().rev().find_map(|line| line.strip_prefix("dynamicConfigFile="));
-        let members = Configuration::parse(&read(file.unwrap_or(FIRST_MEMBERS))?).map_err(|error| error.to_string())?;
-        if pod.promotion(&members, "") == Promotion::Done {
-            return Ok(());
+    retry(TIMEOUT, || promote(&pod, &server))
+}
+
+/// Succeeds if the pod is a voter. Otherwise it takes the next step towards that, and fails.
+fn promote(pod: &Pod, server: &Endpoint) -> Result<(), String> {
+    let config = read(CONFIG)?;
+    let file = config.lines().rev().find_map(|line| line.strip_prefix("dynamicConfigFile="));
+    let members = Configuration::parse(&read(file.unwrap_or(FIRST_MEMBERS))?).map_err(|error| error.to_string())?;
+    if pod.promotion(&members, "") == Promotion::Done {
+        return Ok(());
+    }
+
+    session(server.clone(), |client| {
+        let size = size_data(client, pod)?;
+        match pod.promotion(&members, &size) {
+            Promotion::Remove => reconfig(client, None, Some(&pod.id.to_string())).map(drop),
+            Promotion::Add => reconfig(client, Some(&pod.line("participant")), None).map(drop),
+            Promotion::Done | Promotion::Retired => Ok(()),
         }
-        let step = |client: &mut BlockingClient| {
-            let size = size_data(client, &pod)?;
-            match pod.promotion(&members, &size) {
-                Promotion::Remove => reconfig(client, None, Some(&pod.id.to_string())).map(drop),
-                Promotion::Add => reconfig(client, Some(&pod.line("participant")), None).map(drop),
-                Promotion::Done | Promotion::Retired => Ok(()),
-            }
-        };
-        session(server.clone(), step)?;
-        Err(format!("server {} is not a voter", pod.id))
-    })
+    })?;
+    Err(format!("server {} is not a voter", pod.id))
 }
 
 /// `zookeeperTeardown.sh`: waits for the clients to leave, and removes the pod if the ensemble was scaled down.
@@ -107,15 +122,20 @@ pub(super) fn tear_down() -> Result<(), String> {
     if is_reverted() {
         return Ok(());
     }
-    let (pod, server) = (pod()?, local_server("")?);
+
+    let pod = pod()?;
+    let server = local_server("")?;
     _ = retry(DRAIN, || {
         let connections = four_letter_word(&server, "cons", TIMEOUT).unwrap_or_default();
         let is_remote = |line: &str| line.trim_start().starts_with('/') && !line.contains("/127.0.0.1:");
         if connections.lines().any(is_remote) { Err(String::new()) } else { Ok(()) }
     });
-    let leave = |client: &mut BlockingClient| match pod.is_surplus(&size_data(client, &pod)?) {
-        true => reconfig(client, None, Some(&pod.id.to_string())).map(drop),
-        false => Ok(()),
+
+    let leave = |client: &mut BlockingClient| {
+        if pod.is_surplus(&size_data(client, &pod)?) {
+            reconfig(client, None, Some(&pod.id.to_string()))?;
+        }
+        Ok(())
     };
     retry(2 * TIMEOUT, || session(server.clone(), leave))
 }
@@ -125,7 +145,8 @@ fn session<T>(
     endpoint: Endpoint,
     requests: impl FnOnce(&mut BlockingClient) -> Result<T, ClientError>,
 ) -> Result<T, String> {
-    let mut client = BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT).map_err(|it| it.to_string())?;
+    let mut client =
+        BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT).map_err(|error| error.to_string())?;
     let result = requests(&mut client).map_err(|error| error.to_string());
     _ = client.close();
     result

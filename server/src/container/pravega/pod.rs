@@ -53,10 +53,13 @@ impl Pod {
             let value = variables.lines().rev().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='));
             value.map(|value| value.trim_matches('"')).ok_or_else(|| format!("{}: {name} is not set", Pod::VARIABLES))
         };
+
         let host = hostname.split('.').next().unwrap_or(hostname);
         let ordinal = host.rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<u32>().ok());
         let ordinal = ordinal.ok_or_else(|| format!("the host name {host:?} does not end with a pod's ordinal"))?;
-        let (domain, client_port) = (get("DOMAIN")?, get("CLIENT_PORT")?);
+
+        let domain = get("DOMAIN")?;
+        let client_port = get("CLIENT_PORT")?;
         Ok(Pod {
             id: ServerId(i64::from(ordinal) + 1),
             domain: domain.into(),
