@@ -42,7 +42,7 @@ pub enum Step {
 /// A sequence of file operations that changes what a restart finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// A write of the epochs, or of the note of the log's end.
+    /// A write of the epochs, or of the high-water mark.
     Metadata,
     /// A truncation of the history, or the installation of a leader's snapshot.
     Replacement,
@@ -141,7 +141,9 @@ pub(super) fn draw_chain_for_change(random: &mut SmallRng) -> Vec<Crash> {
 
 fn draw_chain_from(random: &mut SmallRng, mut target: Target) -> Vec<Crash> {
     use Target::*;
-    let draw = |_| {
+
+    let mut chain = Vec::new();
+    for _ in 0..8 {
         let crash = draw_crash(random, target);
         target = match (target, crash.restart) {
             (Broadcast, Restart::LeaderLast) => pick(random, &[Broadcast, Election, Synchronization]),
@@ -150,9 +152,9 @@ fn draw_chain_from(random: &mut SmallRng, mut target: Target) -> Vec<Crash> {
             (Synchronization, _) => pick(random, &[Broadcast, Election, Synchronization]),
             (Change, _) => pick(random, &[Change, Change, Election, Synchronization]),
         };
-        crash
-    };
-    let mut chain: Vec<Crash> = (0..8).map(draw).collect();
+        chain.push(crash);
+    }
+
     // The same crash several times in a row lets one member get far ahead, for example in the epochs that it has promised.
     for at in 1..chain.len() {
         if random.random_ratio(1, 5) {
@@ -165,6 +167,7 @@ fn draw_chain_from(random: &mut SmallRng, mut target: Target) -> Vec<Crash> {
 
 fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
     use {Operation::*, Restart::*, Step::*, Target::*};
+
     // Each trigger comes with about the number of its occurrences in one phase.
     let (trigger, occurrences) = match (target, random.random_range(0..20)) {
         (_, 19) => (Trigger::Probes(random.random::<u64>() & random.random::<u64>()), 1),
@@ -183,11 +186,13 @@ fn draw_crash(random: &mut SmallRng, target: Target) -> Crash {
         (Change, 8..13) => (Trigger::After(ChangeActivated), 3),
         (Change, _) => (Trigger::During(Membership), pick(random, &[12, 60])),
     };
+
     let delay_us = match trigger {
         Trigger::After(Adopted | Serves | Elected) | Trigger::Probes(_) => pick(random, &[0, 0, 400, 1_500, 6_000]),
         Trigger::After(ChangeProposed | ChangeStored | ChangeActivated) => pick(random, &[0, 0, 400, 3_000]),
         _ => 0,
     };
+
     let some = Victims::Members(random.random());
     Crash {
         trigger,

@@ -70,6 +70,7 @@ impl Change {
         let mut kinds = vec![AddVoter, AddVoter];
         let personal = [Leader, Learner].map(|who| [Remove(who), Replace(who), SwapRole(who), Move(who)]);
         let others = [AddObserver, AddAll, ReplaceAll, ShrinkToOne, Redraw, Nothing, Invalid, Promote, MoveAll];
+
         for kind in personal.into_iter().flatten().chain(others) {
             kinds.extend(std::iter::repeat_n(kind, pick(random, &[0, 0, 1, 1, 3])));
         }
@@ -92,8 +93,12 @@ pub(super) struct ChangeRequest {
 
 impl ChangeRequest {
     pub(super) fn body(&self) -> ReconfigRequest<'_> {
-        let (joining, leaving, members) = (self.joining.as_deref(), self.leaving.as_deref(), self.members.as_deref());
-        ReconfigRequest { joining, leaving, members, version: self.version }
+        ReconfigRequest {
+            joining: self.joining.as_deref(),
+            leaving: self.leaving.as_deref(),
+            members: self.members.as_deref(),
+            version: self.version,
+        }
     }
 }
 
@@ -109,27 +114,32 @@ pub(super) struct Situation<'a> {
 impl Situation<'_> {
     /// The request for a change. `None` if no server fits, or the rules of the run forbid the result.
     pub(super) fn request(&self, change: Change, random: &mut SmallRng) -> Option<ChangeRequest> {
-        let (current, version) = (self.current, self.current.version().0);
         if change == Change::Invalid {
             return Some(self.invalid_request(random));
         }
+
+        let current = self.current;
         let servers = self.changed(change, random)?;
         let voters: Vec<ServerId> = servers.iter().filter(|(_, spec)| !spec.is_observer).map(|(id, _)| *id).collect();
-
         if self.rules.keeps_redundancy && voters.len() < current.ensemble().voters().len().min(3) {
             return None;
         }
-        let (mut groups, mut weights) = (BTreeMap::new(), BTreeMap::new());
+
+        let mut groups = BTreeMap::new();
+        let mut weights = BTreeMap::new();
         if change == Change::Redraw && !self.rules.keeps_redundancy && random.random() {
             for (index, id) in voters.iter().enumerate() {
                 groups.insert(*id, random.random_range(0..3));
                 weights.insert(*id, random.random_range(u32::from(index == 0)..4));
             }
         }
+
         let is_bulk = current.is_hierarchical() || !groups.is_empty() || random.random_ratio(1, 4);
         let next = Configuration::new(servers, groups, weights).ok()?;
         let is_conditional = self.rules.keeps_redundancy || random.random();
-        let mut request = ChangeRequest { version: if is_conditional { version } else { -1 }, ..Default::default() };
+        let version = if is_conditional { current.version().0 } else { -1 };
+
+        let mut request = ChangeRequest { version, ..Default::default() };
         if is_bulk {
             request.members = Some(next.lines().join(","));
         } else {
@@ -138,6 +148,7 @@ impl Situation<'_> {
             request.joining = list(joining.map(|(id, spec)| format!("server.{id}={spec}")));
             request.leaving = list(leaving.map(ServerId::to_string));
         }
+
         if is_bulk || is_conditional {
             request.is_invalid = voters.len() < 2 && self.rules.is_standalone_enabled;
             request.result = Some(next);
@@ -153,15 +164,18 @@ impl Situation<'_> {
             self.current.servers().keys().copied().filter(fits).choose(random)
         };
         let others = |is_observer| self.others.iter().map(move |(id, spec)| (*id, with_role(spec, is_observer)));
+
         match change {
             Change::AddVoter | Change::AddObserver => {
-                servers.extend([others(change == Change::AddObserver).choose(random)?])
+                let (id, spec) = others(change == Change::AddObserver).choose(random)?;
+                servers.insert(id, spec);
             }
             Change::AddAll => servers.extend(others(false)),
             Change::Remove(who) => _ = servers.remove(&member(who, random)?),
             Change::Replace(who) => {
                 servers.remove(&member(who, random)?);
-                servers.extend([others(false).choose(random)?]);
+                let (id, spec) = others(false).choose(random)?;
+                servers.insert(id, spec);
             }
             Change::ReplaceAll => servers = others(false).collect(),
             Change::SwapRole(who) => {
@@ -194,7 +208,9 @@ impl Situation<'_> {
             Change::Redraw => {
                 servers.extend(others(false));
                 servers.retain(|_, _| random.random_ratio(3, 4));
-                servers.values_mut().for_each(|spec| *spec = with_role(spec, random.random_ratio(1, 5)));
+                for spec in servers.values_mut() {
+                    *spec = with_role(spec, random.random_ratio(1, 5));
+                }
             }
             Change::Nothing | Change::Invalid => {}
         }
@@ -221,5 +237,6 @@ pub(super) fn with_role(spec: &ServerSpec, is_observer: bool) -> ServerSpec {
 }
 
 fn list(items: impl Iterator<Item = String>) -> Option<String> {
-    Some(items.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty())
+    let list = items.collect::<Vec<_>>().join(",");
+    if list.is_empty() { None } else { Some(list) }
 }

@@ -64,7 +64,7 @@ impl Configurations {
 
     /// The configuration that is in force after a transaction.
     pub(super) fn after(&self, zxid: Zxid) -> &Arc<Configuration> {
-        &self.chain[self.chain.partition_point(|it| it.version() <= zxid) - 1]
+        &self.chain[self.chain.partition_point(|active| active.version() <= zxid) - 1]
     }
 
     /// Number of changes that have become active, without the first version.
@@ -79,7 +79,7 @@ impl Configurations {
 
     /// True if `id` has ever been a quorum by itself.
     pub(super) fn was_quorum_alone(&self, id: ServerId) -> bool {
-        self.chain.iter().any(|it| it.ensemble().is_quorum_alone(id))
+        self.chain.iter().any(|active| active.ensemble().is_quorum_alone(id))
     }
 
     /// The newest change before `zxid` that the leader of the same epoch has proposed.
@@ -92,9 +92,11 @@ impl Configurations {
 
     /// True if the servers for which `has` is true are enough to commit a transaction.
     pub(super) fn is_quorum_for(&self, zxid: Zxid, has: impl Fn(ServerId) -> bool) -> bool {
-        let (before, after) = (self.after(Zxid(zxid.0 - 1)), self.after(zxid));
+        let before = self.after(Zxid(zxid.0 - 1));
+        let after = self.after(zxid);
         let is_active = after.version() == zxid || !self.is_proposed(zxid);
         assert!(is_active, "membership: the change {zxid} is committed, but is active on no member");
+
         before.ensemble().is_quorum(&has) && after.ensemble().is_quorum(&has)
             || self.is_edit(self.current()) && self.current().ensemble().is_quorum(&has)
     }
@@ -107,6 +109,7 @@ impl Configurations {
             assert!(known.latest() == next, "membership: two configurations have the version {version}");
             return false;
         }
+
         let is_first =
             membership.version() == Zxid::ZERO && next.has_same_members(membership.committed()) || self.is_edit(next);
         assert!(is_first == (version.counter() == 0), "membership: the version {version} is invented");
@@ -121,16 +124,19 @@ impl Configurations {
         if version == Zxid::ZERO || self.after(version) == committed {
             return false;
         }
+
         let Some(change) = self.proposed.get(&version).filter(|change| change.latest() == committed) else {
             panic!("membership: configuration {version} becomes active, but no leader has proposed it");
         };
-        let (old, new) = (self.current().ensemble(), committed.ensemble());
         assert!(
             change.committed() == self.current() || self.is_edit(committed),
             "membership: configuration {version} becomes active as a change of {}, but {} is active",
             change.version(),
             self.current().version()
         );
+
+        let old = self.current().ensemble();
+        let new = committed.ensemble();
         for (voters, name) in [(old, "old"), (new, "new")] {
             let is_known = voters.is_quorum(&knows) || name == "old" && self.is_edit(committed);
             assert!(
@@ -138,6 +144,7 @@ impl Configurations {
                 "membership: configuration {version} becomes active without a quorum of the {name} voters"
             );
         }
+
         Probe::GrownFromOneVoter.hit_if(old.voters().len() == 1 && new.voters().len() > 1);
         Probe::ShrunkToOneVoter.hit_if(old.voters().len() > 1 && new.voters().len() == 1);
         Probe::AllVotersReplaced.hit_if(old.voters().all(|voter| !new.is_voter(voter)));
@@ -148,9 +155,11 @@ impl Configurations {
 
     /// Checks `/zookeeper/config` in a tree that is served.
     pub(super) fn check_node(&self, tree: &Tree) {
-        let (expected, (text, modified)) = (self.shown_after(tree.last_applied()), tree.config());
+        let (text, modified) = tree.config();
+        let expected = self.shown_after(tree.last_applied());
         let is_standalone = expected.version() == Zxid::ZERO && expected.servers().len() == 1;
         let expected_text = if is_standalone { String::new() } else { expected.to_string() };
+
         assert!(
             modified == expected.version() && text == expected_text.as_bytes(),
             "membership: after {}, /zookeeper/config is {:?} as of {modified}, but configuration {} is active",

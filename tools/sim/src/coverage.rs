@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 corral_engine::probes! {
-    /// A crash has interrupted a write of the epochs or of the note of the log's end.
+    /// A crash has interrupted a write of the epochs or of the high-water mark.
     CrashDuringMetadataWrite,
     /// A crash has interrupted a periodic snapshot.
     CrashDuringSnapshot,
@@ -80,7 +80,9 @@ impl Coverage {
 
     /// Adds the hits of other runs.
     pub fn add(&mut self, other: &Coverage) {
-        other.hits().for_each(|(name, hits)| *self.0.entry(name).or_default() += hits);
+        for (name, hits) in other.hits() {
+            *self.0.entry(name).or_default() += hits;
+        }
     }
 
     /// Every probe with its hits, sorted by name.
@@ -103,5 +105,6 @@ pub(super) fn collect() -> Vec<(usize, &'static str)> {
             *collected.entry(name).or_default() += hits;
         }
     });
+
     server.into_iter().enumerate().filter(|(_, (_, hits))| *hits > 0).map(|(index, (name, _))| (index, name)).collect()
 }

@@ -35,34 +35,51 @@ pub fn cases(first_seed: u64, scratch: &Path) -> Vec<Case> {
     for kind in [SyncKind::Diff, SyncKind::Trunc, SyncKind::Snap, SyncKind::Log] {
         for is_established in [false, true] {
             let setup = Setup { kind, is_established };
-            let dry_run = |seed| {
-                journal::begin(false);
-                with_world(setup.plan(seed), scratch, |world| world.crash_points(setup)).map(|points| (seed, points))
-            };
-            let found = (0..SEEDS_MAX).map(|offset| first_seed.wrapping_add(offset)).find_map(dry_run);
-            let (seed, points) = found.unwrap_or_else(|| panic!("no seed leads to {setup:?}"));
+            let (seed, points) = find_seed(setup, first_seed, scratch);
             for (skip, interrupted) in (0..).zip(points) {
-                // A file operation is interrupted only if its own member crashes.
-                let subsets = (1..8).filter(|subset| interrupted.is_none_or(|member| subset & (1 << member) != 0));
-                for (subset, power) in subsets.flat_map(|subset| [(subset, false), (subset, true)]) {
-                    cases.extend((0..3).map(|last| {
-                        let (victims, restart) = (Victims::Members(subset), Restart::Last(last));
-                        let crash = Crash {
-                            trigger: Trigger::Anything,
-                            skip,
-                            delay: Duration::ZERO,
-                            victims,
-                            power,
-                            corrupts: false,
-                            restart,
-                        };
-                        Case { setup, seed, crash }
-                    }));
-                }
+                cases.extend(crashes_at(skip, interrupted).into_iter().map(|crash| Case { setup, seed, crash }));
             }
         }
     }
     cases
+}
+
+/// Makes dry runs until a seed leads to `setup`. Returns that seed with its crash points.
+fn find_seed(setup: Setup, first_seed: u64, scratch: &Path) -> (u64, Vec<Option<usize>>) {
+    for offset in 0..SEEDS_MAX {
+        let seed = first_seed.wrapping_add(offset);
+        journal::begin(false);
+        if let Some(points) = with_world(setup.plan(seed), scratch, |world| world.crash_points(setup)) {
+            return (seed, points);
+        }
+    }
+    panic!("no seed leads to {setup:?}");
+}
+
+/// All crashes at the crash point that follows `skip` others. If that is a file operation, `interrupted` is its member.
+fn crashes_at(skip: u32, interrupted: Option<usize>) -> Vec<Crash> {
+    let mut crashes = Vec::new();
+    for subset in 1..8 {
+        // A file operation is interrupted only if its own member crashes.
+        if interrupted.is_some_and(|member| subset & (1 << member) == 0) {
+            continue;
+        }
+
+        for power in [false, true] {
+            for last in 0..3 {
+                crashes.push(Crash {
+                    trigger: Trigger::Anything,
+                    skip,
+                    delay: Duration::ZERO,
+                    victims: Victims::Members(subset),
+                    power,
+                    corrupts: false,
+                    restart: Restart::Last(last),
+                });
+            }
+        }
+    }
+    crashes
 }
 
 impl Case {

@@ -50,6 +50,7 @@ impl History {
     pub(super) fn starts_alone(&mut self, own: &[Entry]) {
         assert!(own.starts_with(&self.committed), "R5: {} was committed", end_of(&self.committed));
         self.epochs.insert(0, 0);
+
         let lost = own.last().map_or(Zxid::new(0, 1), |(last, _)| Zxid::new(0, last.counter() + 1));
         self.broadcast.split_off(&lost);
         self.trees.split_off(&lost);
@@ -60,6 +61,7 @@ impl History {
     pub(super) fn established(&mut self, epoch: u32, own: &[Entry]) {
         let newest = self.epochs.last_key_value().map(|(epoch, _)| *epoch);
         assert!(!self.epochs.contains_key(&epoch), "primary uniqueness: epoch {epoch} was established twice");
+
         let is_newest = newest.is_none_or(|newest| epoch > newest);
         // A late leader that does not know of its successor yet has only the beginning of the committed
         // history.
@@ -70,16 +72,19 @@ impl History {
             end_of(own),
             end_of(&self.committed)
         );
+
         self.epochs.insert(epoch, own.len());
         self.committed = longer.to_vec();
     }
 
     /// A leader broadcasts a transaction.
-    pub(super) fn broadcasts(&mut self, (zxid, bytes): Entry) {
+    pub(super) fn broadcasts(&mut self, entry: Entry) {
+        let (zxid, bytes) = entry;
         assert!(
             self.epochs.contains_key(&zxid.epoch()),
             "primary integrity: {zxid} is broadcast before its epoch is established"
         );
+
         let newest = self.broadcast.range(..=Zxid::new(zxid.epoch(), u32::MAX)).next_back().map(|(zxid, _)| *zxid);
         let before = newest.filter(|newest| newest.epoch() == zxid.epoch()).map_or(0, Zxid::counter);
         assert!(zxid.counter() == before + 1, "local primary order: {zxid} is broadcast after counter {before}");
@@ -90,26 +95,26 @@ impl History {
     /// `on_quorum` tells whether the transaction is durable on a quorum now.
     pub(super) fn delivers(&mut self, index: usize, entry: Entry, on_quorum: impl FnOnce() -> bool) {
         let (zxid, bytes) = entry;
-        match self.committed.get(index) {
-            Some(known) => assert!(*known == entry, "total order: {zxid} is delivered in the place of {}", known.0),
-            None => {
-                assert!(index == self.committed.len(), "agreement: {zxid} is delivered after a gap");
-                let last = self.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                assert!(zxid.epoch() >= last.epoch(), "global primary order: {zxid} is delivered after {last}");
-                let follows = zxid.epoch() > last.epoch() && zxid.counter() == 1 || Some(zxid) == last.next();
-                assert!(follows, "local primary order: {zxid} is delivered after {last}");
-                let is_known = self.broadcast.get(&zxid) == Some(&bytes);
-                assert!(is_known, "integrity: {zxid} is delivered, but no leader broadcast these bytes");
-                let later = self.epochs.range(zxid.epoch() + 1..).find(|(_, begun_with)| **begun_with <= index);
-                assert!(
-                    later.is_none(),
-                    "primary integrity: {zxid} is committed, but the leader of epoch {} began without it",
-                    later.expect("checked above").0
-                );
-                assert!(on_quorum(), "commit: {zxid} is delivered, but is not durable on a quorum");
-                self.committed.push(entry);
-            }
+        if let Some(known) = self.committed.get(index) {
+            assert!(*known == entry, "total order: {zxid} is delivered in the place of {}", known.0);
+            return;
         }
+
+        assert!(index == self.committed.len(), "agreement: {zxid} is delivered after a gap");
+        let last = self.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        assert!(zxid.epoch() >= last.epoch(), "global primary order: {zxid} is delivered after {last}");
+        let follows = zxid.epoch() > last.epoch() && zxid.counter() == 1 || Some(zxid) == last.next();
+        assert!(follows, "local primary order: {zxid} is delivered after {last}");
+
+        let is_known = self.broadcast.get(&zxid) == Some(&bytes);
+        assert!(is_known, "integrity: {zxid} is delivered, but no leader broadcast these bytes");
+        let later = self.epochs.range(zxid.epoch() + 1..).find(|(_, begun_with)| **begun_with <= index);
+        if let Some((epoch, _)) = later {
+            panic!("primary integrity: {zxid} is committed, but the leader of epoch {epoch} began without it");
+        }
+
+        assert!(on_quorum(), "commit: {zxid} is delivered, but is not durable on a quorum");
+        self.committed.push(entry);
     }
 
     /// A member begins to serve with the history `own`, and so delivers all of it. Transactions at its end
@@ -122,6 +127,7 @@ impl History {
             end_of(&own[..=same]),
             self.committed[same].0
         );
+
         for (index, entry) in own.iter().enumerate().skip(same) {
             self.delivers(index, *entry, || on_quorum(entry.0));
         }

@@ -58,6 +58,7 @@ pub const DEFAULT_STEPS: u64 = 8000;
 pub fn in_parallel(run_ids: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
     let run_ids = parking_lot::Mutex::new(run_ids);
     let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));
+
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
@@ -96,27 +97,24 @@ impl Counts {
         self.longest_commit_gap = self.longest_commit_gap.max(other.longest_commit_gap);
         self.longest_election = self.longest_election.max(other.longest_election);
         self.longest_time_until_all_serve = self.longest_time_until_all_serve.max(other.longest_time_until_all_serve);
-        for (sum, one) in [
-            (&mut self.steps, other.steps),
-            (&mut self.commits, other.commits),
-            (&mut self.epochs, other.epochs),
-            (&mut self.changes, other.changes),
-            // Replies that the simulated clients received.
-            (&mut self.answers, other.answers),
-            (&mut self.extended_answers, other.extended_answers),
-            (&mut self.partial_edits, other.partial_edits),
-            (&mut self.process_crashes, other.process_crashes),
-            (&mut self.aimed_crashes, other.aimed_crashes),
-            (&mut self.truncations, other.truncations),
-            (&mut self.snapshots, other.snapshots),
-            (&mut self.log_ranges, other.log_ranges),
-            (&mut self.lost_histories, other.lost_histories),
-            (&mut self.corrupted_files, other.corrupted_files),
-            // Corrupted files that a running server has replaced by itself.
-            (&mut self.repairs, other.repairs),
-            (&mut self.faults, other.faults),
-        ] {
-            *sum += one;
-        }
+
+        self.steps += other.steps;
+        self.commits += other.commits;
+        self.epochs += other.epochs;
+        self.changes += other.changes;
+        // Replies that the simulated clients received.
+        self.answers += other.answers;
+        self.extended_answers += other.extended_answers;
+        self.partial_edits += other.partial_edits;
+        self.process_crashes += other.process_crashes;
+        self.aimed_crashes += other.aimed_crashes;
+        self.truncations += other.truncations;
+        self.snapshots += other.snapshots;
+        self.log_ranges += other.log_ranges;
+        self.lost_histories += other.lost_histories;
+        self.corrupted_files += other.corrupted_files;
+        // Corrupted files that a running server has replaced by itself.
+        self.repairs += other.repairs;
+        self.faults += other.faults;
     }
 }

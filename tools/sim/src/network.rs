@@ -71,8 +71,8 @@ struct Lane {
     sent: VecDeque<u8>,
     arrived: VecDeque<u8>,
     /// Its capacity in bytes.
-    room: usize,
-    /// The other end was refused room, and waits to write again.
+    capacity: usize,
+    /// The other end has found it full, and waits to write again.
     is_full: bool,
     /// The last write of the other end was refused.
     is_blocked: bool,
@@ -92,11 +92,11 @@ struct Lane {
 }
 
 impl Lane {
-    fn new(room: usize) -> Lane {
+    fn new(capacity: usize) -> Lane {
         Lane {
             sent: VecDeque::new(),
             arrived: VecDeque::new(),
-            room,
+            capacity,
             is_full: false,
             is_blocked: false,
             is_reset: false,
@@ -147,11 +147,12 @@ impl Wire {
         self.sync_order
     }
 
-    fn look_for_sync_order(&mut self, bytes: &[u8]) {
+    fn parse_sync_order(&mut self, bytes: &[u8]) {
         self.head.extend(bytes);
         while let Ok(Parsed::Complete(Packet { kind, zxid, .. }, used)) = Packet::parse(&self.head, usize::MAX) {
             if !matches!(kind, PacketKind::Ping | PacketKind::LeaderInfo) {
-                return self.sync_order = Some((kind, zxid));
+                self.sync_order = Some((kind, zxid));
+                return;
             }
             self.head.drain(..used);
         }
@@ -188,10 +189,17 @@ pub(super) struct Arrived {
 
 impl Wires {
     /// Begins to open a wire. Returns it with the end of the dialer.
-    fn dial(this: &Rc<RefCell<Wires>>, from: LifeId, to: usize, port: PeerPort, rooms: [usize; 2]) -> (WireId, Pipe) {
+    fn dial(
+        this: &Rc<RefCell<Wires>>,
+        from: LifeId,
+        to: usize,
+        port: PeerPort,
+        capacities: [usize; 2],
+    ) -> (WireId, Pipe) {
         let mut wires = this.borrow_mut();
         wires.next += 1;
         let id = wires.next;
+
         let nobody = LifeId { member: to, number: 0 };
         let wire = Wire {
             ends: [nobody, from],
@@ -200,7 +208,7 @@ impl Wires {
             purposes: [None; 2],
             is_open: [false, true],
             is_silent: false,
-            lanes: rooms.map(Lane::new),
+            lanes: capacities.map(Lane::new),
             snapshot: None,
             head: Vec::new(),
             sync_order: None,
@@ -232,11 +240,10 @@ impl Wires {
 
     /// The wire for which a life uses this id.
     pub(super) fn find(&mut self, life: LifeId, link: LinkId) -> Option<&mut Wire> {
-        let is_it = |wire: &&mut Wire| {
+        self.wires.values_mut().find(|wire| {
             let is_link = |side| wire.end(side) == life && wire.purpose(side) == Some(Purpose::Link(link));
             Side::BOTH.into_iter().any(is_link)
-        };
-        self.wires.values_mut().find(is_it)
+        })
     }
 
     /// The newest link that a learner has open to a leader.
@@ -247,7 +254,7 @@ impl Wires {
         })
     }
 
-    /// True if a leader waits for room on a link to this learner.
+    /// True if a leader waits for buffer space on a link to this learner.
     pub(super) fn is_blocked(&self, leader: LifeId, learner: usize) -> bool {
         let is_between = |wire: &&Wire| wire.end(Side::Called) == leader && wire.end(Side::Dialer).member == learner;
         self.wires.values().filter(is_between).any(|wire| wire.lanes[Side::Dialer as usize].is_blocked)
@@ -269,10 +276,13 @@ impl Wires {
         let mut planned = Vec::new();
         for (id, side) in touched {
             let Some(wire) = self.wires.get_mut(&id) else { continue };
-            wire.lane(side).touched_at = wire.lane(side).touched_at.max(now);
             let has_end = wire.is_open[side as usize] || wire.is_deserted(side);
-            if has_end && !std::mem::replace(&mut wire.lane(side).is_planned, true) {
-                planned.push((id, side, wire.lane(side).busy_until));
+            let lane = wire.lane(side);
+            lane.touched_at = lane.touched_at.max(now);
+
+            if has_end && !lane.is_planned {
+                lane.is_planned = true;
+                planned.push((id, side, lane.busy_until));
             }
         }
         planned
@@ -280,34 +290,40 @@ impl Wires {
 
     /// The time to which an arrival must be postponed, because it would carry bytes that are written after `now`.
     pub(super) fn postponed(&self, id: WireId, side: Side, now: Duration) -> Option<Duration> {
-        Some(self.wires.get(&id)?.lanes[side as usize].touched_at).filter(|at| *at > now)
+        let touched_at = self.wires.get(&id)?.lanes[side as usize].touched_at;
+        (touched_at > now).then_some(touched_at)
     }
 
-    /// Moves up to `most` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if the
+    /// Moves up to `bytes_max` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if the
     /// wire is gone.
     pub(super) fn arrive(
         &mut self,
         id: WireId,
         side: Side,
-        most: usize,
+        bytes_max: usize,
         now: Duration,
         bandwidth: Option<u64>,
     ) -> Option<Arrived> {
         let wire = self.wires.get_mut(&id)?;
         let lane = wire.lane(side);
-        (lane.is_planned, lane.stuck_since) = (false, None);
-        // One arrival carries at most the bytes of 5 ms.
-        let count = lane.sent.len().min(most).min(bandwidth.map_or(usize::MAX, |rate| rate as usize / 200));
-        lane.busy_until =
-            now + bandwidth.map_or(Duration::ZERO, |rate| Duration::from_micros(count as u64 * 1_000_000 / rate));
+        lane.is_planned = false;
+        lane.stuck_since = None;
+
+        let mut count = lane.sent.len().min(bytes_max);
+        lane.busy_until = now;
+        if let Some(rate) = bandwidth {
+            // One arrival carries at most the bytes of 5 ms.
+            count = count.min(rate as usize / 200);
+            lane.busy_until += Duration::from_micros(count as u64 * 1_000_000 / rate);
+        }
         lane.arrived.extend(lane.sent.drain(..count));
-        let has_more = !lane.sent.is_empty();
-        lane.has_end |= lane.is_closed && !has_more;
-        let (is_readable, is_closed) = (!lane.arrived.is_empty(), lane.has_end);
-        if has_more {
+
+        if lane.sent.is_empty() {
+            lane.has_end |= lane.is_closed;
+        } else {
             self.touched.insert((id, side));
         }
-        Some(Arrived { is_readable, is_closed })
+        Some(Arrived { is_readable: !lane.arrived.is_empty(), is_closed: lane.has_end })
     }
 
     /// Nothing passes to one end. Returns for how long. The caller plans the arrival again.
@@ -320,8 +336,12 @@ impl Wires {
 
     /// One end gives up, because the other one acknowledges nothing. If its process is gone, nobody is there to do that.
     pub(super) fn time_out(&mut self, id: WireId, side: Side) {
-        if let Some(wire) = self.wires.get_mut(&id).filter(|wire| wire.is_open[side as usize]) {
-            (wire.lane(side).is_closed, wire.lane(side).has_end) = (true, true);
+        if let Some(wire) = self.wires.get_mut(&id)
+            && wire.is_open[side as usize]
+        {
+            let lane = wire.lane(side);
+            lane.is_closed = true;
+            lane.has_end = true;
         }
     }
 
@@ -351,17 +371,17 @@ impl Wires {
     fn close(&mut self, id: WireId, side: Side) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         wire.is_open[side as usize] = false;
-        if wire.is_open[side.other() as usize] && matches!(wire.purpose(side), Some(Purpose::Link(_))) {
-            self.closed_links.push(ClosedLink { by: side, learner: wire.end(Side::Dialer).member });
-        }
-        if wire.is_silent && wire.is_open[side.other() as usize] {
+        if !wire.is_open[side.other() as usize] {
+            self.wires.remove(&id);
             return;
         }
-        if wire.is_open[side.other() as usize] {
+
+        if matches!(wire.purpose(side), Some(Purpose::Link(_))) {
+            self.closed_links.push(ClosedLink { by: side, learner: wire.end(Side::Dialer).member });
+        }
+        if !wire.is_silent {
             wire.lane(side.other()).is_closed = true;
             self.touched.insert((id, side.other()));
-        } else {
-            self.wires.remove(&id);
         }
     }
 }
@@ -405,6 +425,7 @@ impl Read for Pipe {
         let _network = Scope::unmetered();
         let wires = &mut *self.wires.borrow_mut();
         let lane = wires.wires.get_mut(&self.id).expect("this end is open").lane(self.side);
+
         let count = lane.arrived.read(into)?;
         if count == 0 && !lane.has_end {
             return Err(ErrorKind::WouldBlock.into());
@@ -412,6 +433,7 @@ impl Read for Pipe {
         if count == 0 && lane.is_reset {
             return Err(ErrorKind::ConnectionReset.into());
         }
+
         if std::mem::take(&mut lane.is_full) {
             wires.touched.insert((self.id, self.side.other()));
         }
@@ -427,28 +449,33 @@ impl Write for Pipe {
         if wire.lane(self.side).has_end {
             return Err(ErrorKind::BrokenPipe.into());
         }
+
         let to = self.side.other();
         let is_open = wire.is_open[to as usize] || wire.is_silent;
-        if !is_open && !std::mem::replace(&mut wire.lane(self.side).is_reset, true) {
+        let incoming = wire.lane(self.side);
+        if !is_open && !incoming.is_reset {
             // The peer answers with a reset, and discards what it had not transmitted yet.
             Probe::ConnectionReset.hit();
-            let sent = &mut wire.lane(self.side).sent;
-            sent.truncate(sent.len() / 2);
+            incoming.is_reset = true;
+            incoming.sent.truncate(incoming.sent.len() / 2);
         }
+
         let lane = wire.lane(to);
         if !is_open || lane.is_closed {
             // The other end is gone, but this end does not know it yet. The bytes are lost.
             return Ok(bytes.len());
         }
-        let count = lane.room.saturating_sub(lane.sent.len() + lane.arrived.len()).min(bytes.len());
+
+        let count = lane.capacity.saturating_sub(lane.sent.len() + lane.arrived.len()).min(bytes.len());
         lane.is_blocked = count == 0;
         if count == 0 {
             lane.is_full = true;
             return Err(ErrorKind::WouldBlock.into());
         }
+
         lane.sent.extend(&bytes[..count]);
         if self.side == Side::Called && wire.port != PeerPort::Election && wire.sync_order.is_none() {
-            wire.look_for_sync_order(&bytes[..count]);
+            wire.parse_sync_order(&bytes[..count]);
         }
         wires.touched.insert((self.id, to));
         Ok(count)
@@ -477,7 +504,7 @@ pub(super) struct Network {
     /// Limits in bytes per second, each for the links of one member or of all, and with the time when it ends.
     bandwidths: Vec<(Option<usize>, u64, Duration)>,
     /// The least capacity of a lane in bytes.
-    pub(super) room_min: usize,
+    pub(super) capacity_min: usize,
 }
 
 impl Network {
@@ -498,8 +525,10 @@ impl Network {
         let wires = self.wires.borrow();
         let Wire { ends: [to, from], port, .. } = wires.get(wire)?;
         let mut active = self.firewalls.iter().filter(|(_, until)| *until > now).map(|(firewall, _)| *firewall);
-        active.find(|it| {
-            it.member == to.member && it.from.is_none_or(|it| it == from.member) && it.port.is_none_or(|it| it == *port)
+        active.find(|rule| {
+            rule.member == to.member
+                && rule.from.is_none_or(|blocked| blocked == from.member)
+                && rule.port.is_none_or(|blocked| blocked == *port)
         })
     }
 
@@ -521,7 +550,9 @@ impl Network {
 
     /// Ends all partitions, delays and bandwidth limits.
     pub(super) fn heal(&mut self) {
-        (self.partitions, self.one_ways, self.slow_until) = (Vec::new(), Vec::new(), Duration::ZERO);
+        self.partitions.clear();
+        self.one_ways.clear();
+        self.slow_until = Duration::ZERO;
         self.bandwidths.clear();
         self.firewalls.clear();
     }
@@ -545,6 +576,7 @@ impl Network {
             0 => random.random_range(500..20_000),
             _ => random.random_range(20..400),
         };
+
         if self.is_slow(now) {
             // What is late is sent again when the network is fast again.
             let latest = self.slow_until - now + Duration::from_micros(us);
@@ -555,9 +587,9 @@ impl Network {
 
     /// Begins to open a wire to another member.
     pub(super) fn dial(&self, from: LifeId, to: usize, port: PeerPort, random: &mut SmallRng) -> (WireId, Pipe) {
-        let rooms =
-            std::array::from_fn(|_| [2 << 10, 16 << 10, 256 << 10][random.random_range(0..3)].max(self.room_min));
-        Wires::dial(&self.wires, from, to, port, rooms)
+        let capacities =
+            std::array::from_fn(|_| [2 << 10, 16 << 10, 256 << 10][random.random_range(0..3)].max(self.capacity_min));
+        Wires::dial(&self.wires, from, to, port, capacities)
     }
 }
 

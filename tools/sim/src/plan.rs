@@ -161,12 +161,8 @@ pub struct Firewall {
 impl Firewall {
     pub(super) fn draw(member: usize, members: usize, random: &mut SmallRng) -> Firewall {
         let port = pick(random, &[None, Some(PeerPort::Quorum), Some(PeerPort::Quorum), Some(PeerPort::Election)]);
-        Firewall {
-            member,
-            from: random.random_ratio(1, 4).then(|| random.random_range(0..members)),
-            port,
-            refuses: random.random(),
-        }
+        let from = if random.random_ratio(1, 4) { Some(random.random_range(0..members)) } else { None };
+        Firewall { member, from, port, refuses: random.random() }
     }
 }
 
@@ -330,91 +326,138 @@ impl Plan {
     /// Draws the plan of a seed.
     pub fn new(seed: u64, size: Size) -> Plan {
         let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
-        let ms = Duration::from_millis;
         let mut settings = Settings::draw(seed, random);
-        // An enabled kind is listed several times if it is to be frequent.
-        let mut kinds: Vec<Draw> = Vec::new();
-        for (percent, draw) in KINDS {
-            if random.random_ratio(percent, 100) {
-                kinds.extend(std::iter::repeat_n(draw, pick(random, &[1, 2, 6])));
-            }
-        }
-        if kinds.is_empty() || random.random_ratio(1, 25) {
-            (settings, kinds) = (settings.with_overload(random), vec![draw_burst as Draw]);
-        } else if random.random_ratio(1, 5) {
-            // Other faults would break up the chains.
-            kinds = vec![draw_aimed];
-        } else if random.random_ratio(1, 12) {
-            (settings, kinds) = (settings.with_slow_catch_up(), vec![draw_laggard as Draw]);
-        }
-        // The mean time between faults: some runs are calm, others have one fault after another.
-        let pause_ms = pick(random, &[20, 60, 150, 400]);
-        // The longest faults last fifteen times `syncLimit`.
-        let durations: &[u64] = pick(random, &[&[5, 60, 150, 300, 900][..], &[5, 60, 150, 300], &[60, 900, 3000]]);
+        let kinds = draw_kinds(&mut settings, random);
+
         // The features have their own random numbers, so that they do not change the runs that lack them.
         let features = &mut SmallRng::seed_from_u64(seed ^ 0x7265_636f);
-        settings.reconfig = features.random_ratio(1, 3).then(|| Reconfig {
-            spares: pick(features, &[1, 2, 2, 3]).max(3_usize.saturating_sub(size.servers)),
-            is_standalone_enabled: size.servers > 1 && features.random_ratio(1, 4),
-            keeps_redundancy: features.random_ratio(2, 5),
-        });
-        settings.has_observer_masters = features.random_ratio(1, 4);
-        settings.has_local_sessions = features.random_ratio(1, 10);
+        draw_features(&mut settings, size, features);
         let hosts = &mut SmallRng::seed_from_u64(seed ^ 0x686f_7374);
-        let rare = if settings.reconfig.is_some() { Drill::Edit } else { Drill::Outage };
-        settings.drill = hosts
-            .random_ratio(1, 3)
-            .then(|| pick(hosts, &[Drill::Outage, Drill::Outage, Drill::Predecessor, Drill::Clone, rare]));
-        settings.drill = settings.drill.or(match seed % 16 {
-            3 => Some(Drill::Foreign),
-            12 => Some(Drill::Fork),
-            _ => None,
-        });
+        settings.drill = draw_drill(seed, &settings, hosts);
+
         let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
-        let mut at = ms(pick(random, &[0, 100, 200, 400]));
-        let faults = (0..FAULTS).map(|number| {
-            at += ms(random.random_range(0..2 * pause_ms));
-            let kind = pick(random, &kinds)(random.random_range(0..members), members, random);
-            Fault { number, at, kind, lasts: ms(pick(random, durations) + random.random_range(0..100)) }
-        });
-        let mut faults: Vec<Fault> = faults.collect();
-        for fault in faults.iter_mut().filter(|fault| matches!(fault.kind, Kind::OneWay(..) | Kind::Partition(_))) {
-            if hosts.random_ratio(1, 4) {
+        let mut faults = draw_faults(&kinds, members, random);
+        for fault in &mut faults {
+            if matches!(fault.kind, Kind::OneWay(..) | Kind::Partition(_)) && hosts.random_ratio(1, 4) {
                 fault.kind = Kind::Firewall(Firewall::draw(hosts.random_range(0..members), members, hosts));
             }
         }
-        if let Some(reconfig) = settings.reconfig.filter(|_| settings.drill != Some(Drill::Edit)) {
+        if let Some(reconfig) = settings.reconfig
+            && settings.drill != Some(Drill::Edit)
+        {
             add_changes(&mut faults, reconfig, members, features);
         }
-        Plan { seed, size, grows: random.random_ratio(1, 8) && settings.reconfig.is_none(), settings, faults }
+
+        let grows = random.random_ratio(1, 8) && settings.reconfig.is_none();
+        Plan { seed, size, grows, settings, faults }
     }
 
     /// The same plan with the default timeouts of production. Faults and clients slow down with the ticks; disks and networks do not.
     pub fn with_production_timeouts(mut self) -> Plan {
         let settings = Settings { has_production_timeouts: true, sync_limit: 5, ..self.settings };
-        self.faults.iter_mut().for_each(|it| (it.at, it.lasts) = (settings.scaled(it.at), settings.scaled(it.lasts)));
+        for fault in &mut self.faults {
+            fault.at = settings.scaled(fault.at);
+            fault.lasts = settings.scaled(fault.lasts);
+        }
         Plan { settings, ..self }
     }
 
     /// The same plan with only the faults that have these numbers. Without any, it has no drill either.
     pub fn with_only(mut self, numbers: &[usize]) -> Plan {
         self.faults.retain(|fault| numbers.contains(&fault.number));
-        self.settings.drill.take_if(|_| numbers.is_empty());
+        if numbers.is_empty() {
+            self.settings.drill = None;
+        }
         self
     }
+}
+
+/// Draws the kinds of faults that a run has. A run with a single kind may also get settings that suit it.
+fn draw_kinds(settings: &mut Settings, random: &mut SmallRng) -> Vec<Draw> {
+    // An enabled kind is listed several times if it is to be frequent.
+    let mut kinds: Vec<Draw> = Vec::new();
+    for (percent, draw) in KINDS {
+        if random.random_ratio(percent, 100) {
+            kinds.extend(std::iter::repeat_n(draw, pick(random, &[1, 2, 6])));
+        }
+    }
+
+    if kinds.is_empty() || random.random_ratio(1, 25) {
+        *settings = settings.with_overload(random);
+        vec![draw_burst]
+    } else if random.random_ratio(1, 5) {
+        // Other faults would break up the chains.
+        vec![draw_aimed]
+    } else if random.random_ratio(1, 12) {
+        *settings = settings.with_slow_catch_up();
+        vec![draw_laggard]
+    } else {
+        kinds
+    }
+}
+
+fn draw_features(settings: &mut Settings, size: Size, random: &mut SmallRng) {
+    if random.random_ratio(1, 3) {
+        settings.reconfig = Some(Reconfig {
+            spares: pick(random, &[1, 2, 2, 3]).max(3_usize.saturating_sub(size.servers)),
+            is_standalone_enabled: size.servers > 1 && random.random_ratio(1, 4),
+            keeps_redundancy: random.random_ratio(2, 5),
+        });
+    }
+
+    settings.has_observer_masters = random.random_ratio(1, 4);
+    settings.has_local_sessions = random.random_ratio(1, 10);
+}
+
+fn draw_drill(seed: u64, settings: &Settings, random: &mut SmallRng) -> Option<Drill> {
+    if random.random_ratio(1, 3) {
+        let rare = if settings.reconfig.is_some() { Drill::Edit } else { Drill::Outage };
+        return Some(pick(random, &[Drill::Outage, Drill::Outage, Drill::Predecessor, Drill::Clone, rare]));
+    }
+
+    match seed % 16 {
+        3 => Some(Drill::Foreign),
+        12 => Some(Drill::Fork),
+        _ => None,
+    }
+}
+
+fn draw_faults(kinds: &[Draw], members: usize, random: &mut SmallRng) -> Vec<Fault> {
+    let ms = Duration::from_millis;
+    // The mean time between faults: some runs are calm, others have one fault after another.
+    let pause_ms = pick(random, &[20, 60, 150, 400]);
+    // The longest faults last fifteen times `syncLimit`.
+    let durations: &[u64] = pick(random, &[&[5, 60, 150, 300, 900][..], &[5, 60, 150, 300], &[60, 900, 3000]]);
+
+    let mut faults = Vec::with_capacity(FAULTS);
+    let mut at = ms(pick(random, &[0, 100, 200, 400]));
+    for number in 0..FAULTS {
+        at += ms(random.random_range(0..2 * pause_ms));
+        let draw = pick(random, kinds);
+        let member = random.random_range(0..members);
+        let kind = draw(member, members, random);
+        let lasts = ms(pick(random, durations) + random.random_range(0..100));
+        faults.push(Fault { number, at, kind, lasts });
+    }
+    faults
 }
 
 /// Adds changes of the members to the faults of a run, and crashes and lost disks that aim at some of them.
 fn add_changes(faults: &mut Vec<Fault>, reconfig: Reconfig, servers: usize, random: &mut SmallRng) {
     use Step::*;
     let ms = Duration::from_millis;
+
     // A change needs a leader and a joint quorum, which some runs would hardly ever have.
     let kept = pick(random, &[0.0, 0.3, 1.0, 1.0]);
     faults.retain(|_| random.random_bool(kept));
-    let (kinds, pause_ms) = (Change::draw_kinds(random), pick(random, &[10, 30, 100]));
-    let (aimed, crashing) = (pick(random, &[0.0, 0.3]), pick(random, &[0.0, 0.1, 0.5]));
+
+    let kinds = Change::draw_kinds(random);
+    let pause_ms = pick(random, &[10, 30, 100]);
+    let aimed = pick(random, &[0.0, 0.3]);
+    let crashing = pick(random, &[0.0, 0.1, 0.5]);
     let losing = if reconfig.keeps_redundancy { pick(random, &[0.0, 0.1, 0.4]) } else { 0.0 };
     let steps = [Elected, Received, CaughtUp, Replaced, Serves, Proposed, ChangeProposed, ChangeActivated];
+
     let mut at = ms(50);
     for _ in 0..FAULTS {
         at += ms(random.random_range(0..2 * pause_ms));
@@ -422,20 +465,22 @@ fn add_changes(faults: &mut Vec<Fault>, reconfig: Reconfig, servers: usize, rand
             let lasts = ms(pick(random, &[5, 60, 300]));
             faults.push(Fault { number: 0, at, kind: Kind::Aimed(aim::draw_chain_for_change(random)), lasts });
         }
-        let kind = Kind::Reconfigure(pick(random, &kinds), random.random_bool(aimed).then(|| pick(random, &steps)));
-        faults.push(Fault { number: 0, at, kind, lasts: Duration::ZERO });
+
+        let change = pick(random, &kinds);
+        let after = if random.random_bool(aimed) { Some(pick(random, &steps)) } else { None };
+        faults.push(Fault { number: 0, at, kind: Kind::Reconfigure(change, after), lasts: Duration::ZERO });
+
         if random.random_bool(losing) {
             let kind = Kind::LostHistory(random.random_range(0..servers), pick(random, &LOSSES));
-            faults.push(Fault {
-                number: 0,
-                at: at + Duration::from_micros(random.random_range(0..5_000)),
-                kind,
-                lasts: ms(5),
-            });
+            let delay = Duration::from_micros(random.random_range(0..5_000));
+            faults.push(Fault { number: 0, at: at + delay, kind, lasts: ms(5) });
         }
     }
+
     faults.sort_by_key(|fault| fault.at);
-    faults.iter_mut().enumerate().for_each(|(number, fault)| fault.number = number);
+    for (number, fault) in faults.iter_mut().enumerate() {
+        fault.number = number;
+    }
 }
 
 /// Draws a fault that makes one member lag behind the others.
@@ -459,8 +504,9 @@ fn draw_burst(_: usize, _: usize, random: &mut SmallRng) -> Kind {
 
 fn draw_start(random: &mut SmallRng) -> StartFault {
     // A start of a member with data makes about 20 file operations, most of them in the first half.
-    let most = [8, 40][random.random_range(0..2)];
-    let calls = random.random_range(0..most);
+    let calls_max = [8, 40][random.random_range(0..2)];
+    let calls = random.random_range(0..calls_max);
+
     match random.random_range(0..12) {
         0..3 => StartFault::PowerLoss(calls),
         3 => StartFault::Refused(calls, Refusal::Other),

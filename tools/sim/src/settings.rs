@@ -162,6 +162,7 @@ impl Settings {
             _ => mixed_bounds(random, value_max),
         };
         let bandwidth = pick(random, &[None, None, Some(400), Some(2000)]);
+
         Settings {
             bounds: in_proportion(bounds, value_max),
             sync_limit: Settings::PLAIN.sync_limit,

@@ -44,13 +44,8 @@ impl ActiveStartFault {
         other: &DataLayout,
     ) -> Option<ActiveStartFault> {
         let mut active_fault = ActiveStartFault { kind, hidden: Vec::new(), before: None };
-        let is_in_use = |layout: &DataLayout| {
-            matches!(Identity::read(&layout.data_dir), Ok(Some(_)))
-                && matches!(Epochs::are_in(&layout.data_dir), Ok(true))
-                && matches!(Epochs::say_lost(&layout.data_dir, &layout.log_home), Ok(false))
-                && has_segments(layout)
-        };
         let is_split = layout.data_dir != layout.log_home;
+
         match kind {
             StartFault::PowerLoss(calls) => sim_disk.cut_power_after(Some(calls)),
             StartFault::Refused(calls, refusal) => sim_disk.set_fault(Some((calls, error_kind(refusal)))),
@@ -72,7 +67,10 @@ impl ActiveStartFault {
                 fs::create_dir_all(&layout.log_home).expect(FINE);
             }
         }
-        active_fault.before = (!active_fault.is_of_the_disk()).then(|| contents(root(layout)));
+
+        if !active_fault.is_of_the_disk() {
+            active_fault.before = Some(contents(root(layout)));
+        }
         Some(active_fault)
     }
 
@@ -102,12 +100,14 @@ impl ActiveStartFault {
         sim_disk.cut_power_after(None);
         sim_disk.set_fault(None);
         sim_disk.set_read_only(false);
+
         if let Some(before) = &self.before {
             let Err(refused @ StorageError::Refused { .. }) = outcome else {
                 panic!("R5: a start with {} ends with {outcome:?}", self.kind);
             };
             assert!(*before == contents(root(layout)), "a refused start has changed something: {refused}");
         }
+
         for (aside, dir) in &self.hidden {
             fs::remove_dir_all(dir).expect(FINE);
             fs::rename(aside, dir).expect(FINE);
@@ -120,6 +120,7 @@ impl ActiveStartFault {
                 fs::remove_dir_all(old).expect(FINE);
             }
         }
+
         if !has_power {
             sim_disk.lose_power();
             return Some("its power fails".to_owned());
@@ -129,6 +130,14 @@ impl ActiveStartFault {
         }
         outcome.err().map(ToString::to_string)
     }
+}
+
+/// True if a member has a history that a start could find missing.
+fn is_in_use(layout: &DataLayout) -> bool {
+    matches!(Identity::read(&layout.data_dir), Ok(Some(_)))
+        && matches!(Epochs::are_in(&layout.data_dir), Ok(true))
+        && matches!(Epochs::say_lost(&layout.data_dir, &layout.log_home), Ok(false))
+        && has_segments(layout)
 }
 
 /// True if a member has a log.
@@ -174,12 +183,11 @@ fn contents(dir: &Path) -> Contents {
 pub(super) fn copy(from: &Path, to: &Path) {
     for (path, bytes) in contents(from) {
         let target = to.join(path.strip_prefix(from).expect("it is below"));
-        match path.is_dir() {
-            true => fs::create_dir_all(target).expect(FINE),
-            false => {
-                fs::create_dir_all(target.parent().expect("it is in a directory")).expect(FINE);
-                fs::write(target, bytes).expect(FINE);
-            }
+        if path.is_dir() {
+            fs::create_dir_all(target).expect(FINE);
+        } else {
+            fs::create_dir_all(target.parent().expect("it is in a directory")).expect(FINE);
+            fs::write(target, bytes).expect(FINE);
         }
     }
 }

@@ -43,7 +43,9 @@ impl Extended {
     /// Draws a request. A read-only server offers no write extensions.
     pub(super) fn draw(random: &mut SmallRng, is_read_only: bool) -> Extended {
         use Extended::*;
-        let (ephemeral, limit) = (EnsureEphemeral(pick(random, &EPHEMERALS)), pick(random, &[2, 4, u32::MAX]));
+
+        let ephemeral = EnsureEphemeral(pick(random, &EPHEMERALS));
+        let limit = pick(random, &[2, 4, u32::MAX]);
         let all =
             [Survey, ListPersistent, Survey, Ensure, ephemeral, ephemeral, Remove(limit), Replace, FailingRemoval];
         pick(random, if is_read_only { &all[..2] } else { &all })
@@ -57,6 +59,7 @@ impl Extended {
         let multi = |writes: &[Write<'_>]| (OpCode::Multi.code(), Batch::encode(writes));
         let read = |kind, path| Read { kind, path, watch: false };
         let list = |filter| read(ReadKind::FilteredList(filter), BRANCH);
+
         match self {
             Extended::Ensure => multi(&SUBTREE.map(|path| Write::CreateIfNotExists(node(path, 0)))),
             Extended::EnsureEphemeral(path) => single(&Write::CreateIfNotExists(node(path, 1))),

@@ -101,7 +101,7 @@ enum Purpose {
     /// Creates a node that the leader deletes by itself: a container if true, else a TTL node.
     AutoDeleted(bool),
     /// Creates an ephemeral child of the newest of these nodes.
-    Kid,
+    EphemeralChild,
     Close,
     Reconfigure(Box<ChangeRequest>),
     /// Reads `/zookeeper/config`.
@@ -113,7 +113,7 @@ enum Purpose {
 struct InFlight {
     xid: Xid,
     op: OpCode,
-    wish: Purpose,
+    purpose: Purpose,
     effect: Effect,
 }
 
@@ -184,7 +184,7 @@ pub(super) struct Client {
     begins_anew: bool,
     /// The number of requests so far. It makes what the client writes different each time.
     requests: u64,
-    asked: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlight>,
     /// The newest change that it has seen of each node.
     seen: BTreeMap<&'static str, Zxid>,
     /// Its one-time watches, each with the change that it had seen when it set the watch.
@@ -244,7 +244,7 @@ impl Client {
             last_zxid: Zxid::ZERO,
             last_xid: 0,
             requests: 0,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             seen: BTreeMap::new(),
             watches: BTreeMap::new(),
             children_seen: None,
@@ -285,19 +285,19 @@ impl Client {
 
     /// True if it is connected and no request is in flight.
     pub(super) fn is_idle(&self) -> bool {
-        self.phase == Phase::Open && self.asked.is_empty()
+        self.phase == Phase::Open && self.in_flight.is_empty()
     }
 
     /// Its session, if the ensemble has it and the client has not asked to close it.
     pub(super) fn live_session(&self) -> Option<SessionId> {
-        let closes = self.asked.iter().any(|asked| matches!(asked.wish, Purpose::Close));
+        let closes = self.in_flight.iter().any(|request| matches!(request.purpose, Purpose::Close));
         let lives = self.phase == Phase::Open && self.session.is_session() && !self.is_read_only && !closes;
         lives.then_some(self.session)
     }
 
     /// True if it waits for a reply.
     pub(super) fn waits(&self) -> bool {
-        self.phase == Phase::ShakingHands || !self.asked.is_empty()
+        self.phase == Phase::ShakingHands || !self.in_flight.is_empty()
     }
 
     /// Opens a new connection, and returns the connect request.
@@ -306,15 +306,19 @@ impl Client {
         if self.begins_anew {
             self.last_xid = 0;
         }
+
         if self.accepts_read_only && self.random.random_ratio(1, 3) {
             // As if its program had been restarted. A read-only server accepts only new sessions.
-            (self.session, self.last_zxid) = (SessionId::NONE, Zxid::ZERO);
+            self.session = SessionId::NONE;
+            self.last_zxid = Zxid::ZERO;
             self.seen.clear();
             self.children_seen = None;
         }
+
         self.persistent.clear();
         self.watches_again =
             !self.watches.is_empty() || self.watches_children || !self.wants.is_empty() || self.wants_all;
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
@@ -329,10 +333,11 @@ impl Client {
     /// The connection is lost, and with it the replies to all requests in flight.
     pub(super) fn disconnected(&mut self) {
         self.phase = Phase::Away;
-        for InFlight { wish, .. } in self.asked.drain(..) {
-            if self.settings.client_retries && matches!(wish, Purpose::Set(..)) && self.planned.len() < IN_FLIGHT_MAX {
+        for InFlight { purpose, .. } in self.in_flight.drain(..) {
+            if self.settings.client_retries && matches!(purpose, Purpose::Set(..)) && self.planned.len() < IN_FLIGHT_MAX
+            {
                 Probe::WriteRetried.hit();
-                self.planned.push_back(wish);
+                self.planned.push_back(purpose);
             }
         }
     }

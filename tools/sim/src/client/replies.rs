@@ -12,19 +12,21 @@ impl Client {
     /// Handles a frame from the server. Returns a line for the journal if the session has changed.
     pub(in super::super) fn on_frame(&mut self, frame: &[u8]) -> Option<String> {
         if self.phase == Phase::ShakingHands {
-            return Some(self.shake_hands(frame));
+            return Some(self.on_handshake(frame));
         }
-        let mut d = Decoder::new(frame);
-        let header = ReplyHeader::decode(&mut d).expect("a reply has a header");
+
+        let mut decoder = Decoder::new(frame);
+        let header = ReplyHeader::decode(&mut decoder).expect("a reply has a header");
         if header.xid == Xid::NOTIFICATION {
-            let event = WatcherEvent::decode(&mut d).expect("an event");
+            let event = WatcherEvent::decode(&mut decoder).expect("an event");
             match event.kind {
                 EventType::NodeChildrenChanged => self.on_child_event(event.path),
                 _ => self.on_event(event.path, header.zxid),
             }
             return None;
         }
-        let InFlight { xid, op, wish, effect } = self.asked.pop_front().expect("R1: a reply without a request");
+
+        let InFlight { xid, op, purpose, effect } = self.in_flight.pop_front().expect("R1: a reply without a request");
         assert!(header.xid == xid, "R1: request {} was answered before request {}", header.xid.0, xid.0);
         if header.zxid.0 > 0 {
             assert!(
@@ -35,21 +37,27 @@ impl Client {
             );
             self.last_zxid = header.zxid;
         }
+
         self.answers += 1;
         let error = ErrorCode::from_code(header.error);
-        if let Purpose::Extended(extended) = wish {
-            extended.check(error, &mut d);
+        if let Purpose::Extended(extended) = purpose {
+            extended.check(error, &mut decoder);
             self.extended_answers += 1;
             return None;
         }
+
         let response = match header.error {
-            0 => Some(Response::decode(op, &mut d).expect("R1: the body of a reply to this request")),
+            0 => Some(Response::decode(op, &mut decoder).expect("R1: the body of a reply to this request")),
             _ => None,
         };
-        response.iter().for_each(|response| effect.check(response));
-        match self.is_read_only {
-            true => self.answered_read_only(op, header.zxid, error, response),
-            false => self.answered(&wish, error, response),
+        if let Some(response) = &response {
+            effect.check(response);
+        }
+
+        if self.is_read_only {
+            self.check_read_only_reply(op, header.zxid, error, response);
+        } else {
+            self.check_reply(&purpose, error, response);
         }
         None
     }
@@ -61,6 +69,7 @@ impl Client {
             assert!(self.wants_all, "R3: an event for {path}, which the client never watches");
             return;
         };
+
         let once = self.watches.remove(path).is_some();
         let persistent = self.persistent.get_mut(path);
         let is_wanted = self.wants_all || self.wants.contains(path);
@@ -81,7 +90,9 @@ impl Client {
         let count = names.iter().count() as i32;
         let is_consistent = count == stat.num_children && (stat.cversion - count) % 2 == 0;
         assert!(is_consistent, "R4: {PARENT} is listed with {count} children, and with {stat:?}");
-        let (now, before) = (stat.pzxid, self.children_seen.replace(stat.pzxid).unwrap_or(Zxid::ZERO));
+
+        let now = stat.pzxid;
+        let before = self.children_seen.replace(now).unwrap_or(Zxid::ZERO);
         assert!(now >= before, "R2: the children of {PARENT} are seen as of {now} after they were seen as of {before}");
         assert!(
             !self.watches_children || now == before,
@@ -90,7 +101,7 @@ impl Client {
         self.watches_children |= watch;
     }
 
-    fn shake_hands(&mut self, frame: &[u8]) -> String {
+    fn on_handshake(&mut self, frame: &[u8]) -> String {
         let response = ConnectResponse::decode(frame).expect("a reply to the connect request");
         self.phase = Phase::Open;
         if response.session_id == SessionId::NONE {
@@ -98,11 +109,14 @@ impl Client {
             self.phase = Phase::Away;
             return format!("learns that session {gone} has expired");
         }
+
         let is_read_only = response.read_only == Some(true);
         assert!(self.accepts_read_only || !is_read_only, "a client got a read-only server, which it does not accept");
         let is_same = self.session == SessionId::NONE || self.is_read_only == is_read_only;
         assert!(is_same, "session {} was moved from or to a read-only server", self.session);
-        (self.is_read_only, self.read_only_zxid) = (is_read_only, None);
+        self.is_read_only = is_read_only;
+        self.read_only_zxid = None;
+
         if self.session == SessionId::NONE {
             self.sessions += 1;
             let path = format!("/own-{}-{}", self.number, self.sessions);
@@ -110,39 +124,52 @@ impl Client {
             self.watches.clear();
             self.watches_children = false;
             self.ephemerals.clear();
-            (self.wants, self.wants_all, self.watches_again) = (BTreeSet::new(), false, false);
+            self.wants.clear();
+            self.wants_all = false;
+            self.watches_again = false;
         }
-        (self.session, self.password) = (response.session_id, response.password);
+
+        self.session = response.session_id;
+        self.password = response.password;
         format!("has {}session {}", if is_read_only { "read-only " } else { "" }, self.session)
     }
 
     /// Checks a reply of a read-only server.
-    fn answered_read_only(&mut self, op: OpCode, zxid: Zxid, error: Option<ErrorCode>, response: Option<Response<'_>>) {
+    fn check_read_only_reply(
+        &mut self,
+        op: OpCode,
+        zxid: Zxid,
+        error: Option<ErrorCode>,
+        response: Option<Response<'_>>,
+    ) {
         let first = *self.read_only_zxid.get_or_insert(zxid);
         assert!(zxid == first, "R2: a read-only server replies as of {zxid}, and before as of {first}");
+
         if op == OpCode::CloseSession {
             self.session = SessionId::NONE;
         } else {
             let is_refused = error == Some(ErrorCode::NotReadOnly);
             assert!(is_refused == goes_to_replica(op), "a read-only server replies to {op:?} with {error:?}");
         }
+
         if let Some(Response::Multi(results)) = response {
             check_twins(&results);
         }
     }
 
-    fn answered(&mut self, wish: &Purpose, error: Option<ErrorCode>, response: Option<Response<'_>>) {
+    fn check_reply(&mut self, purpose: &Purpose, error: Option<ErrorCode>, response: Option<Response<'_>>) {
         let promise = self.promises.last_mut().expect("it has a session");
         let own = promise.path.clone();
-        match (wish, response) {
+
+        match (purpose, response) {
             (Purpose::CreateOwn, _) => {
                 // An earlier connection may have created it.
                 assert!(matches!(error, None | Some(ErrorCode::NodeExists)), "{own} cannot be created: {error:?}");
                 promise.acknowledged = promise.acknowledged.max(1);
             }
             (Purpose::SetOwn(number), response) => {
-                let there = promise.acknowledged > 0;
-                assert!(response.is_some() || !there, "R1: {own} was created, but cannot be written: {error:?}");
+                let exists = promise.acknowledged > 0;
+                assert!(response.is_some() || !exists, "R1: {own} was created, but cannot be written: {error:?}");
                 if response.is_some() {
                     promise.acknowledged = promise.acknowledged.max(*number);
                 }
@@ -191,9 +218,9 @@ impl Client {
             (Purpose::Close, Some(_)) => self.session = SessionId::NONE,
             (Purpose::Reconfigure(request), Some(Response::Data(text, stat))) => {
                 assert!(!request.is_invalid, "membership: the invalid request {:?} has succeeded", request.body());
-                let told = self.check_configuration(text, &stat);
-                let is_wanted = request.result.as_ref().is_none_or(|wanted| wanted.has_same_members(&told));
-                assert!(is_wanted, "membership: the request {:?} has led to {:?}", request.body(), told.lines());
+                let reported = self.check_configuration(text, &stat);
+                let is_wanted = request.result.as_ref().is_none_or(|wanted| wanted.has_same_members(&reported));
+                assert!(is_wanted, "membership: the request {:?} has led to {:?}", request.body(), reported.lines());
             }
             (Purpose::Reconfigure(request), _) => check_refusal(request, error),
             (Purpose::GetConfig, Some(Response::Data(text, stat))) => _ = self.check_configuration(text, &stat),
@@ -203,13 +230,16 @@ impl Client {
 
     /// Checks a reply with the contents of `/zookeeper/config`, and returns them.
     fn check_configuration(&mut self, text: Option<&[u8]>, stat: &Stat) -> Configuration {
-        let told = Configuration::parse(&String::from_utf8_lossy(text.unwrap_or_default()));
-        let told = told.expect("membership: a reply has a valid configuration");
-        let (version, before) = (told.version(), std::mem::replace(&mut self.config_version, told.version()));
+        let reported = Configuration::parse(&String::from_utf8_lossy(text.unwrap_or_default()));
+        let reported = reported.expect("membership: a reply has a valid configuration");
+
+        let version = reported.version();
+        let before = std::mem::replace(&mut self.config_version, version);
         assert!(version == stat.mzxid, "membership: configuration {version} is reported as of {}", stat.mzxid);
         assert!(version >= before, "R2: configuration {version} is seen after {before}");
-        self.configurations.push(told.clone());
-        told
+
+        self.configurations.push(reported.clone());
+        reported
     }
 
     fn watches_from_now(&mut self, persistent: &[&'static str]) {
@@ -226,6 +256,7 @@ impl Client {
             assert!(stat.mzxid >= *seen, "R2: {path} is seen as of {} after it was seen as of {seen}", stat.mzxid);
             *seen = stat.mzxid;
         }
+
         if let Some(notified) = self.persistent.get(path) {
             assert!(
                 changed <= *notified,
@@ -238,6 +269,7 @@ impl Client {
                 "R3: {path} is seen as of {changed}, but its watch as of {before} has not fired"
             );
         }
+
         if watch {
             self.watches.insert(path, changed);
         }
@@ -249,6 +281,7 @@ fn check_refusal(request: &ChangeRequest, error: Option<ErrorCode>) {
     use ErrorCode::*;
     Probe::ChangeRefusedAsConcurrent.hit_if(error == Some(ReconfigInProgress));
     Probe::ChangeRefusedWithoutQuorum.hit_if(error == Some(NewConfigNoQuorum) && !request.is_invalid);
+
     let is_justified = match error {
         Some(ReconfigInProgress | NewConfigNoQuorum | SessionExpired | SessionMoved) => true,
         Some(BadVersion) => request.body().version != -1,
@@ -276,6 +309,7 @@ fn check_failed_multi(results: &[MultiResult<'_>]) {
         _ => panic!("R4: an operation of a failed multi has the result {result:?}"),
     };
     let errors: Vec<Option<ErrorCode>> = results.iter().map(error).collect();
+
     let skipped = Some(RuntimeInconsistency);
     let is_right = Probe::MultiRolledBack.hit_if(errors == [None, None, Some(BadVersion), skipped])
         || errors == [None, Some(NoNode), skipped, skipped]

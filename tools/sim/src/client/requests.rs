@@ -13,17 +13,19 @@ use corral_proto::{AclList, MultiOp, MultiRequest};
 
 impl Client {
     /// The next request, if the client sends one now.
-    pub(in super::super) fn ask(&mut self, now: Duration) -> Option<Vec<u8>> {
-        if self.phase != Phase::Open || self.asked.len() >= IN_FLIGHT_MAX {
+    pub(in super::super) fn next_request(&mut self, now: Duration) -> Option<Vec<u8>> {
+        if self.phase != Phase::Open || self.in_flight.len() >= IN_FLIGHT_MAX {
             return None;
         }
-        let wish = match self.retires || self.is_quiet && !self.ephemerals.is_empty() {
-            true if now < self.sent_at + self.settings.scaled(TIMEOUT) / 3 => return None,
-            true => Purpose::Ping,
-            false => self.wish(),
-        };
+
+        let only_pings = self.retires || self.is_quiet && !self.ephemerals.is_empty();
+        if only_pings && now < self.sent_at + self.settings.scaled(TIMEOUT) / 3 {
+            return None;
+        }
+
+        let purpose = if only_pings { Purpose::Ping } else { self.draw_purpose() };
         self.sent_at = now;
-        let xid = match wish {
+        let xid = match purpose {
             Purpose::WatchAgain(_) => Xid::SET_WATCHES,
             Purpose::Ping => Xid::PING,
             _ => {
@@ -31,26 +33,46 @@ impl Client {
                 Xid(self.last_xid)
             }
         };
-        if let Purpose::Extended(extended) = wish {
+
+        if let Purpose::Extended(extended) = purpose {
             let (op, body) = extended.encode();
-            self.asked.push_back(InFlight { xid, op: OpCode::Multi, wish, effect: Effect::Any });
+            self.in_flight.push_back(InFlight { xid, op: OpCode::Multi, purpose, effect: Effect::Any });
             return Some([RequestHeader { xid, op }.to_vec(), body].concat());
         }
-        let own = self.promises.last().expect("it has a session").path.clone();
+
         self.requests += 1;
+        match purpose {
+            Purpose::Ephemeral => self.ephemerals_tried += 1,
+            Purpose::AutoDeleted(_) => self.mortals += 1,
+            Purpose::Persist(path) => _ = self.wants.insert(path),
+            Purpose::WatchAll => self.wants_all = true,
+            _ => {}
+        }
+
+        let Encoded { frame, op, effect } = self.encode(xid, &purpose);
+        self.in_flight.push_back(InFlight { xid, op, purpose, effect });
+        Some(frame)
+    }
+
+    /// Encodes a request of the standard protocol.
+    fn encode(&self, xid: Xid, purpose: &Purpose) -> Encoded {
+        let own = self.promises.last().expect("it has a session").path.clone();
         // Data of different lengths, so that their replies differ, too.
         let data = format!("{}-{}{}", self.number, self.requests, ".".repeat(self.requests as usize % 61));
         let about = |path: &str| format!("{path} {data}");
-        let text;
         let create = |path, data, flags| CreateRequest { path, data: Some(data), acl: AclList::OPEN, flags };
         let set = |path, data| SetDataRequest { path, data: Some(data), version: -1 };
+
+        // The request borrows from these.
+        let text;
+        let path;
         let mut raw = Vec::new();
-        let (number, path, lists);
-        let request = match &wish {
+
+        let request = match purpose {
             Purpose::CreateOwn => Request::Create(create(&own, b"0", 0)),
             Purpose::SetOwn(tried) => {
-                number = tried.to_string();
-                Request::SetData(set(&own, number.as_bytes()))
+                text = tried.to_string();
+                Request::SetData(set(&own, text.as_bytes()))
             }
             Purpose::GetOwn(_) => Request::GetData(PathWatch { path: &own, watch: false }),
             Purpose::Get(path, watch) => Request::GetData(PathWatch { path, watch: *watch }),
@@ -70,15 +92,21 @@ impl Client {
             }
             Purpose::Delete(path) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::CreateTwins => {
-                TWINS.iter().for_each(|path| MultiOp::Create(create(path, data.as_bytes(), 0)).encode_into(&mut raw));
+                for path in TWINS {
+                    MultiOp::Create(create(path, data.as_bytes(), 0)).encode_into(&mut raw);
+                }
                 Request::Multi(MultiRequest::from_encoded(TWINS.len(), &raw))
             }
             Purpose::SetTwins => {
-                TWINS.iter().for_each(|path| MultiOp::SetData(set(path, data.as_bytes())).encode_into(&mut raw));
+                for path in TWINS {
+                    MultiOp::SetData(set(path, data.as_bytes())).encode_into(&mut raw);
+                }
                 Request::Multi(MultiRequest::from_encoded(TWINS.len(), &raw))
             }
             Purpose::GetTwins => {
-                TWINS.iter().for_each(|path| ReadOp::GetData(path).encode_into(&mut raw));
+                for path in TWINS {
+                    ReadOp::GetData(path).encode_into(&mut raw);
+                }
                 Request::MultiRead(MultiReadRequest::from_encoded(TWINS.len(), &raw))
             }
             Purpose::FailingMulti => {
@@ -88,7 +116,9 @@ impl Client {
                     MultiOp::Check(PathVersion { path: "/", version: i32::MAX }),
                     MultiOp::Delete(PathVersion { path: TWINS[1], version: -1 }),
                 ];
-                ops.iter().for_each(|op| op.encode_into(&mut raw));
+                for op in &ops {
+                    op.encode_into(&mut raw);
+                }
                 Request::Multi(MultiRequest::from_encoded(ops.len(), &raw))
             }
             Purpose::CreateParent => Request::Create(create(PARENT, b"", 0)),
@@ -96,86 +126,80 @@ impl Client {
             Purpose::ChangeChild(path, false) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::ListChildren(watch) => Request::GetChildren2(PathWatch { path: PARENT, watch: *watch }),
             Purpose::Sync => Request::Sync(Some("/")),
-            Purpose::WatchAgain(_) => {
-                let of = |is_there: bool| {
-                    let watches = self.watches.iter().filter(move |(_, seen)| (**seen != Zxid::ZERO) == is_there);
-                    watches.map(|(path, _)| *path)
-                };
-                let everything = self.wants_all.then_some("/");
-                lists = [
-                    encoded(of(true)),
-                    encoded(of(false)),
-                    encoded(self.watches_children.then_some(PARENT).into_iter()),
-                    encoded(self.wants.iter().copied()),
-                    encoded(everything.into_iter()),
-                ];
-                let [data, exist, child, persistent, recursive] =
-                    lists.each_ref().map(|(count, list)| StrList::from_encoded(*count, list));
-                let relative_zxid = self.last_zxid;
-                let again = SetWatchesRequest { relative_zxid, data, exist, child, persistent, recursive };
-                match self.wants.is_empty() && !self.wants_all {
-                    true => Request::SetWatches(again),
-                    false => Request::SetWatches2(again),
-                }
-            }
+            Purpose::WatchAgain(_) => return self.encode_set_watches(xid),
             Purpose::Persist(path) => Request::AddWatch(path, AddWatchMode::Persistent),
             Purpose::WatchAll => Request::AddWatch("/", AddWatchMode::Recursive),
             Purpose::Ephemeral => {
-                self.ephemerals_tried += 1;
                 path = format!("/ephemeral-{}-{}", self.number, self.ephemerals_tried);
                 Request::Create(create(&path, b"", 1))
             }
             Purpose::FindEphemeral(path) => Request::Exists(PathWatch { path, watch: false }),
             Purpose::Ping => Request::Ping,
             Purpose::AutoDeleted(is_container) => {
-                self.mortals += 1;
                 path = self.newest_mortal();
-                match is_container {
-                    true => Request::CreateContainer(create(&path, b"", 4)),
-                    false => Request::CreateTtl(create(&path, b"", 5), MORTAL_MS),
+                if *is_container {
+                    Request::CreateContainer(create(&path, b"", 4))
+                } else {
+                    Request::CreateTtl(create(&path, b"", 5), MORTAL_MS)
                 }
             }
-            Purpose::Kid => {
+            Purpose::EphemeralChild => {
                 path = self.newest_mortal() + "/kid";
                 Request::Create(create(&path, b"", 1))
             }
             Purpose::Close => Request::CloseSession,
             Purpose::Reconfigure(request) => Request::Reconfig(request.body()),
             Purpose::GetConfig => Request::GetData(PathWatch { path: CONFIG, watch: false }),
-            Purpose::Extended(_) => unreachable!("it was encoded above"),
+            Purpose::Extended(_) => unreachable!("an extension encodes itself"),
         };
-        let (op, effect) = (request.op(), Effect::of(&request));
-        let mut frame = Vec::new();
-        put_frame(&mut frame, |out| {
-            RequestHeader { xid, op: op.code() }.encode(out);
-            request.encode(out);
-        });
-        match wish {
-            Purpose::Persist(path) => _ = self.wants.insert(path),
-            Purpose::WatchAll => self.wants_all = true,
-            _ => {}
-        }
-        self.asked.push_back(InFlight { xid, op, wish, effect });
-        Some(frame[4..].to_vec())
+        Encoded::new(xid, &request)
+    }
+
+    /// Encodes the request that sets the watches of the last connection again.
+    fn encode_set_watches(&self, xid: Xid) -> Encoded {
+        let watched = |exists: bool| {
+            let watches = self.watches.iter().filter(move |(_, seen)| (**seen != Zxid::ZERO) == exists);
+            watches.map(|(path, _)| *path)
+        };
+        let data = PathList::new(watched(true));
+        let exist = PathList::new(watched(false));
+        let child = PathList::new(self.watches_children.then_some(PARENT));
+        let persistent = PathList::new(self.wants.iter().copied());
+        let recursive = PathList::new(self.wants_all.then_some("/"));
+
+        let watches = SetWatchesRequest {
+            relative_zxid: self.last_zxid,
+            data: data.as_list(),
+            exist: exist.as_list(),
+            child: child.as_list(),
+            persistent: persistent.as_list(),
+            recursive: recursive.as_list(),
+        };
+        let has_persistent = !self.wants.is_empty() || self.wants_all;
+        let request = if has_persistent { Request::SetWatches2(watches) } else { Request::SetWatches(watches) };
+        Encoded::new(xid, &request)
     }
 
     fn newest_mortal(&self) -> String {
         format!("/mortal-{}-{}", self.number, self.mortals)
     }
 
-    fn wish(&mut self) -> Purpose {
+    fn draw_purpose(&mut self) -> Purpose {
         let shared = SHARED[self.random.random_range(0..SHARED.len())];
         let watch = self.random.random();
+
         if std::mem::take(&mut self.watches_again) {
             let persistent = SHARED.into_iter().filter(|path| self.wants_all || self.wants.contains(path));
             return Purpose::WatchAgain(persistent.collect());
         }
+
         let promise = self.promises.last_mut().expect("it has a session");
         let creates = promise.acknowledged == 0 && !self.is_read_only;
-        if creates && !self.asked.iter().any(|asked| matches!(asked.wish, Purpose::CreateOwn)) {
+        if creates && !self.in_flight.iter().any(|request| matches!(request.purpose, Purpose::CreateOwn)) {
             promise.tried = promise.tried.max(1);
             return Purpose::CreateOwn;
         }
+
         if self.is_quiet {
             return Purpose::Ephemeral;
         }
@@ -185,6 +209,7 @@ impl Client {
         if self.settings.has_keeper_extensions && self.random.random() {
             return Purpose::Extended(Extended::draw(&mut self.random, self.is_read_only));
         }
+
         match self.random.random_range(0..114) {
             0..28 if let Some(path) = self.ephemerals.get(self.random.random_range(0..40)) => {
                 Purpose::FindEphemeral(path.clone())
@@ -205,13 +230,11 @@ impl Client {
             81..87 => Purpose::SetTwins,
             87..94 => Purpose::GetTwins,
             94..96 => Purpose::Sync,
-            96 => match watch {
-                true => Purpose::Persist(shared),
-                false => Purpose::WatchAll,
-            },
+            96 if watch => Purpose::Persist(shared),
+            96 => Purpose::WatchAll,
             97 => Purpose::Ephemeral,
             98 if self.random.random() => Purpose::AutoDeleted(watch),
-            98 => Purpose::Kid,
+            98 => Purpose::EphemeralChild,
             99 => Purpose::Close,
             100..102 => Purpose::FailingMulti,
             102..107 if self.children_seen.is_none() => Purpose::CreateParent,
@@ -221,12 +244,44 @@ impl Client {
     }
 }
 
-/// The number of paths, and their encoded list.
-fn encoded<'a>(paths: impl Iterator<Item = &'a str>) -> (u32, Vec<u8>) {
-    let (mut count, mut list) = (0, Vec::new());
-    for path in paths {
-        count += 1;
-        put_string(&mut list, path);
+/// An encoded request, with what is needed to check its reply.
+struct Encoded {
+    /// The frame without its length.
+    frame: Vec<u8>,
+    op: OpCode,
+    effect: Effect,
+}
+
+impl Encoded {
+    fn new(xid: Xid, request: &Request<'_>) -> Encoded {
+        let op = request.op();
+        let mut frame = Vec::new();
+        put_frame(&mut frame, |out| {
+            RequestHeader { xid, op: op.code() }.encode(out);
+            request.encode(out);
+        });
+        Encoded { frame: frame[4..].to_vec(), op, effect: Effect::of(request) }
     }
-    (count, list)
+}
+
+/// An encoded list of paths.
+#[derive(Default)]
+struct PathList {
+    count: u32,
+    bytes: Vec<u8>,
+}
+
+impl PathList {
+    fn new<'a>(paths: impl IntoIterator<Item = &'a str>) -> PathList {
+        let mut list = PathList::default();
+        for path in paths {
+            list.count += 1;
+            put_string(&mut list.bytes, path);
+        }
+        list
+    }
+
+    fn as_list(&self) -> StrList<'_> {
+        StrList::from_encoded(self.count, &self.bytes)
+    }
 }

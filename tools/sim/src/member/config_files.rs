@@ -75,29 +75,36 @@ impl ConfigFiles {
     fn compare(&mut self, found: &Members) {
         let storing = self.storing.take();
         if let Some(stored) = self.stored.replace(found.membership.clone()) {
-            let known = [&stored, storing.as_ref().unwrap_or(&stored)];
-            let found = &found.membership;
-            let has_pending = |known: &&Membership| found.with_pending(known.pending().cloned()) == *found;
-            // The activation of the pending configuration may be stored along with the next one.
-            let is_kept =
-                known.iter().any(|known| known.committed() == found.committed()) && known.iter().any(has_pending);
-            // A server that has activated no list keeps its pending one, which may be active on the others.
-            let keeps_first = stored.version() == Zxid::ZERO && known.iter().any(has_pending);
-            // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
-            let is_edit = known.iter().any(|known| known.configurations().all(|it| it.version().counter() == 0))
-                && self.installed.as_ref().is_some_and(|it| {
-                    (found.latest().has_same_members(it) || keeps_first && found.committed().has_same_members(it))
-                        && known.iter().any(|known| !known.committed().has_same_members(it))
-                });
-            let versions = |it: &Membership| (it.version(), it.pending().map(|next| next.version()));
-            assert!(
-                is_kept || is_edit || known.iter().any(|known| has_discarded_list_again(known, found)),
-                "membership: a restart finds {:?} after {:?} was stored",
-                versions(found),
-                versions(&stored)
-            );
+            self.check_recovered(&found.membership, &stored, storing.as_ref());
         }
         self.own = found.own.clone();
+    }
+
+    /// Checks that a restart has `found` what was `stored`, what the server was `storing`, or the operator's edit.
+    fn check_recovered(&self, found: &Membership, stored: &Membership, storing: Option<&Membership>) {
+        let known = [stored, storing.unwrap_or(stored)];
+        let has_pending = known.iter().any(|known| found.with_pending(known.pending().cloned()) == *found);
+        // The activation of the pending configuration may be stored along with the next one.
+        let is_kept = has_pending && known.iter().any(|known| known.committed() == found.committed());
+
+        // A server that has activated no list keeps its pending one, which may be active on the others.
+        let keeps_first = has_pending && stored.version() == Zxid::ZERO;
+        // Until the first change, a file with other members counts as an edit. That of a joiner has other members, too.
+        let is_editable = known.iter().any(|known| known.configurations().all(|list| list.version().counter() == 0));
+        let is_edit = is_editable
+            && self.installed.as_ref().is_some_and(|installed| {
+                let is_found = found.latest().has_same_members(installed)
+                    || keeps_first && found.committed().has_same_members(installed);
+                is_found && known.iter().any(|known| !known.committed().has_same_members(installed))
+            });
+
+        let versions = |view: &Membership| (view.version(), view.pending().map(|next| next.version()));
+        assert!(
+            is_kept || is_edit || known.iter().any(|known| has_discarded_list_again(known, found)),
+            "membership: a restart finds {:?} after {:?} was stored",
+            versions(found),
+            versions(stored)
+        );
     }
 }
 
@@ -116,6 +123,8 @@ impl SimulatedMember {
 
     /// Writes new configuration files with these members. A server that is not among them gets a line of its own, as a joiner.
     pub(in super::super) fn install(&mut self, rules: Reconfig, members: &Configuration) {
+        use Layout::*;
+
         let mut lines = members.lines();
         if !members.servers().contains_key(&self.id) {
             // A participant is safe only if the members cannot mistake it for one of them.
@@ -124,15 +133,19 @@ impl SimulatedMember {
             lines.push(format!("server.{}={own}", self.id));
         }
         self.config.installed = Configuration::parse(&lines.join("\n")).ok();
-        let has_client_port = members.servers().get(&self.id).is_none_or(|own| own.client.is_some());
-        use Layout::*;
+
         self.config.layout = pick(&mut self.random, &[Writable, Writable, ReadOnly, SometimesReadOnly, CommandLine]);
         self.config.arguments = vec![format!("dataDir={}", self.data_dir.display())];
         if self.config.layout == CommandLine {
             self.config.arguments.append(&mut lines);
         }
+
         lines.push(format!("reconfigEnabled=true\nstandaloneEnabled={}", rules.is_standalone_enabled));
-        lines.extend((!has_client_port).then(|| "clientPort=2181".to_owned()));
+        let has_client_port = members.servers().get(&self.id).is_none_or(|own| own.client.is_some());
+        if !has_client_port {
+            lines.push("clientPort=2181".to_owned());
+        }
+
         let file = self.config_file();
         let dir = file.parent().expect("the file is in a directory");
         if dir.exists() {
@@ -153,27 +166,38 @@ impl SimulatedMember {
     /// cannot start, or would elect itself.
     pub(super) fn load_config(&mut self, rules: Reconfig, current: &Configuration) -> Config {
         if self.config.stored.is_none() {
-            let keeps_files = self.config_file().exists() && (self.lives == 1 || self.random.random()) && {
-                self.write_id();
-                let members = self.read_config().ok().and_then(|config| config.members);
-                members.is_some_and(|members| self.lives == 1 || !members.ensemble.is_quorum_alone(self.id))
-            };
+            let keeps_files = self.try_old_files();
             Probe::WipedServerHasOldMembers.hit_if(keeps_files && self.lives > 1 && current.version().counter() > 0);
             if !keeps_files {
                 self.install(rules, current);
             }
             self.quarantine_old_list();
         }
+
         let is_read_only = match self.config.layout {
             Layout::SometimesReadOnly => self.random.random_ratio(1, 3),
             layout => layout == Layout::ReadOnly,
         };
         let permissions = Permissions::from_mode(if is_read_only { 0o444 } else { 0o644 });
         fs::set_permissions(self.config_file(), permissions).expect(FINE);
+
         let config =
             self.read_config().unwrap_or_else(|error| panic!("membership: server {} cannot start: {error}", self.id));
         self.config.compare(config.members.as_ref().expect("membership: a member restarts as a standalone server"));
         config
+    }
+
+    /// Returns true if the operator keeps the existing configuration files of a server without data.
+    fn try_old_files(&mut self) -> bool {
+        let is_first_start = self.lives == 1;
+        let wants_files = self.config_file().exists() && (is_first_start || self.random.random());
+        if !wants_files {
+            return false;
+        }
+
+        self.write_id();
+        let members = self.read_config().ok().and_then(|config| config.members);
+        members.is_some_and(|members| is_first_start || !members.ensemble.is_quorum_alone(self.id))
     }
 
     /// Starts a server without data as far as its member list is concerned. If it refuses, the operator deletes the list.

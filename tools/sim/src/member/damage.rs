@@ -25,8 +25,13 @@ impl SimulatedMember {
         // The newest segment may be empty, and the two before it may have the last batches.
         let Some(oldest) = segments.len().checked_sub(4) else {
             // Runs with reconfiguration commit less, so they would hardly ever lose a disk.
-            return loss == Loss::EmptyDisk && self.settings.reconfig.is_some() && self.wipe();
+            let wipes = loss == Loss::EmptyDisk && self.settings.reconfig.is_some();
+            if wipes {
+                self.wipe();
+            }
+            return wipes;
         };
+
         let (number, path) = &segments[self.random.random_range(0..=oldest)];
         match loss {
             Loss::OlderLog if *number < self.oldest_copy => return false,
@@ -40,7 +45,10 @@ impl SimulatedMember {
                 *byte ^= bit;
                 fs::write(path, bytes).expect(FINE);
             }
-            Loss::EmptyDisk => return self.wipe(),
+            Loss::EmptyDisk => {
+                self.wipe();
+                return true;
+            }
             Loss::BrokenLogDisk => {
                 if self.log_home == self.data_dir {
                     return false;
@@ -51,24 +59,27 @@ impl SimulatedMember {
             }
             Loss::OlderLog => {
                 let (end, _) = self.entries[..self.durable].last().expect("there are several segments");
-                // Without the note, which a full disk does not take, nobody would notice.
+                // Without the high-water mark, which a full disk does not take, nobody would notice.
                 let history = Identity::read(&self.data_dir).expect(FINE).expect("every history has a number");
                 if (HighWaterMark { history, logged: *end }).write(&self.sim_disk, &self.data_dir).is_err() {
                     return false;
                 }
-                let newer = segments.iter().filter(|(_, newer)| newer > path);
-                newer.for_each(|(_, newer)| fs::remove_file(newer).expect(FINE));
+                for (_, newer) in segments.iter().filter(|(_, other)| other > path) {
+                    fs::remove_file(newer).expect(FINE);
+                }
             }
         }
+
         self.sim_disk.settle();
         self.is_lost = true;
         true
     }
 
-    /// Empties its data directory and that of its log. That always succeeds.
-    fn wipe(&mut self) -> bool {
+    /// Empties its data directory and that of its log.
+    fn wipe(&mut self) {
         // An operator who deletes only the data, or converts it, leaves the member list behind.
-        let (list, aside) = (self.data_dir.join(MEMBERSHIP_DIR), self.data_dir.with_extension("list"));
+        let list = self.data_dir.join(MEMBERSHIP_DIR);
+        let aside = self.data_dir.with_extension("list");
         let keeps_list = self.lives.is_multiple_of(2) && fs::rename(&list, &aside).is_ok();
         for dir in [&self.data_dir, &self.log_home] {
             fs::remove_dir_all(dir).expect(FINE);
@@ -78,10 +89,14 @@ impl SimulatedMember {
             fs::rename(aside, list).expect(FINE);
         }
         self.sim_disk.settle();
+
         self.entries.clear();
-        (self.durable, self.epochs, self.replacement) = (0, (0, 0), None);
-        (self.newcomer, self.config.stored, self.is_lost) = (Some(BootstrapPolicy::Unknown), None, true);
-        true
+        self.durable = 0;
+        self.epochs = (0, 0);
+        self.replacement = None;
+        self.newcomer = Some(BootstrapPolicy::Unknown);
+        self.config.stored = None;
+        self.is_lost = true;
     }
 
     /// Flips a bit in the log or a snapshot while the process runs, where recovery cannot take it for a torn tail.
@@ -92,6 +107,7 @@ impl SimulatedMember {
         if stats.damaged > stats.repaired {
             return None;
         }
+
         let mut ranges = Vec::new();
         for part in voter.log().durable_parts() {
             let open = OpenSegment::open(part.number, part.path.clone()).ok()?;
@@ -104,6 +120,7 @@ impl SimulatedMember {
         }
         // There are at most three writes in flight, so these batches may look like a torn tail.
         ranges.truncate(ranges.len().saturating_sub(4));
+
         // There are far more batches than snapshots.
         if self.random.random_ratio(1, 3) {
             ranges.clear();
@@ -112,12 +129,16 @@ impl SimulatedMember {
             let len = fs::metadata(&path).expect("the disk can be read").len();
             ranges.push((path, 0..len));
         }
+
         let (path, range) = ranges.get(self.random.random_range(0..ranges.len().max(1)))?;
-        let (at, bit) = (self.random.random_range(range.clone()), self.random.random_range(0..8));
+        let at = self.random.random_range(range.clone());
+        let bit = self.random.random_range(0..8);
         if !self.sim_disk.rot(path, at, bit) {
             return None;
         }
-        (self.is_lost, self.repaired_before) = (true, Some(stats.repaired));
+
+        self.is_lost = true;
+        self.repaired_before = Some(stats.repaired);
         Some(format!("{} at offset {at}", path.file_name()?.display()))
     }
 }
@@ -132,13 +153,20 @@ pub(in super::super) enum WrongTree {
 
 /// A copy of a tree in which the first node that belongs to one client has another value, as after a bug in the replay.
 pub(super) fn with_wrong_value(tree: &Tree, how: WrongTree) -> Tree {
-    let (mut builder, mut is_changed) = (Builder::new(1), false);
+    let mut builder = Builder::new(1);
+    let mut is_changed = false;
     tree.walk(0, usize::MAX, |path, image| {
-        let changes = path.starts_with("/own") && !std::mem::replace(&mut is_changed, true);
-        let data = if changes { Some(&b"wrong"[..]) } else { image.data };
+        let mut data = image.data;
+        if !is_changed && path.starts_with("/own") {
+            data = Some(b"wrong");
+            is_changed = true;
+        }
         builder.node(path, &NodeImage { data, acl: image.acl, stat: image.stat }).expect("the node comes from a tree");
         true
     });
-    tree.sessions().iter().for_each(|(session, timeout_ms)| builder.session(*session, *timeout_ms));
+
+    for (session, timeout_ms) in tree.sessions() {
+        builder.session(*session, *timeout_ms);
+    }
     builder.finish(tree.last_applied(), tree.last_applied(), (how == WrongTree::Noticed).then(|| tree.digest()))
 }

@@ -18,7 +18,7 @@ pub(super) use model::Replacement;
 pub(super) use process::{Life, ProcessState, Transfer, TransferSource};
 
 use super::history::{Entry, fingerprint};
-use super::network::LifeId;
+use super::network::{LifeId, Pipe};
 use super::plan::StartFault;
 use super::settings::Settings;
 use super::start::ActiveStartFault;
@@ -166,10 +166,12 @@ impl SimulatedMember {
         for dir in [&data_dir, &log_home] {
             fs::create_dir_all(dir).expect("the directory of the run is writable");
         }
+
         let sim_disk = SimulatedDisk::new(&dir, random.random());
         let physical = [BlockSize::MIN, BlockSize::MAX][random.random_range(0..2)];
         sim_disk.set_physical(physical);
         sim_disk.set_capacity(settings.volume_bytes);
+
         SimulatedMember {
             id: ServerId(index as i64 + 1),
             index,
@@ -258,10 +260,15 @@ impl SimulatedMember {
         assert!(self.life.is_none(), "the previous process still runs");
         self.lives += 1;
         self.repaired_before = None;
-        let (members, rules) = match self.settings.reconfig.map(|reconfig| self.load_config(reconfig, current)) {
-            Some(config) => (config.members.expect("checked when it was loaded"), config.reconfig),
+
+        let (members, rules) = match self.settings.reconfig {
+            Some(reconfig) => {
+                let config = self.load_config(reconfig, current);
+                (config.members.expect("checked when it was loaded"), config.reconfig)
+            }
             None => (Members::new(self.id, Membership::new(current.clone(), None), self.config.own.clone()), None),
         };
+
         let mut layout = self.layout(rules.is_none() && members.ensemble.is_alone(self.id));
         let fault = self.start_fault.take();
         let active_fault = fault.and_then(|fault| ActiveStartFault::begin(fault, &self.sim_disk, &mut layout, other));
@@ -270,17 +277,21 @@ impl SimulatedMember {
         if let Some(active_fault) = active_fault {
             let refused = active_fault.end(&self.sim_disk, &mut layout, started.as_ref().map(|_| ()));
             self.log_home = layout.log_home;
-            refused.map_or(Ok(()), Err)?;
+            if let Some(why) = refused {
+                return Err(why);
+            }
         }
+
         let started = match started {
             Ok(started) => started,
             // It has to write something first, such as the number of a new history.
             Err(StorageError::Full { .. }) if self.sim_disk.is_full() => return Err("its disk is full".to_owned()),
             Err(error) => panic!("R5: the data on the disk cannot be restored: {error}"),
         };
+
         self.compare(&started);
         self.accept_loss = None;
-        account.run(|| self.live(now, (members, rules), started, account));
+        account.run(|| self.live(now, members, rules, started, account));
         Ok(())
     }
 
@@ -297,7 +308,8 @@ impl SimulatedMember {
         let (mut history, mut restored) = recovery.apply(files.clone(), new, seed)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
 
-        let epochs = (!is_alone).then(|| history.epochs(restored.recovered.last)).transpose()?;
+        let epochs = if is_alone { None } else { Some(history.epochs(restored.recovered.last)?) };
+
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];
         let io = if self.random.random_bool(self.settings.pwrite) { LogIo::Pwrite } else { LogIo::UringDirect };
@@ -309,32 +321,47 @@ impl SimulatedMember {
             pipeline_depth: self.random.random_range(1..=3),
             group_commit_delay: Duration::ZERO,
         };
+
         let mut factory = self.factory(&log_options);
         factory.resume(&mut restored.recovered)?;
         Ok(Started { history, restored, epochs, log_options, factory })
     }
 
     /// Runs the process that has started.
-    fn live(&mut self, now: Duration, view: (Members, Option<ReconfigRules>), started: Started, account: Account) {
-        let (mut members, rules) = view;
+    fn live(
+        &mut self,
+        now: Duration,
+        mut members: Members,
+        rules: Option<ReconfigRules>,
+        started: Started,
+        account: Account,
+    ) {
         let is_lost = started.is_lost();
         let Started { history, restored, epochs, log_options, factory } = started;
         let damage = restored.damage();
         let Restored { mut tree, recovered, newest, .. } = restored;
+
         // The digest of an incomplete snapshot is not known.
-        if let Some(how) = self.wrong_tree.take().filter(|_| !self.is_incomplete) {
+        if let Some(how) = self.wrong_tree.take()
+            && !self.is_incomplete
+        {
             tree = damage::with_wrong_value(&tree, how);
         }
+
         let is_alone = epochs.is_none();
         let snapshot_dir = history.layout().snapshot_dir();
         let (log, maker) = open(&log_options, &self.sim_disk, &recovered);
-        let Settings { bounds, committed_log, snapshot_after, snapshot_size_factor, is_contended, .. } = self.settings;
+        let Settings { bounds, committed_log, is_contended, .. } = self.settings;
         let mut newest_txns = Newest::keeping(committed_log, bounds.recent_txns);
-        newest.iter().for_each(|(zxid, record)| newest_txns.push(*zxid, record));
+        for (zxid, record) in newest.iter() {
+            newest_txns.push(*zxid, record);
+        }
+
         let (accepted, current) = epochs.as_ref().map_or_else(Default::default, |own| (own.accepted(), own.current()));
         // A member with an empty disk has never taken over an epoch.
         self.is_lost &= is_lost || current == 0 || tree.difference().is_some();
         let member_epochs = MemberEpochs { accepted, current, last: recovered.last };
+
         let cores = self.random.random_range(1..=3);
         let cores = if is_contended { 1 << cores } else { cores };
         let mut membership_files = MembershipStore::new(log_options.files.clone(), &members, &self.data_dir);
@@ -345,6 +372,7 @@ impl SimulatedMember {
         let replica = self.replica_options(members.membership.clone(), rules, is_lost, cores);
         let access = replica.access.clone();
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
+
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
         let exchange = Arc::new(exchange.with_watch_filter(is_contended.then_some(FILTER_BUCKETS)));
@@ -354,44 +382,14 @@ impl SimulatedMember {
             compression: Compression::None,
             rate_limit: 0,
         };
-        let options = MemberOptions {
-            tick: self.settings.tick(),
-            log: log_options.clone(),
-            snapshots: snapshots.clone(),
-            snapshot_after: (snapshot_after, 0),
-            snapshots_follow_size: false,
-            scrub: ScrubOptions {
-                every: Some([2, 20][self.random.random_range(0..2)] * self.settings.tick()),
-                deletes: true,
-            },
-            snapshot_size_factor,
-            slow_sync: Duration::MAX,
-            piece_max: PIECE_MAX,
-            bounds,
-            seed: 1,
-        };
+
+        let options = self.member_options(&log_options, &snapshots);
         let voter = Voter::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
         voter.found_damage(damage);
         voter.identify(fingerprint((self.index, self.lives)));
-        let mut voter = Some(voter);
-        let worker = |core: usize| WorkerOptions {
-            core: core as u16,
-            seed: 1,
-            timeouts_ms: (100, 40_000),
-            outstanding_max: 1000,
-            throttled_after: None,
-            bounds,
-            large_requests: LargeRequests::none(),
-            access: access.clone(),
-            login: None,
-        };
-        let machines =
-            (0..cores).map(|core| Machine::new(exchange.clone(), worker(core), voter.take(), self.settings.tick()));
-        let mut machines: Vec<_> = machines.collect();
-        if is_contended {
-            machines.iter_mut().for_each(|machine| machine.clients.worker.set_slice_limits(SliceLimits::MIN));
-        }
+        let machines = self.machines(cores, &exchange, voter, &access);
+
         let rate = 1.0 + self.random.random_range(-0.05..0.05);
         self.applied = 0;
         self.life = Some(Box::new(Life {
@@ -437,6 +435,57 @@ impl SimulatedMember {
         }));
     }
 
+    fn member_options(&mut self, log: &LogOptions, snapshots: &SnapshotOptions) -> MemberOptions {
+        let tick = self.settings.tick();
+        let scrub_ticks = [2, 20][self.random.random_range(0..2)];
+
+        MemberOptions {
+            tick,
+            log: log.clone(),
+            snapshots: snapshots.clone(),
+            snapshot_after: (self.settings.snapshot_after, 0),
+            snapshots_follow_size: false,
+            scrub: ScrubOptions { every: Some(scrub_ticks * tick), deletes: true },
+            snapshot_size_factor: self.settings.snapshot_size_factor,
+            slow_sync: Duration::MAX,
+            piece_max: PIECE_MAX,
+            bounds: self.settings.bounds,
+            seed: 1,
+        }
+    }
+
+    /// Creates the state machine of each core. The first one gets the `voter`.
+    fn machines(
+        &self,
+        cores: usize,
+        exchange: &Arc<CoreExchange>,
+        voter: Voter<SimulatedDisk, Pipe>,
+        access: &AccessOptions,
+    ) -> Vec<Machine<SimulatedDisk, Pipe>> {
+        let mut voter = Some(voter);
+        let mut machines = Vec::with_capacity(cores);
+        for core in 0..cores {
+            let options = WorkerOptions {
+                core: core as u16,
+                seed: 1,
+                timeouts_ms: (100, 40_000),
+                outstanding_max: 1000,
+                throttled_after: None,
+                bounds: self.settings.bounds,
+                large_requests: LargeRequests::none(),
+                access: access.clone(),
+                login: None,
+            };
+
+            let mut machine = Machine::new(exchange.clone(), options, voter.take(), self.settings.tick());
+            if self.settings.is_contended {
+                machine.clients.worker.set_slice_limits(SliceLimits::MIN);
+            }
+            machines.push(machine);
+        }
+        machines
+    }
+
     /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never gone
     /// back: nothing else makes them unique.
     fn replica_options(
@@ -472,6 +521,7 @@ impl SimulatedMember {
             has_observer_masters: self.settings.has_observer_masters,
             ..PeerOptions::new(self.id, self.settings.tick())
         };
+
         ReplicaOptions {
             peer,
             membership,
@@ -522,9 +572,10 @@ impl SimulatedMember {
     /// Ends the process. With `power`, the member also loses power, and with it unsynced data.
     pub(super) fn end(&mut self, power: bool) {
         self.life = None;
-        match power {
-            true => self.sim_disk.lose_power(),
-            false => self.sim_disk.kill(),
+        if power {
+            self.sim_disk.lose_power();
+        } else {
+            self.sim_disk.kill();
         }
     }
 }
@@ -534,6 +585,7 @@ fn open(options: &LogOptions, sim_disk: &SimulatedDisk, recovered: &Recovered) -
     // Some of a member's processes have a group commit delay.
     let group_commit_delay = Duration::from_micros(if recovered.next_segment % 2 == 1 { 200 } else { 0 });
     let options = LogOptions { group_commit_delay, ..options.clone() };
+
     let mut log = Log::with_allocator(&options, sim_disk.clone(), recovered, supply);
     log.group.set_chunk_bytes(CHUNK);
     (log, maker)

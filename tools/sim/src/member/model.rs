@@ -46,35 +46,37 @@ impl SimulatedMember {
             }
             Replacement::Snapshot(_, entries) => {
                 // No file is left of those before.
-                (self.entries, self.repaired_before) = (entries, None);
+                self.entries = entries;
+                self.repaired_before = None;
                 self.is_incomplete = true;
             }
         }
         self.durable = self.entries.len();
     }
 
+    /// Completes or undoes an interrupted replacement, according to the `last` transaction that a start has found.
+    fn resolve_replacement(&mut self, last: Zxid) {
+        match self.replacement {
+            Some(Replacement::Truncation(upto)) if self.count_upto(last) == self.count_upto(upto) => {
+                Probe::InterruptedTruncationCompleted.hit();
+                self.complete_replacement(last);
+            }
+            Some(Replacement::Snapshot(zxid, _)) if last == zxid => {
+                Probe::InterruptedInstallationCompleted.hit();
+                self.complete_replacement(last);
+            }
+            Some(Replacement::Truncation(_)) => Probe::InterruptedTruncationUndone.hit(),
+            Some(Replacement::Snapshot(..)) => Probe::InterruptedInstallationUndone.hit(),
+            None => {}
+        }
+        self.replacement = None;
+    }
+
     /// Checks what a start has found, and makes it the model.
     pub(super) fn compare(&mut self, started: &Started) {
         let last = started.restored.recovered.last;
-        let found = self.count_upto(last);
-        let (is_complete, undone, completed) = match &self.replacement {
-            Some(Replacement::Truncation(upto)) => (
-                found == self.count_upto(*upto),
-                Some(Probe::InterruptedTruncationUndone),
-                Some(Probe::InterruptedTruncationCompleted),
-            ),
-            Some(Replacement::Snapshot(zxid, _)) => (
-                last == *zxid,
-                Some(Probe::InterruptedInstallationUndone),
-                Some(Probe::InterruptedInstallationCompleted),
-            ),
-            None => (false, None, None),
-        };
-        (if is_complete { completed } else { undone }).into_iter().for_each(Probe::hit);
-        if is_complete {
-            self.complete_replacement(last);
-        }
-        self.replacement = None;
+        self.resolve_replacement(last);
+
         // A member that quarantines its history for a snapshot records that it has none before it installs the new one.
         self.is_lost |= std::mem::take(&mut self.gives_up_history) && started.is_lost();
         assert!(self.is_lost || !started.is_lost(), "a vote is given up, although nothing was lost");
@@ -82,6 +84,7 @@ impl SimulatedMember {
             // It knows that it has lost what was durable.
             self.durable = 0;
         }
+
         let count = self.count_upto(last);
         assert!(count >= self.durable, "R5: {count} transactions are on the disk, {} were durable", self.durable);
         let is_known = last.counter() == 0 || self.entries[..count].last().is_some_and(|(zxid, _)| *zxid == last);
@@ -93,9 +96,12 @@ impl SimulatedMember {
         }
         self.entries.truncate(count);
         self.durable = count;
+
         if let Some(epochs) = &started.epochs {
-            let (found, known) = ((epochs.accepted(), epochs.current()), self.epochs);
-            let is_kept = self.is_lost || found.0 >= known.0 && found.1 >= known.1;
+            let found = (epochs.accepted(), epochs.current());
+            let known = self.epochs;
+            let (accepted, current) = known;
+            let is_kept = self.is_lost || epochs.accepted() >= accepted && epochs.current() >= current;
             assert!(is_kept, "epochs: server {} restarts with {found:?} after it has acted on {known:?}", self.id);
             self.is_incomplete = epochs.is_incomplete();
             self.epochs = found;

@@ -18,7 +18,9 @@ const LIVES_APART: u64 = 1000;
 impl SimulatedMember {
     fn take_id_of(&mut self, other: &SimulatedMember) {
         assert!(self.life.is_none() && other.life.is_none(), "both hosts are down");
-        (self.id, self.lives, self.config.own) = (other.id, other.lives + LIVES_APART, other.config.own.clone());
+        self.id = other.id;
+        self.lives = other.lives + LIVES_APART;
+        self.config.own = other.config.own.clone();
     }
 
     /// This new host replaces `old`, with empty disks. The two exchange their places, so afterwards `self` is the old host.
@@ -32,14 +34,21 @@ impl SimulatedMember {
     /// Gives this new host copies of the disks of `original`.
     pub(in super::super) fn become_clone_of(&mut self, original: &SimulatedMember) {
         self.take_id_of(original);
+
         self.log_home = self.data_dir.with_file_name(original.log_home.file_name().expect("it has a name"));
         fs::create_dir_all(&self.log_home).expect(FINE);
         copy(&original.data_dir, &self.data_dir);
         copy(&original.log_home, &self.log_home);
         self.sim_disk.set_physical(original.physical);
         self.sim_disk.settle();
-        (self.entries, self.durable, self.epochs) = (original.entries.clone(), original.durable, original.epochs);
-        (self.physical, self.newcomer, self.config.stored) = (original.physical, None, original.config.stored.clone());
+
+        self.entries = original.entries.clone();
+        self.durable = original.durable;
+        self.epochs = original.epochs;
+        self.physical = original.physical;
+        self.newcomer = None;
+        self.config.stored = original.config.stored.clone();
+
         if let (Some(rules), Some(stored)) = (self.settings.reconfig, &original.config.stored) {
             self.install(rules, stored.committed());
         }

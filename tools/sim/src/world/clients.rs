@@ -26,86 +26,116 @@ impl World {
     /// A client connects, gives up its connection, or sends requests.
     pub(super) fn client_acts(&mut self, index: usize) {
         self.instruct(index);
-        let now = self.now;
-        let (client, conn, last_received) = &mut self.clients[index];
+
+        let ClientHost { client, conn, .. } = &self.clients[index];
         match (client.phase, *conn) {
-            (Phase::Away, None) => {
-                let Some(member) = self.members.iter().filter(|member| member.life.is_some()).choose(&mut self.random)
-                else {
-                    return;
-                };
-                let life = member.life.as_ref().expect("chosen from running members");
-                let core = self.random.random_range(0..life.cores.len());
-                self.next_conn += 1;
-                let (id, frame) = (self.next_conn, client.connect());
-                (*conn, *last_received) = (Some(id), self.now);
-                let conn = Conn {
-                    client: index,
-                    server: life.process.id,
-                    core,
-                    slot: None,
-                    to_server: VecDeque::from([Some(frame)]),
-                    unread: VecDeque::new(),
-                    frames: Frames::new(1 << 20),
-                    to_client: VecDeque::new(),
-                    room: [100, 600, 4 << 10, 1 << 20][self.random.random_range(0..4)]
-                        .max(self.plan.settings.value_max / 2),
-                    is_choked: false,
-                    dozes_until: Duration::ZERO,
-                };
-                self.conns.insert(id, conn);
-                self.send_to_server(id);
-            }
+            (Phase::Away, None) => self.connect_client(index),
             (_, Some(id)) => {
-                let (timeout, moves) = self.client_failover;
-                let tired =
-                    client.waits() && self.now.saturating_sub(*last_received) > self.plan.settings.scaled(timeout);
-                if tired || self.random.random_ratio(1, moves) {
-                    client.disconnected();
-                    *conn = None;
-                    if let Some(conn) = self.conns.get_mut(&id) {
-                        conn.to_server.push_back(None);
-                        conn.to_client.clear();
-                    }
-                    return self.send_to_server(id);
+                if self.fails_over(index) {
+                    self.disconnect_client(index, id);
+                } else {
+                    self.send_requests(index, id);
                 }
-                let waited = client.waits();
-                let burst = if self.random.random_ratio(1, 20) { self.random.random_range(2..80) } else { 1 };
-                let burst = burst.max(client.planned());
-                let session = client.live_session();
-                let frames: Vec<Vec<u8>> = std::iter::from_fn(|| client.ask(now)).take(burst).collect();
-                if frames.is_empty() {
-                    return;
-                }
-                if let Some(session) = session.filter(|_| client.live_session().is_none()) {
-                    self.live_sessions.closes(session);
-                }
-                if !waited {
-                    *last_received = self.now;
-                }
-                if let Some(conn) = self.conns.get_mut(&id) {
-                    conn.to_server.extend(frames.into_iter().map(Some));
-                }
-                self.send_to_server(id);
             }
             (phase, None) => unreachable!("{phase:?} without a connection"),
         }
+    }
+
+    /// Connects a client to a random core of a running member.
+    fn connect_client(&mut self, index: usize) {
+        let running = self.members.iter().filter(|member| member.life.is_some());
+        let Some(member) = running.choose(&mut self.random) else { return };
+        let life = member.life.as_ref().expect("chosen from running members");
+        let core = self.random.random_range(0..life.cores.len());
+
+        self.next_conn += 1;
+        let id = self.next_conn;
+        let host = &mut self.clients[index];
+        let frame = host.client.connect();
+        host.conn = Some(id);
+        host.last_received = self.now;
+
+        let capacity = [100, 600, 4 << 10, 1 << 20][self.random.random_range(0..4)];
+        let conn = Conn {
+            client: index,
+            server: life.process.id,
+            core,
+            slot: None,
+            to_server: VecDeque::from([Some(frame)]),
+            unread: VecDeque::new(),
+            frames: Frames::new(1 << 20),
+            to_client: VecDeque::new(),
+            capacity: capacity.max(self.plan.settings.value_max / 2),
+            is_backpressured: false,
+            stalled_until: Duration::ZERO,
+        };
+        self.conns.insert(id, conn);
+        self.send_to_server(id);
+    }
+
+    /// Decides whether a client gives up its connection, after a timeout or at random.
+    fn fails_over(&mut self, index: usize) -> bool {
+        let host = &self.clients[index];
+        let silence = self.now.saturating_sub(host.last_received);
+        let has_timed_out = host.client.waits() && silence > self.plan.settings.scaled(self.client_timeout);
+        has_timed_out || self.random.random_ratio(1, self.client_moves)
+    }
+
+    fn disconnect_client(&mut self, index: usize, id: u64) {
+        let host = &mut self.clients[index];
+        host.client.disconnected();
+        host.conn = None;
+
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.to_server.push_back(None);
+            conn.to_client.clear();
+        }
+        self.send_to_server(id);
+    }
+
+    fn send_requests(&mut self, index: usize, id: u64) {
+        let ClientHost { client, last_received, .. } = &mut self.clients[index];
+        let waited = client.waits();
+        let session = client.live_session();
+
+        let burst = if self.random.random_ratio(1, 20) { self.random.random_range(2..80) } else { 1 };
+        let burst = burst.max(client.planned());
+        let frames: Vec<Vec<u8>> = std::iter::from_fn(|| client.next_request(self.now)).take(burst).collect();
+        if frames.is_empty() {
+            return;
+        }
+
+        if let Some(session) = session
+            && client.live_session().is_none()
+        {
+            self.live_sessions.closes(session);
+        }
+        if !waited {
+            *last_received = self.now;
+        }
+
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.to_server.extend(frames.into_iter().map(Some));
+        }
+        self.send_to_server(id);
     }
 
     fn send_to_server(&mut self, id: u64) {
         self.transmit(Event::ToServer(id));
     }
 
-    /// Requests arrive at a server, or the client has read and made room for more replies.
+    /// Requests arrive at a server, or the client has read and freed buffer space for more replies.
     pub(super) fn arrive_at_server(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let (server, core) = (conn.server, conn.core);
+        let Conn { server, core, .. } = *conn;
         conn.unread.append(&mut conn.to_server);
+
         let is_new = conn.slot.is_none();
         let refuses = |life: &Life| is_new && life.process.restarts_at.is_some();
         if !self.is_alive(server) || self.members[server.member].life.as_deref().is_some_and(refuses) {
             return self.lose_conn(id);
         }
+
         self.on_core(server.member, core, Cause::Event, |world, machine, process| {
             let conn = world.conns.get_mut(&id).expect("looked at just now");
             let slot = *conn.slot.get_or_insert_with(|| {
@@ -114,7 +144,7 @@ impl World {
                 slot
             });
             process.unread[core].insert(slot);
-            if std::mem::take(&mut conn.is_choked) {
+            if std::mem::take(&mut conn.is_backpressured) {
                 world.flush(&mut machine.clients.worker, process, core, slot, false);
             }
         });
@@ -137,12 +167,16 @@ impl World {
                 self.conns.remove(&id);
                 continue;
             }
+
             if !conn.unread.is_empty() && machine.clients.worker.wants_more(slot) {
-                let (mut read_at_zxid, scope) = (None, process.account.enter());
+                let mut read_at_zxid = None;
+                let scope = process.account.enter();
                 machine.with_tree(now, |worker, tree, port| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
                         // A core whose lease has ended has just closed the connection.
-                        read_at_zxid = read_at_zxid.or(worker.wants_more(slot).then(|| tree.last_applied()));
+                        if worker.wants_more(slot) {
+                            read_at_zxid.get_or_insert(tree.last_applied());
+                        }
                         port.next_frame();
                         if worker.frame(tree, port, now.uptime, slot, &frame).is_break() {
                             break;
@@ -150,17 +184,22 @@ impl World {
                     }
                 });
                 drop(scope);
-                let (client, own, _) = &self.clients[conn.client];
+
+                let host = &self.clients[conn.client];
                 // A local session is in no tree, and may end with its connection.
                 let is_global = |session: &_| {
                     !self.plan.settings.has_local_sessions
                         || process.exchange.tree.read().sessions().contains_key(session)
                 };
-                let session = client.live_session().filter(|_| *own == Some(id)).filter(is_global);
-                if let (Some(since), Some(session)) = (read_at_zxid, session) {
+                if let Some(since) = read_at_zxid
+                    && host.conn == Some(id)
+                    && let Some(session) = host.client.live_session()
+                    && is_global(&session)
+                {
                     self.live_sessions.touch(session, self.now, process.id, since);
                 }
             }
+
             if !conn.unread.is_empty() {
                 process.unread[core].insert(slot);
             }
@@ -185,38 +224,39 @@ impl World {
 
     pub(super) fn arrive_at_client(&mut self, id: u64) {
         let late = self.now + Duration::from_millis(self.random.random_range(10..400));
-        let dozes = self.random.random_ratio(1, 300);
+        let stalls = self.random.random_ratio(1, 300);
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        if dozes {
-            conn.dozes_until = late;
+        if stalls {
+            conn.stalled_until = late;
         }
-        if conn.dozes_until > self.now {
-            let at = conn.dozes_until;
+        if conn.stalled_until > self.now {
+            let at = conn.stalled_until;
             return self.at(at, Event::ToClient(id));
         }
+
         let index = conn.client;
         let frames: Vec<_> = conn.to_client.drain(..).collect();
-        if conn.is_choked {
+        if conn.is_backpressured {
             self.send_to_server(id);
         }
+
         for frame in frames {
-            let (client, own, last_received) = &mut self.clients[index];
-            if *own != Some(id) {
+            let host = &mut self.clients[index];
+            if host.conn != Some(id) {
                 return;
             }
-            *last_received = self.now;
-            match frame {
-                Some(frame) => {
-                    let outcome = client.on_frame(&frame);
-                    let gone = client.phase == Phase::Away;
-                    if gone {
-                        *own = None;
-                    }
-                    if let Some(outcome) = outcome {
-                        self.trace(None, || format!("client {} {outcome}", index + 1));
-                    }
-                }
-                None => self.lose_conn(id),
+            host.last_received = self.now;
+
+            let Some(frame) = frame else {
+                self.lose_conn(id);
+                continue;
+            };
+            let outcome = host.client.on_frame(&frame);
+            if host.client.phase == Phase::Away {
+                host.conn = None;
+            }
+            if let Some(outcome) = outcome {
+                self.trace(None, || format!("client {} {outcome}", index + 1));
             }
         }
     }
@@ -224,14 +264,14 @@ impl World {
     /// Closes a connection, and tells the client.
     pub(super) fn lose_conn(&mut self, id: u64) {
         let Some(conn) = self.conns.remove(&id) else { return };
-        let (client, own, _) = &mut self.clients[conn.client];
-        if *own == Some(id) {
-            client.disconnected();
-            *own = None;
+        let host = &mut self.clients[conn.client];
+        if host.conn == Some(id) {
+            host.client.disconnected();
+            host.conn = None;
         }
     }
 
-    /// Sends the output of a connection to the client, as far as there is room.
+    /// Sends the output of a connection to the client, as far as the connection has capacity.
     pub(super) fn flush(
         &mut self,
         worker: &mut Worker,
@@ -243,9 +283,10 @@ impl World {
         let Some(id) = process.conns[core].get(&slot).copied() else { return };
         let Some((out, closing)) = worker.output(slot) else { return };
         let conn = self.conns.get_mut(&id).expect("the simulator has every connection of a worker");
-        let was_choked = conn.is_choked;
+        let was_backpressured = conn.is_backpressured;
+
         let waiting: usize = conn.to_client.iter().flatten().map(Vec::len).sum();
-        let count = out.rest().len().min(conn.room.saturating_sub(waiting));
+        let count = out.rest().len().min(conn.capacity.saturating_sub(waiting));
         let mut frames = Vec::new();
         let whole = conn.frames.feed(&out.rest()[..count], |frame| {
             frames.push(Some(frame.to_vec()));
@@ -253,23 +294,26 @@ impl World {
         });
         assert!(whole.is_ok(), "the worker writes valid frames");
         out.advance(count);
-        conn.is_choked = !out.rest().is_empty();
-        let is_choked = conn.is_choked;
+        conn.is_backpressured = !out.rest().is_empty();
+        let is_backpressured = conn.is_backpressured;
+
         let answers = frames.iter().flatten().filter(|frame| is_answer(frame));
         assert!(
-            !by_timer || was_choked || answers.count() == 0,
+            !by_timer || was_backpressured || answers.count() == 0,
             "promptness: a reply has waited for nothing but a timer"
         );
-        if !is_choked {
+
+        if !is_backpressured {
             worker.take_unsent(slot);
         }
         worker.sent(slot);
-        if closing && !is_choked {
+        if closing && !is_backpressured {
             frames.push(None);
             worker.close(slot);
             process.conns[core].remove(&slot);
         }
-        if frames.is_empty() && !is_choked {
+
+        if frames.is_empty() && !is_backpressured {
             return;
         }
         conn.to_client.extend(frames);

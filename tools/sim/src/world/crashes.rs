@@ -31,6 +31,31 @@ pub(super) struct Chain {
     expires: Duration,
 }
 
+impl Chain {
+    /// Counts an occurrence of the first crash's trigger, if a turn with these `steps` and `probes` is one. Returns
+    /// true if the crash is due.
+    fn advance(&mut self, steps: &[Step], probes: &[(usize, &str)]) -> bool {
+        let crash = &mut self.crashes[0];
+        let occurs = match crash.trigger {
+            Trigger::After(step) => steps.contains(&step),
+            Trigger::Probes(mask) => probes.iter().any(|(index, _)| mask & (1 << (index % 64)) != 0),
+            Trigger::Anything => is_crash_point(steps),
+            Trigger::During(_) => false,
+        };
+
+        if occurs && crash.skip > 0 {
+            crash.skip -= 1;
+            return false;
+        }
+        occurs
+    }
+}
+
+/// True if a turn with these steps is an occurrence of [`Trigger::Anything`].
+fn is_crash_point(steps: &[Step]) -> bool {
+    steps.iter().any(|step| *step != Step::Proposed)
+}
+
 /// A lit fuse.
 struct Fuse {
     /// The index of the armed chain, if there is one. A dry run only counts.
@@ -91,6 +116,7 @@ impl World {
             let Chain { mut crashes, lasts, .. } = self.crashes.armed.remove(chain);
             self.arm(crashes.split_off(1), lasts);
         }
+
         if self.crashes.waits_for_probes() {
             coverage::collect();
         }
@@ -102,12 +128,14 @@ impl World {
         if self.end_operation(member) {
             return;
         }
+
         let is_on_core = !matches!(operation, Operation::Snapshot | Operation::Segment);
         let waits = |chain: &Chain| match chain.crashes[0].trigger {
             Trigger::During(awaited) => awaited == operation,
             trigger => trigger == Trigger::Anything && is_on_core,
         };
         let chain = self.crashes.armed.iter().position(waits);
+
         if chain.is_some() || self.crashes.points.is_some() && is_on_core {
             let sim_disk = &self.members[member].sim_disk;
             sim_disk.cut_power_after(chain.map(|chain| self.crashes.armed[chain].crashes[0].skip));
@@ -118,54 +146,49 @@ impl World {
     /// Ends the current operation of a member. Returns true if the fuse has blown; the caller must then call
     /// [`World::crash_if_due`].
     pub(super) fn end_operation(&mut self, member: usize) -> bool {
-        if let Some(Fuse { chain, operation, calls }) = self.crashes.fuse.take() {
-            let sim_disk = &self.members[member].sim_disk;
-            let calls = (sim_disk.file_calls() - calls) as u32;
-            self.crashes.points.iter_mut().for_each(|points| points.extend((0..calls).map(|_| Some(member))));
-            match chain.map(|chain| &mut self.crashes.armed[chain].crashes[0].skip) {
-                Some(skip) if calls > *skip => {
-                    self.crashes.blown = chain;
-                    Probe::CrashDuringMetadataWrite.hit_if(operation == Operation::Metadata);
-                    Probe::CrashDuringMembershipWrite.hit_if(operation == Operation::Membership);
-                    Probe::CrashDuringSnapshot.hit_if(operation == Operation::Snapshot);
-                    Probe::CrashDuringSegmentWork.hit_if(operation == Operation::Segment);
-                }
-                skip => {
-                    skip.into_iter().for_each(|skip| *skip -= calls);
-                    sim_disk.cut_power_after(None);
-                }
-            }
+        let Some(fuse) = self.crashes.fuse.take() else { return self.crashes.has_blown() };
+        let sim_disk = &self.members[member].sim_disk;
+        let calls = (sim_disk.file_calls() - fuse.calls) as u32;
+        if let Some(points) = &mut self.crashes.points {
+            points.extend(std::iter::repeat_n(Some(member), calls as usize));
         }
-        self.crashes.blown.is_some()
+
+        if let Some(chain) = fuse.chain {
+            let crash = &mut self.crashes.armed[chain].crashes[0];
+            if calls > crash.skip {
+                self.crashes.blown = Some(chain);
+                Probe::CrashDuringMetadataWrite.hit_if(fuse.operation == Operation::Metadata);
+                Probe::CrashDuringMembershipWrite.hit_if(fuse.operation == Operation::Membership);
+                Probe::CrashDuringSnapshot.hit_if(fuse.operation == Operation::Snapshot);
+                Probe::CrashDuringSegmentWork.hit_if(fuse.operation == Operation::Segment);
+                return true;
+            }
+            crash.skip -= calls;
+        }
+
+        sim_disk.cut_power_after(None);
+        self.crashes.has_blown()
     }
 
     /// Applies the crash that the last turn or job of `subject` has triggered, if any.
     pub(super) fn crash_if_due(&mut self, subject: usize) {
         let steps = std::mem::take(&mut self.crashes.steps);
         self.trigger_changes(&steps);
+
         if let Some(chain) = self.crashes.blown.take() {
             let chain = self.crashes.armed.remove(chain);
             return self.crash(subject, chain, true);
         }
-        let is_point = steps.iter().any(|step| *step != Step::Proposed);
-        if let Some(points) = self.crashes.points.as_mut().filter(|_| is_point) {
+
+        if is_crash_point(&steps)
+            && let Some(points) = &mut self.crashes.points
+        {
             points.push(None);
         }
+
         let probes = if self.crashes.waits_for_probes() { coverage::collect() } else { Vec::new() };
-        let is_due = |chain: &mut Chain| {
-            let Crash { trigger, skip, .. } = &mut chain.crashes[0];
-            let occurs = match *trigger {
-                Trigger::After(step) => steps.contains(&step),
-                Trigger::Probes(mask) => probes.iter().any(|(index, _)| mask & (1 << (index % 64)) != 0),
-                Trigger::Anything => is_point,
-                Trigger::During(_) => false,
-            };
-            let is_due = occurs && *skip == 0;
-            *skip = skip.saturating_sub(occurs.into());
-            is_due
-        };
-        let Some(chain) = self.crashes.armed.iter_mut().position(is_due) else { return };
-        let chain = self.crashes.armed.remove(chain);
+        let Some(due) = self.crashes.armed.iter_mut().position(|chain| chain.advance(&steps, &probes)) else { return };
+        let chain = self.crashes.armed.remove(due);
         match chain.crashes[0].delay {
             Duration::ZERO => self.crash(subject, chain, false),
             delay => self.at(self.now + delay, Event::Crash(subject, chain)),
@@ -179,6 +202,7 @@ impl World {
         if corrupts && !is_interrupted {
             self.rot(subject);
         }
+
         let leader = self.members[subject].life.as_ref().and_then(|life| life.replica().peer().leader());
         let leader = leader.map_or(subject, |leader| leader.0 as usize - 1);
         let is_victim = |member: &usize| match victims {
@@ -190,7 +214,38 @@ impl World {
             Victims::All => true,
         };
         let victims: Vec<usize> = (0..self.members.len()).filter(is_victim).collect();
-        let last: Vec<usize> = match restart {
+        let last = self.choose_late_members(restart, &victims, leader);
+
+        self.counts.aimed_crashes += 1;
+        self.trace(Some(subject), || {
+            let ids = |members: &[usize]| members.iter().map(|member| member + 1).collect::<Vec<_>>();
+            let how = if power { "lose power" } else { "are killed" };
+            format!("triggers {trigger:?}: servers {:?} {how}, and {:?} restart last", ids(&victims), ids(&last))
+        });
+
+        let late = match restart {
+            Restart::Random | Restart::Last(_) => self.now + lasts,
+            _ => self.now + self.plan.settings.scaled(Duration::from_millis(pick(&mut self.random, &HEAD_STARTS))),
+        };
+        self.disturb(late);
+        if matches!(restart, Restart::LeaderLast | Restart::FollowersLast) && self.random.random() {
+            self.quiet_until = late + Duration::from_millis(20);
+        }
+
+        for victim in victims {
+            let back = if restart == Restart::Random { self.within(lasts.as_micros() as u64) } else { late };
+            self.die(victim, power, back);
+        }
+        if restart != Restart::Random {
+            self.plan_restarts(&last, late);
+        }
+
+        self.arm(crashes, lasts);
+    }
+
+    /// Chooses the members that restart last after a crash.
+    fn choose_late_members(&mut self, restart: Restart, victims: &[usize], leader: usize) -> Vec<usize> {
+        match restart {
             Restart::Random => Vec::new(),
             Restart::LeaderLast => victims.iter().copied().filter(|victim| *victim == leader).collect(),
             Restart::FollowersLast => {
@@ -202,26 +257,12 @@ impl World {
                 others
             }
             Restart::Last(member) => vec![member],
-        };
-        self.counts.aimed_crashes += 1;
-        self.trace(Some(subject), || {
-            let ids = |members: &[usize]| members.iter().map(|member| member + 1).collect::<Vec<_>>();
-            let how = if power { "lose power" } else { "are killed" };
-            format!("triggers {trigger:?}: servers {:?} {how}, and {:?} restart last", ids(&victims), ids(&last))
-        });
-        let late = match restart {
-            Restart::Random | Restart::Last(_) => self.now + lasts,
-            _ => self.now + self.plan.settings.scaled(Duration::from_millis(pick(&mut self.random, &HEAD_STARTS))),
-        };
-        self.disturb(late);
-        if matches!(restart, Restart::LeaderLast | Restart::FollowersLast) && self.random.random() {
-            self.quiet_until = late + Duration::from_millis(20);
         }
-        for victim in victims {
-            let back = if restart == Restart::Random { self.within(lasts.as_micros() as u64) } else { late };
-            self.die(victim, power, back);
-        }
-        for member in (0..self.members.len()).filter(|_| restart != Restart::Random) {
+    }
+
+    /// Keeps the `last` members down or partitioned until `late`, and restarts all others soon.
+    fn plan_restarts(&mut self, last: &[usize], late: Duration) {
+        for member in 0..self.members.len() {
             if last.contains(&member) {
                 self.members[member].held_until = late;
                 match self.members[member].life {
@@ -233,7 +274,6 @@ impl World {
                 self.release(member, at);
             }
         }
-        self.arm(crashes, lasts);
     }
 
     /// Lets a member that is down start at the given time.

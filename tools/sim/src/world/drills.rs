@@ -22,11 +22,13 @@ impl World {
     pub(super) fn drill(&mut self, drill: Drill) {
         self.stop_faults();
         let is_ready = |world: &World| {
-            world.current_members().all(|it| it.serves() && !it.is_lost) && world.pending_changes().next().is_none()
+            world.current_members().all(|member| member.serves() && !member.is_lost)
+                && world.pending_changes().next().is_none()
         };
         if !self.wait_for(self.plan.settings.scaled(MEMBERS), is_ready) {
             return;
         }
+
         self.trace(None, || format!("the drill {drill:?} begins"));
         self.disturb(Duration::MAX);
         match drill {
@@ -38,9 +40,9 @@ impl World {
     }
 
     /// Returns false if `is_done` has not become true in this time.
-    fn wait_for(&mut self, most: Duration, is_done: impl Fn(&World) -> bool) -> bool {
-        let by = self.now + most;
-        while !is_done(self) && self.now < by {
+    fn wait_for(&mut self, timeout: Duration, is_done: impl Fn(&World) -> bool) -> bool {
+        let deadline = self.now + timeout;
+        while !is_done(self) && self.now < deadline {
             self.step();
         }
         is_done(self)
@@ -66,13 +68,15 @@ impl World {
     fn outage(&mut self) {
         if self.plan.settings.reconfig.is_some() {
             let changes = [Change::Promote, Change::Promote, Change::MoveAll, Change::Replace(Who::Leader)];
-            let (change, before) = (pick(&mut self.random, &changes), self.configurations.changes());
+            let change = pick(&mut self.random, &changes);
+            let before = self.configurations.changes();
             let waits_for_activation = self.random.random::<bool>();
             self.plan_change(change, None);
             self.wait_for(2 * self.plan.settings.tick(), |world| {
                 world.configurations.changes() > before || !waits_for_activation && world.pending_changes().count() > 1
             });
         }
+
         let mut order: Vec<usize> = (0..self.members.len()).collect();
         order.shuffle(&mut self.random);
         let mut cut_off = BTreeSet::new();
@@ -82,16 +86,19 @@ impl World {
                 cut_off.remove(&index);
             }
         }
+
         let limit = self.plan.settings.init_time() * INIT_LIMITS * (cut_off.len() as u32 + 1) + 3 * self.sending_time();
         for index in 0..self.members.len() {
             if cut_off.contains(&index) {
                 self.cut_off(index, limit);
             }
             if self.members[index].leads() || self.random.random() {
-                let (power, back) = (self.random.random(), self.within(20_000));
+                let power = self.random.random();
+                let back = self.within(20_000);
                 self.die(index, power, back);
             }
         }
+
         let has_leader = self.wait_for(limit, |world| world.members.iter().any(SimulatedMember::leads));
         Probe::LeaderElectedDuringOutage.hit_if(has_leader && !cut_off.is_empty());
         assert!(
@@ -111,7 +118,10 @@ impl World {
             3 => others.map(|other| Kind::OneWay(other, index)).collect(),
             _ => vec![Kind::Firewall(Firewall::draw(index, self.members.len(), &mut self.random))],
         };
-        kinds.into_iter().for_each(|kind| self.inject_in_drill(kind, lasts));
+
+        for kind in kinds {
+            self.inject_in_drill(kind, lasts);
+        }
     }
 
     fn inject_in_drill(&mut self, kind: Kind, lasts: Duration) {
@@ -131,9 +141,11 @@ impl World {
             let is_empty = newcomer.is_some() || entries.is_empty() && !self.history.committed.is_empty();
             !cut_off.contains(&(id.0 as usize - 1)) && is_reachable && !is_lost && !is_empty
         };
-        let voters = self.members.iter().filter(|it| current.ensemble().is_voter(it.id) && is_healthy(it.id));
-        let known = self.configurations.after(voters.map(|it| it.config.version()).max().unwrap_or_default());
-        self.pending_changes().chain([&**current, &**known]).all(|it| it.ensemble().is_quorum(is_healthy))
+
+        let voters =
+            self.members.iter().filter(|member| current.ensemble().is_voter(member.id) && is_healthy(member.id));
+        let known = self.configurations.after(voters.map(|voter| voter.config.version()).max().unwrap_or_default());
+        self.pending_changes().chain([&**current, &**known]).all(|list| list.ensemble().is_quorum(is_healthy))
     }
 
     /// Runs two hosts with the id of one voter through partitions and crashes, until the operator stops the wrong one.
@@ -143,52 +155,68 @@ impl World {
         if voters.len() < 3 || current.is_hierarchical() {
             return;
         }
-        let (index, twin) = (pick(&mut self.random, &voters), self.members.len());
+
+        let index = pick(&mut self.random, &voters);
+        let twin = self.members.len();
         self.die(index, true, self.now);
         let mut new = SimulatedMember::new(twin, Path::new(&self.dir), self.plan.settings, self.random.random());
-        match is_clone {
-            true => new.become_clone_of(&self.members[index]),
-            false => new.take_place_of(&mut self.members[index]),
+        if is_clone {
+            new.become_clone_of(&self.members[index]);
+        } else {
+            new.take_place_of(&mut self.members[index]);
         }
         self.members.push(new);
         self.trace(Some(twin), || format!("is another host of server {}", index + 1));
+
         // Until a clone is detected, nothing tells it from its original.
         let may_be_partitioned = !is_clone || self.await_detection(index, twin);
         self.run_for_ticks(&[0, 0, 4]);
         self.release(twin, self.now);
-        for _ in 0..if may_be_partitioned { 4 } else { 0 } {
-            let mut sides: Vec<bool> = (0..twin).map(|_| self.random.random()).collect();
-            sides.push(!sides[index]);
-            let lasts = self.plan.settings.tick() * pick(&mut self.random, &[2, 8, 16]);
-            self.inject_in_drill(Kind::Partition(sides), lasts);
-            let victim = self.random.random_range(0..=twin);
-            let kind = pick(&mut self.random, &[Kind::Death, Kind::PowerLoss, Kind::Pause])(victim);
-            self.inject_in_drill(kind, lasts / 4);
-            self.run_for_ticks(&[1, 4, 10]);
+        if may_be_partitioned {
+            for _ in 0..4 {
+                self.partition_twins(index, twin);
+            }
         }
+
         Probe::PredecessorReturned.hit_if(!is_clone);
         self.decommission(twin);
+    }
+
+    /// Partitions the two hosts of one id from each other for a while, and crashes or pauses a random server.
+    fn partition_twins(&mut self, index: usize, twin: usize) {
+        let mut sides: Vec<bool> = (0..twin).map(|_| self.random.random()).collect();
+        sides.push(!sides[index]);
+        let lasts = self.plan.settings.tick() * pick(&mut self.random, &[2, 8, 16]);
+        self.inject_in_drill(Kind::Partition(sides), lasts);
+
+        let victim = self.random.random_range(0..=twin);
+        let kind = pick(&mut self.random, &[Kind::Death, Kind::PowerLoss, Kind::Pause])(victim);
+        self.inject_in_drill(kind, lasts / 4);
+        self.run_for_ticks(&[1, 4, 10]);
     }
 
     /// Starts a clone beside its original, which must keep its role. Returns false if the ensemble was not stable enough to tell.
     fn await_detection(&mut self, index: usize, twin: usize) -> bool {
         let limit = self.plan.settings.init_time() * DETECTION;
-        if self.plan.settings.epoch_max != u32::MAX
-            || !self.wait_for(limit, |world| world.current_members().all(|it| it.serves() || it.index == twin))
-        {
+        let all_serve = |world: &World| world.current_members().all(|member| member.serves() || member.index == twin);
+        if self.plan.settings.epoch_max != u32::MAX || !self.wait_for(limit, all_serve) {
             self.decommission(twin);
             return false;
         }
+
         self.quiet_until = Duration::MAX;
         let reports =
             |world: &World| (0..twin).filter_map(|index| world.peer(index)).map(Peer::duplicates).sum::<u64>();
         let round = |world: &World| world.peer(index).map(|peer| peer.election().round());
         self.run_for_ticks(&[4]);
-        let before = (reports(self), round(self));
+        let reports_before = reports(self);
+        let round_before = round(self);
+
         self.release(twin, self.now);
-        let is_reported = self.wait_for(limit, |world| reports(world) > before.0);
+        let is_reported = self.wait_for(limit, |world| reports(world) > reports_before);
         self.run_for_ticks(&[2]);
-        assert!(round(self) == before.1, "duplicates: the clone of server {} has evicted its original", index + 1);
+
+        assert!(round(self) == round_before, "duplicates: the clone of server {} has evicted its original", index + 1);
         assert!(is_reported, "duplicates: nobody reports the clone of server {}", index + 1);
         self.quiet_until = Duration::ZERO;
         true
@@ -257,31 +285,40 @@ impl World {
 
     /// Gives the servers files with other voters. Some restart with them first, cut off from the rest, and then all do.
     fn edit_the_voters(&mut self) {
-        let Some(rules) = self.plan.settings.reconfig.filter(|_| self.configurations.changes() == 0) else { return };
+        let Some(rules) = self.plan.settings.reconfig else { return };
+        if self.configurations.changes() > 0 {
+            return;
+        }
+
         let count = self.random.random_range(2..=self.members.len());
-        let lines =
-            self.members.choose_multiple(&mut self.random, count).map(|it| (it.id, with_role(&it.config.own, false)));
+        let voters = self.members.choose_multiple(&mut self.random, count);
+        let lines = voters.map(|voter| (voter.id, with_role(&voter.config.own, false)));
         let edit = Configuration::new(lines.collect(), BTreeMap::new(), BTreeMap::new()).expect("it has voters");
-        let (old, is_listed) = (self.configurations.current().ensemble(), |id| edit.ensemble().is_voter(id));
+        let old = self.configurations.current().ensemble();
+        let is_listed = |id| edit.ensemble().is_voter(id);
         if old.is_quorum(|id| !is_listed(id)) || old == edit.ensemble() {
             return;
         }
+
         self.trace(None, || format!("the operator edits the files: {}", edit.lines().join(" ")));
         self.configurations.record_edit(edit.clone());
+
         let first: Vec<bool> =
-            self.members.iter().map(|it| is_listed(it.id) && self.random.random_ratio(2, 3)).collect();
+            self.members.iter().map(|member| is_listed(member.id) && self.random.random_ratio(2, 3)).collect();
         self.inject_in_drill(Kind::Partition(first.clone()), self.plan.settings.tick() * 8);
         for restarts in [first, vec![true; self.members.len()]] {
             for index in (0..self.members.len()).filter(|index| restarts[*index]) {
                 let back = self.within(100_000);
                 self.die(index, true, back);
-                match is_listed(self.members[index].id) {
-                    true => self.members[index].install(rules, &edit),
-                    false => self.decommission(index),
+                if is_listed(self.members[index].id) {
+                    self.members[index].install(rules, &edit);
+                } else {
+                    self.decommission(index);
                 }
             }
             self.run_for_ticks(&[2, 8]);
         }
+
         let limit = self.plan.settings.scaled(LEADER) + 3 * self.sending_time();
         let is_active = self.wait_for(limit, |world| world.configurations.current().has_same_members(&edit));
         assert!(

@@ -23,12 +23,18 @@ use corral_server::machine::{
     CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamChunk, TransferRequest, TurnEvent,
 };
 use corral_server::replica::Replica;
+use corral_zab::log_range::LogRange;
 use corral_zab::roster::Credentials;
 use corral_zab::{Membership, PeerPort};
 use crossbeam::channel::Sender;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Weak;
+
+/// True if a host with this server id counts toward a quorum for a transaction.
+fn counts_for(members: &[SimulatedMember], voter: ServerId, zxid: Zxid) -> bool {
+    members.iter().any(|member| member.id == voter && member.counts_for(zxid))
+}
 
 impl World {
     /// A transaction is on its way to a member's disk, and from a leader to the others.
@@ -51,35 +57,42 @@ impl World {
     /// A member has applied transactions to the tree that it serves.
     fn applied(&mut self, index: usize, tree: &Tree, leads: bool) {
         let upto = tree.last_applied();
-        let (before, committed) = (self.members[index].applied, self.history.committed.len());
-        loop {
-            let position = self.members[index].applied;
-            let entry = self.members[index].entries.get(position).copied();
-            let Some((zxid, _)) = entry.filter(|(zxid, _)| *zxid <= upto) else { break };
-            let (configurations, members) = (&self.configurations, &self.members);
-            let has = |voter: ServerId| members.iter().any(|it| it.id == voter && it.counts_for(zxid));
-            self.history.delivers(position, entry.expect("checked above"), || configurations.is_quorum_for(zxid, has));
+        let before = self.members[index].applied;
+        let committed = self.history.committed.len();
+
+        for position in before..self.members[index].entries.len() {
+            let entry = self.members[index].entries[position];
+            let (zxid, _) = entry;
+            if zxid > upto {
+                break;
+            }
+
+            let on_quorum = || self.configurations.is_quorum_for(zxid, |voter| counts_for(&self.members, voter, zxid));
+            self.history.delivers(position, entry, on_quorum);
             self.members[index].applied += 1;
         }
+
         if self.history.committed.len() > committed {
             self.counts.longest_commit_gap =
                 self.counts.longest_commit_gap.max(self.now.saturating_sub(self.last_commit));
             self.last_commit = self.now;
         }
+
         let member = &self.members[index];
         if member.applied == before {
             return;
         }
         assert!(member.entries[member.applied - 1].0 == upto, "total order: {upto} is applied, but was not logged");
-        if let Some(leader) = leads.then_some(member.life_id()) {
+
+        if leads {
             // A server that does not know the newest leader tells it nothing.
             let epoch = |id: &LifeId| {
                 let life = self.members[id.member].life.as_ref().filter(|life| life.process.id == *id);
                 life.map(|life| life.replica().epochs().current)
             };
-            self.live_sessions
-                .check(self.now, leader, tree, |server| epoch(server) == Some(tree.last_applied().epoch()));
+            self.live_sessions.check(self.now, member.life_id(), tree, |server| epoch(server) == Some(upto.epoch()));
         }
+
         self.check_active(index, tree);
         let member = &self.members[index];
         self.check_tree(tree, upto, (member.applied / 16) > (before / 16));
@@ -92,6 +105,7 @@ impl World {
         assert!(tree.find(NEVER_CREATED).is_none(), "R4: the tree after {after} has a part of a failed multi");
         let [root, .., leaf] = SUBTREE.map(|path| tree.find(path).is_some());
         assert!(root == leaf, "R4: the tree after {after} has only a part of a recursive removal");
+
         if is_all {
             self.history.has_tree(after, tree_fingerprint(tree));
         }
@@ -100,11 +114,9 @@ impl World {
     fn serves(&mut self, index: usize, replica: &Replica, tree: &Tree) {
         let member = &mut self.members[index];
         member.applied = member.count_upto(tree.last_applied());
-        let (configurations, members) = (&self.configurations, &self.members);
-        let on_quorum = |zxid| {
-            configurations.is_quorum_for(zxid, |voter| members.iter().any(|it| it.id == voter && it.counts_for(zxid)))
-        };
-        let member = &members[index];
+
+        let on_quorum = |zxid| self.configurations.is_quorum_for(zxid, |voter| counts_for(&self.members, voter, zxid));
+        let member = &self.members[index];
         let served = &member.entries[..member.applied];
         match replica.state() {
             Some((PeerState::Leading, _)) => {
@@ -117,6 +129,7 @@ impl World {
             }
             _ => self.history.serves(served, on_quorum),
         }
+
         if let Some((last, _)) = served.last() {
             self.history.has_tree(*last, tree_fingerprint(tree));
         }
@@ -164,16 +177,33 @@ impl SimulatedEnvironment<'_> {
         self.world.at(at, Event::Transfer(self.process.id, number));
     }
 
+    /// The index of the host that a range of the log is for. Two hosts may have the learner's id.
+    fn recipient_of(&self, log_range: &LogRange) -> usize {
+        let mut wires = self.world.network.wires.borrow_mut();
+        for member in &self.world.members {
+            if member.id == log_range.sid
+                && let Some(wire) = wires.link_to_leader(member.life_id())
+                && wire.end(Side::Called) == self.process.id
+                && wire.sync_order().is_some() == log_range.continues
+            {
+                return member.index;
+            }
+        }
+        log_range.sid.0 as usize - 1
+    }
+
     /// Checks files at once.
     fn scrub(&mut self, order: ScrubOrder) {
         let before = self.file_calls();
         let damage = self.process.damage(order);
         self.elsewhere += self.file_calls() - before;
+
         let member = &mut self.world.members[self.process.id.member];
         if damage.is_empty() && member.repaired_before.take().is_some() {
             // The damaged file was not needed any more.
             member.is_lost = false;
         }
+
         let found = damage.into_iter().map(ScrubEvent::Damaged).chain([ScrubEvent::Ended]);
         self.process.job_events.extend(found.map(JobEvent::Scrub));
     }
@@ -203,8 +233,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
 
     fn notify(&mut self, to: ServerId, notification: Notification<'static>) {
         let _simulator = Scope::unmetered();
-        let (world, from) = (&mut *self.world, self.process.id.member);
-        world.trace(Some(from), || {
+        self.world.trace(Some(self.index()), || {
             let Vote { leader, zxid, epoch } = notification.vote;
             format!(
                 "tells server {to}: {:?} in round {}, for {leader} ({epoch}, {zxid})",
@@ -259,27 +288,17 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
             TransferRequest::Tree(link, zxid) => {
                 let member = &self.world.members[self.index()];
                 let history = member.entries[..member.count_upto(zxid)].to_vec();
-                let learner = self.world.network.wires.borrow_mut().find(self.process.id, link).map(|wire| {
+                let mut learner = self.index();
+                if let Some(wire) = self.world.network.wires.borrow_mut().find(self.process.id, link) {
                     wire.snapshot = Some(history);
-                    wire.end(Side::Dialer).member
-                });
+                    learner = wire.end(Side::Dialer).member;
+                }
+
                 self.world.counts.snapshots += 1;
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
-                (learner.unwrap_or(self.index()), TransferSource::Tree(zxid, None))
+                (learner, TransferSource::Tree(zxid, None))
             }
-            TransferRequest::Log(log_range) => {
-                let is_linked = |it: &&SimulatedMember| {
-                    let mut wires = self.world.network.wires.borrow_mut();
-                    it.id == log_range.sid
-                        && wires.link_to_leader(it.life_id()).is_some_and(|wire| {
-                            wire.end(Side::Called) == self.process.id
-                                && wire.sync_order().is_some() == log_range.continues
-                        })
-                };
-                let learner =
-                    self.world.members.iter().find(is_linked).map_or(log_range.sid.0 as usize - 1, |it| it.index);
-                (learner, TransferSource::Log(log_range))
-            }
+            TransferRequest::Log(log_range) => (self.recipient_of(&log_range), TransferSource::Log(log_range)),
         };
         self.begin_transfer(learner, source, chunks, wanted);
         Ok(())
@@ -290,11 +309,12 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         self.world.members[index].open_log(self.process, options, recovered).map_err(|error| error.to_string())
     }
 
-    fn observe(&mut self, seen: TurnEvent<'_>) {
+    fn observe(&mut self, event: TurnEvent<'_>) {
         let _simulator = Scope::unmetered();
-        let (index, id) = (self.index(), self.process.id);
+        let index = self.index();
         let world = &mut *self.world;
-        match seen {
+
+        match event {
             TurnEvent::Logged(record, leads) => {
                 if leads && self.process.restarts_at.is_some() && record.zxid > self.process.ordered_before_shutdown {
                     shutdown::check_proposal(&record.bytes);
@@ -304,7 +324,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 }
                 world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)
             }
-            TurnEvent::Submitted(_) => world.submitted(id),
+            TurnEvent::Submitted(_) => world.submitted(self.process.id),
             TurnEvent::Durable(upto) => {
                 let member = &mut world.members[index];
                 member.durable = member.durable.max(member.count_upto(upto));
@@ -368,10 +388,10 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let at = self.world.within(20_000);
                 self.world.at(at, Event::Snapshot(self.process.id));
             }
-            Job::RecordHighWaterMark(dir, note, committed) => {
+            Job::RecordHighWaterMark(dir, mark, committed) => {
                 let before = self.file_calls();
-                // A full disk refuses the note, which does no harm.
-                let _ = dir.store_progress(&self.world.members[self.index()].sim_disk, note, committed);
+                // A full disk refuses the high-water mark, which does no harm.
+                let _ = dir.store_progress(&self.world.members[self.index()].sim_disk, mark, committed);
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Purge(_, order) => {
@@ -405,6 +425,7 @@ impl Jobs for SimulatedEnvironment<'_> {
         self.process.job_events.clear();
         let index = self.index();
         self.world.members[index].sim_disk.close();
+
         // The leader's order is read from the wire, so that the model does not depend on what the member makes of it.
         let wires = self.world.network.wires.clone();
         let mut wires = wires.borrow_mut();
@@ -422,6 +443,7 @@ impl Jobs for SimulatedEnvironment<'_> {
         // Without a replacement, this is the snapshot of a member that does not serve. It may contain uncommitted transactions.
         let member = &mut self.world.members[self.process.id.member];
         member.is_incomplete |= member.replacement.is_none();
+
         work();
         self.world.check_memory(self.process);
         let nodes = self.process.exchange.tree.read().len() as u64;
@@ -432,7 +454,8 @@ impl Jobs for SimulatedEnvironment<'_> {
     fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {
         let is_for_good = self.world.plan.settings.volume_bytes.is_some() && pause > Duration::from_secs(4);
         assert!(!is_for_good, "disk: server {} waits for space for good: {error}", self.index() + 1);
-        // Somebody makes room meanwhile.
+
+        // Somebody frees space meanwhile.
         self.world.members[self.index()].sim_disk.set_room(u64::MAX);
         self.world.now += pause;
         true

@@ -11,9 +11,10 @@ const CLIENT_TIMEOUT: Duration = Duration::from_millis(400);
 
 impl World {
     pub(super) fn apply_fault(&mut self, index: usize) {
-        if self.is_peace || self.grows_into.is_some() {
+        if self.faults_ended || self.grows_into.is_some() {
             return;
         }
+
         let Fault { number, kind, lasts, .. } = self.plan.faults[index].clone();
         self.counts.faults += 1;
         self.trace(None, || format!("fault {number}: {kind}, for {} ms", lasts.as_millis()));
@@ -28,6 +29,7 @@ impl World {
             Kind::Aimed(_) | Kind::Reconfigure(..) => {}
             _ => self.disturb(until),
         }
+
         match kind {
             Kind::Death(member) => self.die(member, false, until),
             Kind::PowerLoss(member) => self.die(member, true, until),
@@ -48,8 +50,10 @@ impl World {
             Kind::Firewall(firewall) => {
                 self.network.add_firewall(firewall, until);
                 let mut wires = self.network.wires.borrow().ids();
-                wires.retain(|wire| self.network.firewall(self.now, *wire).is_some_and(|it| it.refuses));
-                wires.into_iter().for_each(|wire| self.break_wire(wire));
+                wires.retain(|wire| self.network.firewall(self.now, *wire).is_some_and(|rule| rule.refuses));
+                for wire in wires {
+                    self.break_wire(wire);
+                }
             }
             Kind::BrokenConnection(which) => {
                 let ids = self.network.wires.borrow().ids();
@@ -69,21 +73,11 @@ impl World {
             }
             Kind::FullDisk(member) => {
                 self.members[member].sim_disk.set_room(0);
-                self.at(until, Event::Room(member));
+                self.at(until, Event::SpaceFreed(member));
             }
             Kind::SlowNetwork => self.network.slow_down(until),
             Kind::BitRot(member) => self.rot(member),
-            Kind::LostHistory(member, loss) => {
-                if self.can_lose_history(member, loss == Loss::EmptyDisk) {
-                    // Nobody replaces a disk within `syncLimit`. Until then, a leader may still count on the member.
-                    let back = if loss == Loss::EmptyDisk { until + 40 * self.plan.settings.tick() } else { until };
-                    self.members[member].in_repair_until = back;
-                    self.die(member, true, back);
-                    if self.members[member].lose_history(loss) {
-                        self.counts.lost_histories += 1;
-                    }
-                }
-            }
+            Kind::LostHistory(member, loss) => self.lose_history(member, loss, until),
             Kind::WrongTree if self.plan.size.observers == 0 || self.plan.settings.reconfig.is_some() => {}
             Kind::WrongTree => {
                 let observer = self.members.len() - 1;
@@ -93,11 +87,16 @@ impl World {
             Kind::WrongDigest(member) => {
                 if self.can_lose_history(member, false) {
                     // It will quarantine its history for a snapshot.
-                    (self.members[member].wrong_tree, self.members[member].is_lost) = (Some(WrongTree::Noticed), true);
+                    self.members[member].wrong_tree = Some(WrongTree::Noticed);
+                    self.members[member].is_lost = true;
                     self.die(member, false, until);
                 }
             }
-            Kind::Growth(nodes) => self.clients.iter_mut().for_each(|(client, ..)| client.plan_growth(nodes)),
+            Kind::Growth(nodes) => {
+                for host in &mut self.clients {
+                    host.client.plan_growth(nodes);
+                }
+            }
             Kind::WallClock(member) => {
                 let reach = [3, 1000][self.random.random_range(0..2)];
                 self.members[member].set_wall_clock(self.random.random_range(-reach..reach));
@@ -112,10 +111,25 @@ impl World {
             Kind::SlowLink(member, rate) => self.network.limit(Some(member), rate, until),
             Kind::Burst(writes) => {
                 for index in 0..self.clients.len() {
-                    self.clients[index].0.plan_burst(writes);
+                    self.clients[index].client.plan_burst(writes);
                     self.client_acts(index);
                 }
             }
+        }
+    }
+
+    /// Cuts the power of a member and destroys its history, if the ensemble can do without that.
+    fn lose_history(&mut self, member: usize, loss: Loss, until: Duration) {
+        if !self.can_lose_history(member, loss == Loss::EmptyDisk) {
+            return;
+        }
+
+        // Nobody replaces a disk within `syncLimit`. Until then, a leader may still count on the member.
+        let back = if loss == Loss::EmptyDisk { until + 40 * self.plan.settings.tick() } else { until };
+        self.members[member].in_repair_until = back;
+        self.die(member, true, back);
+        if self.members[member].lose_history(loss) {
+            self.counts.lost_histories += 1;
         }
     }
 
@@ -142,10 +156,12 @@ impl World {
     fn can_lose_history(&self, member: usize, is_empty: bool) -> bool {
         let mut newcomers = self.members.iter().filter_map(|member| member.newcomer);
         let current = self.configurations.current();
+        let is_lagging_voter = |other: &SimulatedMember| {
+            current.ensemble().is_voter(other.id) && other.config.version() < current.version()
+        };
         let is_needed = self.configurations.was_quorum_alone(self.members[member].id)
-            && self
-                .current_members()
-                .any(|it| current.ensemble().is_voter(it.id) && it.config.version() < current.version());
+            && self.current_members().any(is_lagging_voter);
+
         current.ensemble().voters().len() >= 3
             && self.has_quorum_without(self.members[member].id)
             && self.plan.settings.reconfig.is_none_or(|reconfig| reconfig.keeps_redundancy && !(is_empty && is_needed))
@@ -168,22 +184,30 @@ impl World {
         let Some(life) = &self.members[index].life else { return };
         let id = life.process.id;
         self.counts.process_crashes += 1;
+
         let ends = self.network.wires.borrow().of(id);
         // Without power, the member does not even say that its process has ended.
         let is_dark = power && self.random.random();
         for (wire, side) in ends {
-            match is_dark {
-                true => self.network.wires.borrow_mut().desert(wire, side),
+            if is_dark {
+                self.network.wires.borrow_mut().desert(wire, side);
+            } else {
                 // Only a part of what it has sent still arrives.
-                false => self.network.wires.borrow_mut().cut(wire, side.other(), &mut self.random),
+                self.network.wires.borrow_mut().cut(wire, side.other(), &mut self.random);
             }
         }
+
         let conns: Vec<u64> = self.conns.iter().filter(|(_, conn)| conn.server == id).map(|(id, _)| *id).collect();
-        conns.into_iter().for_each(|conn| self.lose_conn(conn));
+        for conn in conns {
+            self.lose_conn(conn);
+        }
+
         let member = &mut self.members[index];
         member.end(power);
         self.network.wires.borrow_mut().take_closed_links();
-        (member.paused_until, member.is_dark) = (Duration::ZERO, is_dark);
+        member.paused_until = Duration::ZERO;
+        member.is_dark = is_dark;
+
         self.resume(index);
         self.plan_wires();
         self.at(back, Event::Start(index));
@@ -192,30 +216,40 @@ impl World {
     pub(super) fn end_faults(&mut self) {
         self.stop_faults();
         // The clients send no more requests, and all requests in flight must be answered.
-        self.clients.iter_mut().for_each(|(client, ..)| client.retires = true);
+        for host in &mut self.clients {
+            host.client.retires = true;
+        }
     }
 
     /// Ends all faults, while the clients go on.
     pub(super) fn stop_faults(&mut self) {
         self.trace(None, || "all faults end".to_owned());
         self.grow();
-        let was_peace = std::mem::replace(&mut self.is_peace, true);
+
+        let had_ended = std::mem::replace(&mut self.faults_ended, true);
         self.operator = Operator::default();
         self.crashes.disarm();
         self.quiet_until = Duration::ZERO;
-        self.client_failover = (CLIENT_TIMEOUT, 4000);
+        self.client_timeout = CLIENT_TIMEOUT;
+        self.client_moves = 4000;
         self.heal_network();
+
         // A core that has met a full disk may still be waiting to try again.
         let lives = self.members.iter().filter_map(|member| member.life.as_ref());
         let busy_until = lives.flat_map(|life| life.process.busy_until.iter().copied());
         self.live_sessions.calm_from(busy_until.fold(self.now, Duration::max));
+
         for member in &mut self.members {
-            (member.held_until, member.in_repair_until, member.slow_until, member.hung_until) = Default::default();
+            member.held_until = Duration::ZERO;
+            member.in_repair_until = Duration::ZERO;
+            member.slow_until = Duration::ZERO;
+            member.hung_until = Duration::ZERO;
             member.paused_until = member.paused_until.min(self.now);
             member.sim_disk.set_room(u64::MAX);
             member.set_wall_clock(0);
             member.start_fault = None;
         }
+
         for index in 0..self.members.len() {
             if self.members[index].life.as_ref().is_some_and(|life| life.process.restarts_at.is_some()) {
                 self.die(index, false, self.now);
@@ -223,7 +257,8 @@ impl World {
             self.resume(index);
             self.at(self.now, Event::Start(index));
         }
-        if self.plan.settings.reconfig.is_some() && !was_peace {
+
+        if self.plan.settings.reconfig.is_some() && !had_ended {
             self.at(self.now, Event::Inspection);
         }
     }
@@ -253,8 +288,10 @@ impl World {
                 tree.mortals(None).all(|id| tree.num_children(id) > 0)
             })
         };
-        let idle = |(client, ..): &(Client, Option<u64>, Duration)| client.is_idle();
-        self.is_complete() && self.current_members().all(is_tidy) && self.clients.iter().all(idle)
+
+        self.is_complete()
+            && self.current_members().all(is_tidy)
+            && self.clients.iter().all(|host| host.client.is_idle())
     }
 
     /// True if the disk of a member has a damaged file that a restart could need.
@@ -264,24 +301,30 @@ impl World {
 
     pub(super) fn check_end(&mut self) {
         let current = self.configurations.current().clone();
-        for member in
-            self.members.iter().filter(|member| !member.is_decommissioned && current.servers().contains_key(&member.id))
-        {
+        for member in &self.members {
+            if member.is_decommissioned || !current.servers().contains_key(&member.id) {
+                continue;
+            }
+
             let life = member.life.as_ref().expect("it serves");
             let last = self.history.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
             let tree = life.process.exchange.tree.read();
             self.history.has_tree(last, tree_fingerprint(&tree));
             self.configurations.check_node(&tree);
-            for promise in self.clients.iter().flat_map(|(client, ..)| &client.promises) {
+
+            for promise in self.clients.iter().flat_map(|host| &host.client.promises) {
                 let number = tree.find(&promise.path).map_or(0, |id| own_number(tree.data(id)));
-                let fine = (promise.acknowledged..=promise.tried).contains(&number);
-                assert!(fine, "R5: server {} has {number} for {promise:?}", member.id);
+                let is_kept = (promise.acknowledged..=promise.tried).contains(&number);
+                assert!(is_kept, "R5: server {} has {number} for {promise:?}", member.id);
             }
-            for (client, ..) in &self.clients {
-                let mut own = client.ephemerals.iter().filter(|_| tree.sessions().contains_key(&client.session));
-                let gone = own.find(|path| tree.find(path).is_none());
-                assert!(gone.is_none(), "sessions: server {} has lost {gone:?}, but its session lives", member.id);
+
+            for ClientHost { client, .. } in &self.clients {
+                if tree.sessions().contains_key(&client.session) {
+                    let gone = client.ephemerals.iter().find(|path| tree.find(path).is_none());
+                    assert!(gone.is_none(), "sessions: server {} has lost {gone:?}, but its session lives", member.id);
+                }
             }
+
             for session in tree.sessions().keys() {
                 assert!(session.is_session(), "session id 0 in the tree");
             }

@@ -41,43 +41,48 @@ impl World {
 
     /// A call from one member to another arrives, for the `tries`th time. It is answered on any of the ports with these `numbers`.
     pub(super) fn call(&mut self, wire: WireId, numbers: Vec<u16>, tries: u32) {
-        let wires = self.network.wires.clone();
-        let looked_up = wires.borrow().get(wire).map(|it| (it.end(Side::Dialer), it.end(Side::Called).member, it.port));
-        let Some((from, to, port)) = looked_up else { return };
-        let firewall = self.network.firewall(self.now, wire);
-        if !self.passes_both_ways(from.member, to) || firewall.is_some_and(|it| !it.refuses) || self.members[to].is_dark
-        {
-            return self.at(
-                self.now + self.plan.settings.scaled(CALL_AGAIN) * (1 << tries.min(8)),
-                Event::Call(wire, numbers, tries + 1),
-            );
-        }
-        let process = self.members[to].life.as_mut().map(|life| &mut life.process);
-        let answers = process.filter(|process| {
-            let listener = match port {
-                PeerPort::Election => process.votes.as_ref().map(|votes| votes.members.own.addresses[0].election.port),
-                PeerPort::Quorum | PeerPort::Observer => process.learner_port,
-            };
-            firewall.is_none() && listener.is_some_and(|number| numbers.contains(&number))
-        });
-        let result = match answers {
-            Some(process) => {
-                let (pipe, id) = (Wires::take_call(&wires, wire, process.id), process.id);
-                match port {
-                    PeerPort::Election => {
-                        process.votes.as_mut().expect("checked above").called.push(pipe);
-                        self.at(self.now, Event::Votes(id));
-                    }
-                    PeerPort::Quorum | PeerPort::Observer => {
-                        process.connected_learners.push_back(pipe);
-                        self.at(self.now, Event::LearnerConnected(id));
-                    }
-                }
-                Ok(())
-            }
-            None => Err(ErrorKind::ConnectionRefused),
+        let (from, to, port) = match self.network.wires.borrow().get(wire) {
+            Some(wire) => (wire.end(Side::Dialer).member, wire.end(Side::Called).member, wire.port),
+            None => return,
         };
-        self.transmit(Event::Opened(wire, result));
+
+        let firewall = self.network.firewall(self.now, wire);
+        let is_dropped = firewall.is_some_and(|rule| !rule.refuses);
+        if !self.passes_both_ways(from, to) || is_dropped || self.members[to].is_dark {
+            let backoff = self.plan.settings.scaled(CALL_AGAIN) * (1 << tries.min(8));
+            self.at(self.now + backoff, Event::Call(wire, numbers, tries + 1));
+            return;
+        }
+
+        let is_listening = self.listening_port(to, port).is_some_and(|number| numbers.contains(&number));
+        if firewall.is_some() || !is_listening {
+            self.transmit(Event::Opened(wire, Err(ErrorKind::ConnectionRefused)));
+            return;
+        }
+
+        let process = &mut self.members[to].life.as_mut().expect("checked above").process;
+        let id = process.id;
+        let pipe = Wires::take_call(&self.network.wires, wire, id);
+        match port {
+            PeerPort::Election => {
+                process.votes.as_mut().expect("checked above").called.push(pipe);
+                self.at(self.now, Event::Votes(id));
+            }
+            PeerPort::Quorum | PeerPort::Observer => {
+                process.connected_learners.push_back(pipe);
+                self.at(self.now, Event::LearnerConnected(id));
+            }
+        }
+        self.transmit(Event::Opened(wire, Ok(())));
+    }
+
+    /// The number of the port on which a member accepts this kind of connection now.
+    fn listening_port(&self, member: usize, port: PeerPort) -> Option<u16> {
+        let process = &self.members[member].life.as_ref()?.process;
+        match port {
+            PeerPort::Election => process.votes.as_ref().map(|votes| votes.members.own.addresses[0].election.port),
+            PeerPort::Quorum | PeerPort::Observer => process.learner_port,
+        }
     }
 
     fn passes_both_ways(&mut self, one: usize, other: usize) -> bool {
@@ -100,40 +105,48 @@ impl World {
         if let Some(at) = wires.borrow().postponed(id, side, self.now) {
             return self.at(at, Event::Wire(id, side));
         }
-        let is_dropped = self.network.firewall(self.now, id).is_some_and(|it| !it.refuses);
+
+        let is_dropped = self.network.firewall(self.now, id).is_some_and(|rule| !rule.refuses);
         if !self.network.passes(self.now, from.member, to.member)
             || is_dropped
             || (is_deserted && self.members[to.member].is_dark)
         {
             let stuck = wires.borrow_mut().wait(id, side, self.now);
-            let is_for_votes =
-                matches!(wires.borrow().get(id).and_then(|it| it.purpose(side.other())), Some(Purpose::Votes(_)));
+            let purpose = wires.borrow().get(id).and_then(|wire| wire.purpose(side.other()));
+            let is_for_votes = matches!(purpose, Some(Purpose::Votes(_)));
             if is_for_votes && stuck > self.plan.settings.scaled(CONNECT_TIMEOUT) {
                 wires.borrow_mut().time_out(id, side.other());
-                self.happens(id, side.other(), false, true);
+                self.notify_readiness(id, side.other(), false, true);
             }
+
             let at = self.within(self.plan.settings.tick().as_micros() as u64 * 2 / 5);
             return self.at(at, Event::Wire(id, side));
         }
+
         if is_deserted {
             // The member runs again, and knows nothing of this wire.
             wires.borrow_mut().cut(id, side.other(), &mut self.random);
             return self.plan_wires();
         }
-        let most = [100, 4096, usize::MAX][self.random.random_range(0..3)];
+
+        let bytes_max = [100, 4096, usize::MAX][self.random.random_range(0..3)];
         let bandwidth = self.network.bandwidth(self.now, [from.member, to.member]);
-        let arrived = wires.borrow_mut().arrive(id, side, most, self.now, bandwidth);
+        let arrived = wires.borrow_mut().arrive(id, side, bytes_max, self.now, bandwidth);
         if let Some(arrived) = arrived {
-            self.happens(id, side, arrived.is_readable, arrived.is_closed);
+            self.notify_readiness(id, side, arrived.is_readable, arrived.is_closed);
         }
         self.plan_wires();
     }
 
     /// Tells the thread that uses one end of a wire that it can go on.
-    fn happens(&mut self, id: WireId, side: Side, is_readable: bool, is_closed: bool) {
+    fn notify_readiness(&mut self, id: WireId, side: Side, is_readable: bool, is_closed: bool) {
         let wires = self.network.wires.clone();
         let user = wires.borrow().get(id).map(|wire| (wire.end(side), wire.purpose(side)));
-        let Some((life, Some(purpose))) = user.filter(|(life, _)| self.is_alive(*life)) else { return };
+        let Some((life, Some(purpose))) = user else { return };
+        if !self.is_alive(life) {
+            return;
+        }
+
         match purpose {
             Purpose::Votes(conn) => {
                 let process = &mut self.members[life.member].life.as_mut().expect("checked above").process;

@@ -26,6 +26,7 @@ impl World {
                 why: "the power has failed".to_owned(),
             });
         }
+
         self.check_membership(index, membership);
         let before = self.members[index].config.latest_version();
         self.members[index].config.storing = Some(membership.clone());
@@ -34,12 +35,17 @@ impl World {
         self.begin_operation(index, Operation::Metadata);
         stored?;
         process.members = members;
+
         let config = &mut self.members[index].config;
-        self.crashes.steps.extend((membership.version() > config.version()).then_some(Step::ChangeActivated));
-        self.crashes
-            .steps
-            .extend(membership.pending().filter(|next| next.version() > before).map(|_| Step::ChangeStored));
-        (config.stored, config.own) = (config.storing.take(), process.members.own.clone());
+        if membership.version() > config.version() {
+            self.crashes.steps.push(Step::ChangeActivated);
+        }
+        if membership.pending().is_some_and(|next| next.version() > before) {
+            self.crashes.steps.push(Step::ChangeStored);
+        }
+        config.stored = config.storing.take();
+        config.own = process.members.own.clone();
+
         self.command_votes(process, VoteCommand::Members(Box::new(process.members.clone())));
         Ok(())
     }
@@ -50,9 +56,13 @@ impl World {
                 membership.pending().map_or(String::new(), |next| format!(", and {} as pending", next.version()));
             format!("stores configuration {}{pending}", membership.version())
         });
-        let (members, version) = (&self.members, membership.version());
+
+        let members = &self.members;
+        let version = membership.version();
         let knows = |id: ServerId| {
-            members.iter().any(|it| it.id == id && (it.is_lost || it.config.latest_version() == version))
+            members
+                .iter()
+                .any(|member| member.id == id && (member.is_lost || member.config.latest_version() == version))
         };
         let is_partial_edit = self.configurations.is_edit(membership.committed())
             && !membership.ensemble().voters().eq(self.configurations.current().ensemble().voters())
@@ -63,13 +73,16 @@ impl World {
             let is_logged = members[index].entries.iter().any(|(zxid, _)| *zxid == version);
             Probe::ChangeActiveWithoutTransaction.hit_if(version.counter() > 0 && !is_logged);
         }
+
         if self.configurations.record_pending(membership) {
-            let (next, leader) = (membership.latest(), self.members[index].id);
+            let next = membership.latest();
+            let leader = self.members[index].id;
             self.trace(Some(index), || format!("proposes the members {}", next.lines().join(" ")));
             self.crashes.steps.push(Step::ChangeProposed);
+
             // Members reconnect only to a new leader or in a new role. Any other change must close no link.
-            let observes = |it: &Configuration, id| it.servers().get(&id).is_some_and(|spec| spec.is_observer);
-            let keeps_role = |member: &SimulatedMember| observes(next, member.id) == membership.is_observer(member.id);
+            let will_observe = |id| next.servers().get(&id).is_some_and(|spec| spec.is_observer);
+            let keeps_role = |member: &SimulatedMember| will_observe(member.id) == membership.is_observer(member.id);
             if !membership.keeps_leader(leader) || !self.members.iter().all(keeps_role) {
                 self.disturb(self.now);
             }
@@ -83,25 +96,28 @@ impl World {
             let is_change = matches!(TxnEntry::decode(record), Ok(TxnEntry { txn: Txn::Reconfig { .. }, .. }));
             assert!(is_change == self.configurations.is_proposed(zxid), "membership: {zxid} is only half of a change");
         }
+
         let Some(change) = self.configurations.change_before(zxid) else { return };
         let version = change.latest().version();
-        match leads {
-            true => assert!(
+        if leads {
+            assert!(
                 change.keeps_leader(member.id),
                 "membership: server {} proposes {zxid} after the change {version}, which ends its leadership",
                 member.id
-            ),
-            false => assert!(
+            );
+        } else {
+            assert!(
                 member.config.version() >= version,
                 "membership: server {} logs {zxid} before it has stored the activation of {version}",
                 member.id
-            ),
+            );
         }
     }
 
     /// Checks that a member has activated the configuration that its tree shows.
     pub(super) fn check_active(&self, index: usize, tree: &Tree) {
-        let (member, version) = (&self.members[index], self.configurations.shown_after(tree.last_applied()).version());
+        let member = &self.members[index];
+        let version = self.configurations.shown_after(tree.last_applied()).version();
         assert!(
             member.config.version() >= version,
             "membership: server {} serves the change {version} before it has stored the activation",
@@ -116,15 +132,16 @@ impl World {
         let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().peer())));
         // A member that has stored the transfer of an id completes no quorum with the old holder.
         let is_fenced = |peer: &Peer| {
-            let (id, own) =
-                (peer.options().me, peer.credentials().expect("every member has credentials").incarnation());
+            let id = peer.options().me;
+            let own = peer.credentials().expect("every member has credentials").incarnation();
             peers().filter_map(|(_, other)| other.credentials()).any(|other| other.roster().excludes(id, own))
         };
+
         for (rival, peer) in peers().filter(|(_, peer)| peer.accepts_proposals() && !peer.options().is_standalone) {
             let own = peer.epochs().current;
             let may_follow = |id| {
-                peers().any(|(member, it)| {
-                    member.id == id && !member.is_lost && it.epochs().accepted <= own && !is_fenced(it)
+                peers().any(|(member, other)| {
+                    member.id == id && !member.is_lost && other.epochs().accepted <= own && !is_fenced(other)
                 })
             };
             assert!(

@@ -88,11 +88,14 @@ const EQUAL: Voter = Voter { weight: 1, group: None };
 fn voters(count: i64, random: &mut SmallRng) -> Vec<(ServerId, Voter)> {
     let has_groups = count >= 3 && random.random_ratio(1, 8);
     let has_weights = has_groups && random.random_ratio(1, 2);
-    let voter = |id: i64| {
+
+    let mut voters = Vec::new();
+    for id in 1..=count {
         let weight = if has_weights { random.random_range(0..4) } else { 1 };
-        Voter { weight: weight.max(u32::from(id == 1)), group: has_groups.then_some((id % 3) as u32) }
-    };
-    (1..=count).map(ServerId).zip((1..=count).map(voter)).collect()
+        let voter = Voter { weight: weight.max(u32::from(id == 1)), group: has_groups.then_some((id % 3) as u32) };
+        voters.push((ServerId(id), voter));
+    }
+    voters
 }
 
 /// An event on the timeline.
@@ -127,8 +130,8 @@ enum Event {
     Fault(usize),
     /// The pause of a process is over, or its disk no longer hangs.
     Resume(usize),
-    /// A member's disk has room again.
-    Room(usize),
+    /// A member's disk has free space again.
+    SpaceFreed(usize),
     /// A member loses power for at most this long.
     PowerLoss(usize, Duration),
     /// The delay of a crash that this member has triggered is over.
@@ -137,6 +140,15 @@ enum Event {
     Change(Change),
     /// The operator looks for servers that can find no member.
     Inspection,
+}
+
+/// A client with its side of the connection.
+struct ClientHost {
+    client: Client,
+    /// The id of its connection, if it has one.
+    conn: Option<u64>,
+    /// When it last received a frame, or began to wait for one.
+    last_received: Duration,
 }
 
 /// A client's connection to a server.
@@ -154,11 +166,11 @@ struct Conn {
     frames: Frames,
     to_client: VecDeque<Option<Vec<u8>>>,
     /// The most bytes in transit to the client.
-    room: usize,
-    /// The server has more to send than there was room for.
-    is_choked: bool,
+    capacity: usize,
+    /// The server has more to send than the connection had capacity for.
+    is_backpressured: bool,
     /// The client does not read until then.
-    dozes_until: Duration,
+    stalled_until: Duration,
 }
 
 /// The statistics of a run.
@@ -221,7 +233,7 @@ pub(super) struct World {
     operator: Operator,
     members: Vec<SimulatedMember>,
     network: Network,
-    clients: Vec<(Client, Option<u64>, Duration)>,
+    clients: Vec<ClientHost>,
     conns: BTreeMap<u64, Conn>,
     next_conn: u64,
     last_commit: Duration,
@@ -231,7 +243,7 @@ pub(super) struct World {
     is_weighted: bool,
     /// The first server runs alone, and will grow into this ensemble.
     grows_into: Option<Ensemble>,
-    is_peace: bool,
+    faults_ended: bool,
     /// No fault has happened, and no epoch runs out of zxids: only load acts on the ensemble.
     is_undisturbed: bool,
     crashes: Crashes,
@@ -243,19 +255,24 @@ pub(super) struct World {
     live_sessions: LiveSessions,
     /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
-    /// How long a client waits for a reply before it tries another server, and the odds, one in so many, that
-    /// it moves without a reason.
-    client_failover: (Duration, u32),
+    /// How long a client waits for a reply before it tries another server.
+    client_timeout: Duration,
+    /// The odds, one in so many, that a client moves without a reason.
+    client_moves: u32,
 }
 
 impl World {
     /// Creates a world in which nothing runs yet. Its disks are in `dir`.
     pub(super) fn new(plan: Plan, dir: &Path) -> World {
         let mut random = SmallRng::seed_from_u64(plan.seed);
-        let (size, settings) = (plan.size, plan.settings);
+        let Plan { size, settings, .. } = plan;
+
         let mut network = Network::default();
-        network.room_min = settings.value_max;
-        settings.bandwidth.into_iter().for_each(|rate| network.limit(None, rate, Duration::MAX));
+        network.capacity_min = settings.value_max;
+        if let Some(rate) = settings.bandwidth {
+            network.limit(None, rate, Duration::MAX);
+        }
+
         let all = (size.servers + size.observers) as i64;
         let voters = voters(size.servers as i64, &mut random);
         let is_weighted = voters.iter().any(|(_, voter)| *voter != EQUAL);
@@ -265,21 +282,31 @@ impl World {
         if plan.grows && all > 1 {
             grows_into = Some(std::mem::replace(&mut ensemble, Ensemble::of_equals([ServerId(1)])));
         }
+
         let first = Configuration::without_addresses(&ensemble);
         let servers = all as usize + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
         let mut members: Vec<_> =
             (0..servers).map(|index| SimulatedMember::new(index, dir, settings, random.random())).collect();
         if let Some(reconfig) = settings.reconfig {
             let (founders, spares) = members.split_at_mut(all as usize);
-            founders.iter_mut().for_each(|founder| founder.install(reconfig, &first));
-            spares.iter_mut().for_each(|spare| spare.newcomer = Some(BootstrapPolicy::Unknown));
+            for founder in founders {
+                founder.install(reconfig, &first);
+            }
+            for spare in spares {
+                spare.newcomer = Some(BootstrapPolicy::Unknown);
+            }
         }
+
         // The last client of a run with reconfiguration is the operator's.
-        let clients = (0..size.clients + usize::from(settings.reconfig.is_some())).map(|number| {
-            let client = Client::new(number, settings, SmallRng::seed_from_u64(random.random()));
-            (if number == size.clients { client.for_operator() } else { client }, None, Duration::ZERO)
-        });
-        let clients = clients.collect();
+        let mut clients = Vec::new();
+        for number in 0..size.clients + usize::from(settings.reconfig.is_some()) {
+            let mut client = Client::new(number, settings, SmallRng::seed_from_u64(random.random()));
+            if number == size.clients {
+                client = client.for_operator();
+            }
+            clients.push(ClientHost { client, conn: None, last_received: Duration::ZERO });
+        }
+
         let mut world = World {
             plan,
             dir: dir.display().to_string(),
@@ -301,32 +328,41 @@ impl World {
             is_weighted,
             is_undisturbed: grows_into.is_none() && settings.epoch_max == u32::MAX,
             grows_into,
-            is_peace: false,
+            faults_ended: false,
             crashes: Crashes::default(),
             peaks: resources::Peaks::default(),
             committed_at: Vec::new(),
             quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::new(&settings),
             stalled: Vec::new(),
-            client_failover: (settings.client_timeout, settings.client_moves),
+            client_timeout: settings.client_timeout,
+            client_moves: settings.client_moves,
         };
-        let first = if world.grows_into.is_some() { 1 } else { servers };
-        for index in 0..first {
-            // Some members start late, when the others already have a history.
-            let late = if index > 0 && world.random.random_ratio(1, 6) { 800_000 } else { 30_000 };
-            let at = world.within(late);
-            world.at(at, Event::Start(index));
-        }
-        let at = Duration::from_millis(200) + world.within(600_000);
-        world.at(at, Event::Grow);
-        for index in 0..world.clients.len() {
-            let at = world.within(100_000);
-            world.at(at, Event::Client(index));
-        }
-        for index in 0..world.plan.faults.len() {
-            world.at(world.plan.faults[index].at, Event::Fault(index));
-        }
+        world.schedule_first_events();
         world
+    }
+
+    /// Schedules the starts of the members and the clients, and all faults of the plan.
+    fn schedule_first_events(&mut self) {
+        let starting = if self.grows_into.is_some() { 1 } else { self.members.len() };
+        for index in 0..starting {
+            // Some members start late, when the others already have a history.
+            let delay_max_us = if index > 0 && self.random.random_ratio(1, 6) { 800_000 } else { 30_000 };
+            let at = self.within(delay_max_us);
+            self.at(at, Event::Start(index));
+        }
+
+        let at = Duration::from_millis(200) + self.within(600_000);
+        self.at(at, Event::Grow);
+
+        for index in 0..self.clients.len() {
+            let at = self.within(100_000);
+            self.at(at, Event::Client(index));
+        }
+
+        for index in 0..self.plan.faults.len() {
+            self.at(self.plan.faults[index].at, Event::Fault(index));
+        }
     }
 
     /// Runs to the end of the plan, and then until the ensemble has settled. A violated guarantee is a panic.
@@ -334,7 +370,9 @@ impl World {
         while self.counts.steps < self.plan.size.steps {
             self.step();
         }
-        self.plan.settings.drill.into_iter().for_each(|drill| self.drill(drill));
+        if let Some(drill) = self.plan.settings.drill {
+            self.drill(drill);
+        }
         self.finish()
     }
 
@@ -342,53 +380,65 @@ impl World {
     fn finish(&mut self) -> Counts {
         self.end_faults();
         self.settle();
-        let by = self.now + self.plan.settings.scaled(REPAIR);
+        self.await_repairs();
+        self.settle();
+        self.check_end();
+
+        // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
+        if self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0 {
+            self.run_idle();
+        }
+
+        self.counts.time = self.now;
+        self.counts.commits = self.history.committed.len() as u64;
+        self.counts.epochs = self.history.epochs() as u64;
+        self.counts.changes = self.configurations.changes() as u64;
+        self.counts.answers = self.clients.iter().map(|host| host.client.answers).sum();
+        self.counts.extended_answers = self.clients.iter().map(|host| host.client.extended_answers).sum();
+        self.counts
+    }
+
+    /// Runs until the members have replaced all corrupt files.
+    fn await_repairs(&mut self) {
+        let timeout = self.plan.settings.scaled(REPAIR);
+        let deadline = self.now + timeout;
         while self.has_damaged_files() {
-            assert!(
-                self.now < by,
-                "repair: a file is still damaged after {} s",
-                self.plan.settings.scaled(REPAIR).as_secs()
-            );
+            assert!(self.now < deadline, "repair: a file is still damaged after {} s", timeout.as_secs());
+
             // To read all files after every step would take long.
             let next = self.now + self.plan.settings.tick();
             while self.now < next {
                 self.step();
             }
         }
-        self.settle();
-        self.check_end();
-        // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
+    }
+
+    /// Runs for three session timeouts.
+    fn run_idle(&mut self) {
         let timeout = self.plan.settings.scaled(TIMEOUT);
-        let idles = self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0;
-        let until = self.now + if idles { 3 * timeout } else { Duration::ZERO };
+        let until = self.now + 3 * timeout;
         while self.now < until {
             // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s, because a
             // log tries again only a second after its disk was full.
             self.is_undisturbed |= self.now + timeout / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
-        self.counts.time = self.now;
-        self.counts.commits = self.history.committed.len() as u64;
-        self.counts.epochs = self.history.epochs() as u64;
-        self.counts.changes = self.configurations.changes() as u64;
-        self.counts.answers = self.clients.iter().map(|(client, ..)| client.answers).sum();
-        self.counts.extended_answers = self.clients.iter().map(|(client, ..)| client.extended_answers).sum();
-        self.counts
     }
 
     fn settle(&mut self) {
         let began = self.now;
         // The tree shrinks when sessions expire, but a transfer that has begun still carries their ephemeral nodes.
         let mut sending_time = Duration::ZERO;
-        let mut until = |world: &mut World, most: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
+        let mut until = |world: &mut World, timeout: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
             while !is_done(world) {
                 sending_time = sending_time.max(world.sending_time());
-                let most = world.plan.settings.scaled(most) + 3 * sending_time;
-                assert!(world.now < began + most, "liveness: {what} {} ms after the last fault", most.as_millis());
+                let limit = world.plan.settings.scaled(timeout) + 3 * sending_time;
+                assert!(world.now < began + limit, "liveness: {what} {} ms after the last fault", limit.as_millis());
                 world.step();
             }
             world.now - began
         };
+
         let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(SimulatedMember::leads));
         let members = until(self, MEMBERS, "a member does not serve", &World::is_complete);
         until(
@@ -397,6 +447,7 @@ impl World {
             "a client waits, or a node that the leader must delete is still there",
             &World::is_settled,
         );
+
         self.counts.longest_election = self.counts.longest_election.max(leader);
         self.counts.longest_time_until_all_serve = self.counts.longest_time_until_all_serve.max(members);
     }
@@ -438,14 +489,15 @@ impl World {
         self.now = at;
         self.counts.steps += 1;
         journal::step(self.counts.steps);
-        if let Some(event) = self.for_now(event) {
+
+        if let Some(event) = self.defer_if_blocked(event) {
             self.handle(event);
         }
     }
 
     /// Returns an event if the thread that it is for can take it now. Else its process is paused, its disk hangs, or a core has
     /// long work to do, and the event waits.
-    fn for_now(&mut self, event: Event) -> Option<Event> {
+    fn defer_if_blocked(&mut self, event: Event) -> Option<Event> {
         let Some((member, core)) = self.thread_of(&event) else { return Some(event) };
         let SimulatedMember { paused_until, hung_until, life, .. } = &self.members[member];
         let is_blocked = core == Some(0) && life.as_ref().is_some_and(|life| life.process.waits_for_disk);
@@ -454,14 +506,15 @@ impl World {
             self.stalled.push((member, event));
             return None;
         }
-        let busy = core.zip(life.as_ref()).and_then(|(core, life)| life.process.busy_until.get(core).copied());
-        match busy.filter(|until| *until > self.now) {
-            Some(until) => {
-                self.at(until, event);
-                None
-            }
-            None => Some(event),
+
+        if let (Some(core), Some(life)) = (core, life)
+            && let Some(&until) = life.process.busy_until.get(core)
+            && until > self.now
+        {
+            self.at(until, event);
+            return None;
         }
+        Some(event)
     }
 
     /// The member that an event is for, and the core, if it is for one.
@@ -486,19 +539,22 @@ impl World {
 
     /// A process goes on with what has waited for it.
     fn resume(&mut self, index: usize) {
-        if self.members[index].paused_until <= self.now {
-            for (member, event) in std::mem::take(&mut self.stalled) {
-                match member == index {
-                    true => self.at(self.now, event),
-                    false => self.stalled.push((member, event)),
-                }
+        if self.members[index].paused_until > self.now {
+            return;
+        }
+
+        for (member, event) in std::mem::take(&mut self.stalled) {
+            if member == index {
+                self.at(self.now, event);
+            } else {
+                self.stalled.push((member, event));
             }
         }
     }
 
     /// Another thread has something for `core-0`, which takes it as soon as it can.
     fn prompt(&mut self, id: LifeId) {
-        if self.for_now(Event::Prompt(id)).is_some() {
+        if self.defer_if_blocked(Event::Prompt(id)).is_some() {
             self.on_core(id.member, 0, Cause::Event, |_, _, _| ());
         } else if let Some(life) = &mut self.members[id.member].life {
             life.process.is_prompted = true;
@@ -541,13 +597,13 @@ impl World {
             Event::ToClient(conn) => self.arrive_at_client(conn),
             Event::Fault(index) => self.apply_fault(index),
             Event::Resume(index) => self.resume(index),
-            Event::Room(index) => self.members[index].sim_disk.set_room(u64::MAX),
-            Event::PowerLoss(member, lasts) if !self.is_peace => {
+            Event::SpaceFreed(index) => self.members[index].sim_disk.set_room(u64::MAX),
+            Event::PowerLoss(member, lasts) if !self.faults_ended => {
                 let back = self.within(lasts.as_micros() as u64);
                 self.die(member, true, back);
             }
-            Event::Crash(subject, chain) if !self.is_peace => self.crash(subject, chain, false),
-            Event::Change(change) if !self.is_peace => self.plan_change(change, None),
+            Event::Crash(subject, chain) if !self.faults_ended => self.crash(subject, chain, false),
+            Event::Change(change) if !self.faults_ended => self.plan_change(change, None),
             Event::Inspection => self.help_stranded_servers(),
             _ => {}
         }
@@ -558,6 +614,7 @@ impl World {
         let Some(ensemble) = self.grows_into.take() else { return };
         self.trace(None, || "the server becomes a member of an ensemble".to_owned());
         self.configurations = Configurations::new(Configuration::without_addresses(&ensemble));
+
         let back = self.within(200_000);
         self.die(0, false, back);
         for index in 0..self.members.len() {
@@ -572,6 +629,7 @@ impl World {
         if life.is_some() || self.members[index].is_decommissioned || self.now < *held_until.max(in_repair_until) {
             return;
         }
+
         let current = self.configurations.current().clone();
         let is_alone = self.plan.settings.reconfig.is_none() && current.ensemble().is_alone(self.members[index].id);
         self.members[index].is_dark = false;
@@ -581,12 +639,15 @@ impl World {
             let at = self.within(100_000);
             return self.at(at, Event::Start(index));
         }
+
         if is_alone {
             let member = &mut self.members[index];
             self.history.starts_alone(&member.entries);
             member.applied = member.entries.len();
         }
-        let (count, durable) = (self.members[index].entries.len(), self.members[index].durable);
+
+        let count = self.members[index].entries.len();
+        let durable = self.members[index].durable;
         self.trace(Some(index), || format!("starts with {count} transactions ({durable} durable)"));
         for core in 0..self.members[index].life.as_ref().expect("it has begun").cores.len() {
             self.on_core(index, core, Cause::Event, |_, _, _| ());
@@ -594,18 +655,19 @@ impl World {
     }
 
     fn trace_role(&mut self, life: &mut Life) {
-        let is = match life.replica().state() {
+        let role = match life.replica().state() {
             None if life.replica().is_read_only() => "serves read-only clients",
             None => "does not serve",
             Some((PeerState::Leading, _)) => "leads",
             Some((PeerState::Observing, _)) => "observes",
             Some(_) => "follows",
         };
-        if life.process.last_role != is {
-            life.process.last_role = is;
+
+        if life.process.last_role != role {
+            life.process.last_role = role;
             self.live_sessions.disturbed(self.now);
             let epochs = life.replica().epochs();
-            self.trace(Some(life.process.id.member), || format!("{is}: epoch {}, {}", epochs.current, epochs.last));
+            self.trace(Some(life.process.id.member), || format!("{role}: epoch {}, {}", epochs.current, epochs.last));
         }
     }
 }

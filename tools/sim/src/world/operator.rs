@@ -11,7 +11,7 @@ use super::*;
 
 /// The most changes that wait for the operator's client, and the most that wait for a step. Further ones are ignored.
 const WAITING_MAX: usize = 3;
-/// The interval between two looks for stranded servers.
+/// The interval between two checks for stranded servers.
 const INSPECTION: Duration = Duration::from_millis(200);
 
 /// The changes that the operator has yet to ask for.
@@ -44,27 +44,34 @@ impl World {
 
     /// If this client is the operator's, checks its replies and gives it the next request. It does not wait for the last one.
     pub(super) fn instruct(&mut self, index: usize) {
-        let Some(rules) = self.plan.settings.reconfig.filter(|_| index == self.plan.size.clients) else { return };
-        let client = &mut self.clients[index].0;
-        for told in client.take_configurations() {
-            let is_active = **self.configurations.after(told.version()) == told;
+        let Some(rules) = self.plan.settings.reconfig else { return };
+        if index != self.plan.size.clients {
+            return;
+        }
+
+        let client = &mut self.clients[index].client;
+        for reported in client.take_configurations() {
+            let is_active = **self.configurations.after(reported.version()) == reported;
             assert!(
                 is_active,
                 "membership: a client was told of configuration {}, which is not active",
-                told.version()
+                reported.version()
             );
         }
+
         if client.phase != Phase::Open || client.planned() > 0 || client.retires {
             return;
         }
         let Some(change) = self.operator.due.pop_front() else { return };
+
         let current = self.configurations.current();
         let others = self.members.iter().filter(|member| !current.servers().contains_key(&member.id));
         let others = others.map(|member| (member.id, member.config.own.clone())).collect();
         let leader = self.members.iter().find(|member| member.leads()).map(|member| member.id);
-        if let Some(request) = (Situation { rules, current, leader, others }).request(change, &mut self.random) {
+        let situation = Situation { rules, current, leader, others };
+        if let Some(request) = situation.request(change, &mut self.random) {
             self.trace(None, || format!("the operator asks for {change:?}: {:?}", request.body()));
-            self.clients[index].0.plan_change(request);
+            self.clients[index].client.plan_change(request);
         }
     }
 
@@ -72,7 +79,24 @@ impl World {
     /// that it knows can tell it, because they have moved or are stranded, too. Members that have a leader do not call it.
     pub(super) fn help_stranded_servers(&mut self) {
         self.at(self.now + self.plan.settings.scaled(INSPECTION), Event::Inspection);
+
         let current = self.configurations.current().clone();
+        for index in self.stranded_servers(&current) {
+            Probe::StrandedServerRestarted.hit();
+            self.trace(Some(index), || "is stranded, so the operator gives it the current configuration".to_owned());
+
+            let SimulatedMember { life, config, .. } = &mut self.members[index];
+            let process = &mut life.as_mut().expect("a server that is down is not stranded").process;
+            let membership = process.members.membership.activated(&current);
+            process.membership_files.store(&process.members.changed_to(&membership)).expect("the faults have ended");
+            config.stored = Some(membership);
+
+            self.disturb(self.now);
+            self.die(index, false, self.now);
+        }
+    }
+
+    fn stranded_servers(&self, current: &Configuration) -> Vec<usize> {
         let is_current = |member: &SimulatedMember| member.config.version() == current.version();
         let has_leader = self.members.iter().any(|member| member.leads() && is_current(member));
         // Members that look for a leader do call it, unless it has missed the move of its own port.
@@ -83,7 +107,7 @@ impl World {
                 .is_some_and(|line| line.election_endpoints() != config.own.election_endpoints());
             !has_leader && (!has_moved || config.latest_version() >= current.version())
         };
-        let is_called: Vec<bool> = self.members.iter().map(is_called).collect();
+
         let mut is_informed: Vec<bool> = self.members.iter().map(is_current).collect();
         for _ in 0..self.members.len() {
             for (index, member) in self.members.iter().enumerate() {
@@ -99,16 +123,7 @@ impl World {
                     });
             }
         }
-        for index in (0..self.members.len()).filter(|index| !is_informed[*index] && !is_called[*index]) {
-            Probe::StrandedServerRestarted.hit();
-            self.trace(Some(index), || "is stranded, so the operator gives it the current configuration".to_owned());
-            let SimulatedMember { life, config, .. } = &mut self.members[index];
-            let process = &mut life.as_mut().expect("a server that is down is not stranded").process;
-            let membership = process.members.membership.activated(&current);
-            process.membership_files.store(&process.members.changed_to(&membership)).expect("the faults have ended");
-            config.stored = Some(membership);
-            self.disturb(self.now);
-            self.die(index, false, self.now);
-        }
+
+        (0..self.members.len()).filter(|index| !is_informed[*index] && !is_called(&self.members[*index])).collect()
     }
 }

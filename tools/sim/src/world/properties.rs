@@ -46,12 +46,15 @@ impl World {
     /// process was paused does not count. An observer may be that far behind an observer master that is itself that far behind.
     pub(super) fn check_staleness(&self, index: usize) {
         let member = &self.members[index];
-        let takes_clients = member.serves() && member.life.as_ref().is_some_and(|life| life.replica().takes_clients());
-        let Some(committed_at) = self.committed_at.get(member.applied).filter(|_| takes_clients) else { return };
+        let Some(life) = &member.life else { return };
+        if !member.serves() || !life.replica().takes_clients() {
+            return;
+        }
+        let Some(committed_at) = self.committed_at.get(member.applied) else { return };
+
         let behind = self.now.saturating_sub(member.paused_until.max(*committed_at));
         let slack = if member.leads() { DEPOSED_LEADER_SLACK } else { STALENESS_SLACK };
-        let observes = member.life.as_ref().and_then(|life| life.replica().state()).map(|(state, _)| state)
-            == Some(PeerState::Observing);
+        let observes = matches!(life.replica().state(), Some((PeerState::Observing, _)));
         let hops = if observes && self.plan.settings.has_observer_masters { 2 } else { 1 };
         assert!(
             behind <= self.plan.settings.tick() * hops * (self.plan.settings.sync_limit + slack),
@@ -69,12 +72,15 @@ impl World {
         if !self.is_undisturbed || !has_served {
             return;
         }
+
+        let member = &self.members[index];
         for ClosedLink { by, learner } in closed {
-            let (member, learner) = (&self.members[index], &self.members[learner]);
+            let learner = &self.members[learner];
             assert!(by == Side::Called, "backpressure: without a fault, server {} leaves its leader", member.id);
             if !has_led && !member.serves() {
                 continue;
             }
+
             assert!(member.serves(), "backpressure: without a fault, server {} stops leading", member.id);
             assert!(
                 !learner.serves() || learner.applied < self.history.committed.len(),

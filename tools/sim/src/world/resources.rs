@@ -13,8 +13,10 @@ use corral_engine::txnlog::segment;
 use corral_server::budget::{Bounds, Shape};
 use std::fs;
 
-/// The memory of a tree beside its paths and values: once, and for each node.
-const TREE_BYTES: (usize, usize) = (64 << 10, 256);
+/// The memory of a tree beside its nodes.
+const TREE_BYTES: usize = 64 << 10;
+/// The memory of a node beside its path and value.
+const NODE_BYTES: usize = 256;
 
 /// The largest demands of a run so far.
 #[derive(Default)]
@@ -34,9 +36,10 @@ impl World {
     /// Checks the memory of a process.
     pub(super) fn check_memory(&mut self, process: &mut ProcessState) {
         let tree = process.exchange.tree.read();
-        self.peaks.tree = self.peaks.tree.max(TREE_BYTES.0 + TREE_BYTES.1 * tree.len() + tree.bytes() as usize);
+        self.peaks.tree = self.peaks.tree.max(TREE_BYTES + NODE_BYTES * tree.len() + tree.bytes() as usize);
         // A core keeps the slots of closed connections.
         process.connections_max = process.connections_max.max(process.conns.iter().map(BTreeMap::len).sum());
+
         let shape = Shape {
             learners: if process.learner_port.is_some() { self.members.len() - 1 } else { 0 },
             cores: process.conns.len(),
@@ -45,7 +48,8 @@ impl World {
             chunk: CHUNK,
             read: READ_MAX,
         };
-        let (bytes, max) = (process.account.bytes(), self.plan.settings.bounds.memory_max(self.peaks.tree, shape));
+        let bytes = process.account.bytes();
+        let max = self.plan.settings.bounds.memory_max(self.peaks.tree, shape);
         assert!(
             bytes <= max,
             "memory: server {} has allocated {bytes} bytes; the bound is {max}, for a tree of {} bytes and {shape:?}",
@@ -59,15 +63,18 @@ impl World {
         const READABLE: &str = "the disk can be read";
         let process = &self.members[index].life.as_ref().expect("it lives").process;
         let peaks = &mut self.peaks;
+
         let files = fs::read_dir(&process.log_dir).expect(READABLE).map(|entry| entry?.metadata());
         let sizes: Vec<u64> = files.map(|file| file.expect(READABLE).len()).collect();
         peaks.segment = sizes.iter().copied().fold(peaks.segment, u64::max);
         if let Some((_, newest)) = snapshot::list(&process.snapshots.dir).expect(READABLE).iter().max() {
             peaks.snapshot = peaks.snapshot.max(fs::metadata(newest).expect(READABLE).len());
         }
+
         let newest = segment::list(&process.log_dir).expect(READABLE).last().map_or(0, |(number, _)| *number);
         let before = peaks.segment_at_snapshot.insert(index, newest).filter(|before| *before <= newest);
         peaks.interval = peaks.interval.max(u64::from(newest - before.unwrap_or(0)) + 1);
+
         let learner_log = self.plan.settings.bounds.learner_log(peaks.snapshot);
         let max = Bounds::log_disk_max(KEEP, peaks.interval * peaks.segment, learner_log, peaks.segment);
         let bytes: u64 = sizes.iter().sum();

@@ -71,8 +71,10 @@ impl World {
         coverage::collect();
         self.crashes.points = Some(Vec::new());
         self.run_until(|world| world.members[learner].serves())?;
+
         let is_reached = coverage::collect().iter().any(|(_, probe)| *probe == setup.probe());
-        self.crashes.points.take().filter(|_| is_reached)
+        let points = self.crashes.points.take();
+        if is_reached { points } else { None }
     }
 
     /// Runs the script with a crash, lets the first quorum serve, and then the whole ensemble.
@@ -80,6 +82,7 @@ impl World {
         self.prepare(setup).expect("the dry run has come this far");
         self.crashes.arm_scripted(crash, FOREVER);
         self.run_until(|world| world.counts.aimed_crashes > 0).expect("the dry run has reached this crash point");
+
         // The old leader may survive with one follower. Otherwise it has to time out first.
         let has_quorum = |world: &World| {
             let serving = world.members.iter().filter(|member| member.serves() && member.held_until <= world.now);
@@ -87,6 +90,7 @@ impl World {
         };
         let elected = self.run_until(has_quorum);
         assert!(elected.is_some(), "liveness: a quorum is up, but does not serve");
+
         self.quiet_until = Duration::ZERO;
         if !crash.power {
             self.lose_power_after_recovery();
@@ -98,12 +102,18 @@ impl World {
     /// have been synced by its successor.
     fn lose_power_after_recovery(&mut self) {
         self.network.heal();
-        (0..3).for_each(|member| self.release(member, self.now));
+        for member in 0..3 {
+            self.release(member, self.now);
+        }
+
         let committed = self.history.committed.len() + 2;
         let has_caught_up = |member: &SimulatedMember| member.serves() && member.applied >= committed;
         // Clients that only send pings commit nothing.
         let _ = self.run_until(|world| world.members.iter().all(has_caught_up));
-        (0..3).for_each(|member| self.die(member, true, self.now));
+
+        for member in 0..3 {
+            self.die(member, true, self.now);
+        }
     }
 
     /// Runs the script until the learner starts. Returns the learner.
@@ -111,6 +121,7 @@ impl World {
         if self.is_weighted {
             return None;
         }
+
         self.is_undisturbed = false;
         self.run_until(|world| world.is_complete() && world.history.committed.len() >= 12)?;
         let learner = self.members.iter().position(SimulatedMember::leads)?;
@@ -119,10 +130,12 @@ impl World {
             self.isolate(learner, FOREVER);
             self.run_until(|world| world.is_alone_ahead(learner))?;
         }
+
         self.quiet_until = FOREVER;
         self.run_until(|world| truncates || world.is_complete())?;
         self.stop(learner);
         self.network.heal();
+
         self.run_until(|world| world.members.iter().filter(|member| member.serves()).count() == 2)?;
         self.run_until(|world| world.members.iter().any(SimulatedMember::leads))?;
         let leader = self.members.iter().position(SimulatedMember::leads)?;
@@ -131,11 +144,13 @@ impl World {
             let committed = self.history.committed.len();
             self.run_until(|world| world.history.committed.len() >= committed + 10)?;
         }
+
         if !setup.is_established {
             self.stop(3 - leader - learner);
             self.run_until(|world| truncates || world.is_alone_ahead(leader))?;
             self.die(leader, false, self.now);
         }
+
         self.release(learner, self.now);
         Some(learner)
     }
@@ -151,7 +166,10 @@ impl World {
     fn run_until(&mut self, condition: impl Fn(&World) -> bool) -> Option<()> {
         let deadline = self.now + WAIT_MAX;
         while !condition(self) {
-            (self.now < deadline).then(|| self.step())?;
+            if self.now >= deadline {
+                return None;
+            }
+            self.step();
         }
         Some(())
     }

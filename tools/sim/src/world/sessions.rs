@@ -61,13 +61,14 @@ impl LiveSessions {
         if activity.closing_since.is_some() {
             return;
         }
+
         activity.times.push_back((now, server));
         while activity.times.front().is_some_and(|(at, _)| *at + self.timeout < now) {
             activity.times.pop_front();
         }
     }
 
-    /// Notes which sessions a leader is closing. What their clients send from now on comes too late to keep them.
+    /// Records which sessions a leader is closing. What their clients send from now on comes too late to keep them.
     pub(super) fn record_closing(&mut self, now: Duration, is_closing: impl Fn(SessionId) -> bool) {
         for (session, activity) in &mut self.activity {
             activity.closing_since = is_closing(*session).then(|| activity.closing_since.unwrap_or(now));
@@ -84,22 +85,26 @@ impl LiveSessions {
         let calm_since = self.calm_since;
         // A client that was heard in the last three ticks may have been too late, and the clocks run at different speeds.
         let timely = 3 * self.tick..self.timeout * 9 / 10;
+
         self.activity.retain(|session, activity| {
-            let lives = tree.last_applied() < activity.since || tree.sessions().contains_key(session);
+            if tree.last_applied() < activity.since || tree.sessions().contains_key(session) {
+                return true;
+            }
+
             let now = activity.closing_since.unwrap_or(now);
             let was_in_time = |(at, server): &(Duration, LifeId)| {
                 let ago = now.saturating_sub(*at);
                 timely.contains(&ago) && (*server == leader || calm_since < *at && follows(server))
             };
-            let in_time = activity.times.iter().find(|contact| !lives && was_in_time(contact));
-            assert!(
-                in_time.is_none(),
-                "sessions: {session} has expired at {} ms, but server {} heard its client at {} ms",
-                now.as_millis(),
-                in_time.map_or(0, |(_, server)| server.member + 1),
-                in_time.map_or(0, |(at, _)| at.as_millis())
-            );
-            lives
+            if let Some((at, server)) = activity.times.iter().find(|contact| was_in_time(contact)) {
+                panic!(
+                    "sessions: {session} has expired at {} ms, but server {} heard its client at {} ms",
+                    now.as_millis(),
+                    server.member + 1,
+                    at.as_millis()
+                );
+            }
+            false
         });
     }
 }

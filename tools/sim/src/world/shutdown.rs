@@ -17,29 +17,35 @@ impl World {
     /// Shuts a member down for this long, either now or after its next snapshot, when it has segments to remove.
     pub(super) fn plan_shutdown(&mut self, index: usize, lasts: Duration) {
         let Some(life) = &mut self.members[index].life else { return };
-        match self.random.random() {
-            true => life.process.stops_after_snapshot = Some(lasts),
-            false => self.begin_shutdown(index, lasts),
+        if self.random.random() {
+            life.process.stops_after_snapshot = Some(lasts);
+        } else {
+            self.begin_shutdown(index, lasts);
         }
     }
 
     /// Begins the shutdown that has waited for a snapshot of this member, if there is one.
     pub(super) fn shut_down_after_snapshot(&mut self, index: usize) {
-        let lasts = self.members[index].life.as_mut().and_then(|life| life.process.stops_after_snapshot.take());
-        if let Some(lasts) = lasts.filter(|_| !self.is_peace) {
+        let Some(life) = &mut self.members[index].life else { return };
+        if let Some(lasts) = life.process.stops_after_snapshot.take()
+            && !self.faults_ended
+        {
             self.begin_shutdown(index, lasts);
         }
     }
 
     /// The member starts again when it has exited, but not before this time has passed.
     fn begin_shutdown(&mut self, index: usize, lasts: Duration) {
-        let (back, mut life) = (self.now + lasts, self.members[index].life.take().expect("it lives"));
+        let mut life = self.members[index].life.take().expect("it lives");
+        let back = self.now + lasts;
         self.disturb(back);
+
         life.process.restarts_at = Some(back);
         life.process.ordered_before_shutdown = life.replica().epochs().last;
         if let Some(conn) = self.conns.values_mut().find(|conn| conn.server == life.process.id) {
-            conn.dozes_until = back;
+            conn.stalled_until = back;
         }
+
         life.process.exchange.wake_all();
         self.plan_turns(&mut life.process);
         self.members[index].life = Some(life);
@@ -53,6 +59,7 @@ impl World {
         if !first.may_exit(process.now(self.now), others.iter().all(|core| core.is_drained())) {
             return;
         }
+
         Probe::GracefulShutdown.hit();
         let before = written_segments(&process.log_dir);
         // Either no deletion takes too long for a shutdown, or each does.
@@ -63,6 +70,7 @@ impl World {
             "shutdown: server {} leaves a gap in its log: of the segments {before:?} it keeps {after:?}",
             index + 1
         );
+
         self.trace(Some(index), || "has shut down".to_owned());
         self.die(index, false, back);
     }

@@ -33,51 +33,49 @@ pub(super) enum Cause {
     Timer,
 }
 
+/// The accepted and the current epoch of a member.
+fn epochs(member: &Voter<SimulatedDisk, Pipe>) -> (u32, u32) {
+    let epochs = member.replica.epochs();
+    (epochs.accepted, epochs.current)
+}
+
 impl World {
-    /// Gives a core its input by `happens`, and then runs its turn. The member may have crashed afterwards.
+    /// Gives a core its input by `deliver`, and then runs its turn. The member may have crashed afterwards.
     pub(super) fn on_core(
         &mut self,
         index: usize,
         core: usize,
         cause: Cause,
-        happens: impl FnOnce(&mut World, &mut Machine<SimulatedDisk, Pipe>, &mut ProcessState),
+        deliver: impl FnOnce(&mut World, &mut Machine<SimulatedDisk, Pipe>, &mut ProcessState),
     ) {
-        let (has_served, has_led) = (self.members[index].serves(), self.members[index].leads());
+        let has_served = self.members[index].serves();
+        let has_led = self.members[index].leads();
         let Some(mut life) = self.members[index].life.take() else { return };
         let Life { cores, process } = &mut *life;
         let now = process.now(self.now);
         process.wake_ups.set(now.uptime);
+
         let machine = &mut cores[core];
-        happens(self, machine, process);
+        deliver(self, machine, process);
         if process.restarts_at.is_some() {
             machine.begin_shutdown(now);
         }
         self.feed(machine, process, core, now);
+
         let is_due = std::mem::take(&mut process.is_due[core]);
         let is_prompted = core == 0 && std::mem::take(&mut process.is_prompted);
-        // A timer that fires at once counts like a wake-up: both can make a core spin.
-        let follows_at_once = self.now - process.turned_at[core] < AT_ONCE;
-        process.turned_at[core] = self.now;
-        let is_restless = cause == Cause::WakeUp || cause == Cause::Timer && follows_at_once;
-        // A burst of input queues one wake-up for each turn. An eventfd would coalesce them, so those that an earlier turn has
-        // served do not count.
-        let counts = u32::from(is_due || cause != Cause::WakeUp);
-        process.turns_without_input[core] = if is_restless { process.turns_without_input[core] + counts } else { 0 };
-        assert!(
-            process.turns_without_input[core] < RESTLESS_MAX,
-            "spinning: a core takes turn after turn without input"
-        );
-        let epochs = |member: &Voter<SimulatedDisk, Pipe>| {
-            let epochs = member.replica.epochs();
-            (epochs.accepted, epochs.current)
-        };
+        self.check_spinning(process, core, cause, is_due);
+
         let epochs_before = machine.member.as_ref().map(epochs);
         let leader_before = machine.member.as_ref().and_then(|member| member.replica.peer().leader());
         if core == 0 {
             self.begin_turn(index);
         }
-        let (began, calls) = (self.now, self.members[index].sim_disk.file_calls());
-        let (account, sent) = (process.account, machine.clients.worker.counters().sent);
+        let began = self.now;
+        let calls_before = self.members[index].sim_disk.file_calls();
+        let sent_before = machine.clients.worker.counters().sent;
+
+        let account = process.account;
         let mut environment = SimulatedEnvironment {
             world: self,
             process,
@@ -87,6 +85,7 @@ impl World {
             elsewhere: 0,
         };
         let outcome = account.run(|| machine.run_turn(now, &mut environment));
+
         let is_interrupted = environment.world.end_operation(index);
         if is_interrupted || outcome.is_err() {
             self.now = began;
@@ -96,61 +95,52 @@ impl World {
                 _ => self.crash_if_due(index),
             };
         }
+
         environment.world.check_bounds(machine, environment.process.conns[core].len());
         environment.world.check_memory(environment.process);
         let is_chunk_awaited = core == 0 && environment.world.queue_late_chunk(environment.process);
         assert!(machine.clients.worker.counters().misplaced_replies == 0, "R1: replies come in request order");
-        let (has_work, changes_history, elsewhere) =
-            (machine.has_work(&environment), environment.changes_history, environment.elsewhere);
+
+        let has_work = machine.has_work(&environment);
+        let SimulatedEnvironment { changes_history, elsewhere, .. } = environment;
         assert!(has_work || !is_chunk_awaited, "promptness: a piece of a transfer waits for nothing but a timer");
         // With the smallest slices, a backlog of long reads takes hundreds of turns.
-        if machine.clients.worker.counters().sent != sent {
+        if machine.clients.worker.counters().sent != sent_before {
             process.turns_without_input[core] = 0;
         }
         let has_work = has_work || self.has_unread(machine, process, core);
-        let calls = self.members[index].sim_disk.file_calls() - calls - elsewhere;
+
+        let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
         let has_reason = changes_history || machine.member.as_ref().map(epochs) != epochs_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
         }
+
         if let Some(voter) = &machine.member {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
             if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
                 self.live_sessions.record_closing(began, |session| voter.replica.is_closing(session));
             }
-            let repaired = voter.scrub_stats().repaired;
-            if voter.replica.peer().leader().is_some() && voter.replica.peer().leader() != leader_before {
+            if voter.replica.peer().leader().is_some_and(|leader| Some(leader) != leader_before) {
                 self.crashes.steps.push(Step::Elected);
             }
-            if epochs_before.is_some_and(|(accepted, _)| accepted < epochs(voter).0) {
+            if epochs_before.is_some_and(|(accepted, _)| accepted < voter.replica.epochs().accepted) {
                 self.crashes.steps.push(Step::Promised);
             }
-            let member = &mut self.members[index];
-            if process.votes.is_some() && !voter.replica.has_actions() {
-                member.epochs = epochs(voter);
-            }
-            // A replacement that the turn has not completed must have left the history unchanged.
-            member.replacement = None;
-            if member.repaired_before.take_if(|before| *before < repaired).is_some() {
-                member.is_lost = false;
-                self.counts.repairs += 1;
-                self.trace(Some(index), || "has repaired its disk".to_owned());
-            }
+            self.update_model(process, voter);
         }
+
         if has_work {
             process.wake_ups.wake(core);
         }
         let deadline = machine.deadline();
-        let at = life.true_time(deadline).max(self.now + Duration::from_micros(10));
-        if at < life.process.wakes_at[core] {
-            life.process.wakes_at[core] = at;
-            self.at(at, Event::Wake(life.process.id, core));
-        }
+        self.set_timer(&mut life, core, deadline);
         self.plan_turns(&mut life.process);
         self.trace_role(&mut life);
         self.members[index].life = Some(life);
         self.now = began;
+
         if core == 0 {
             self.committed_at.resize(self.history.committed.len(), began);
             self.check_staleness(index);
@@ -158,6 +148,52 @@ impl World {
             self.crash_if_due(index);
         }
         self.exit_if_drained(index);
+    }
+
+    /// Counts the turns that a core takes in a row without input, and checks their bound.
+    fn check_spinning(&self, process: &mut ProcessState, core: usize, cause: Cause, is_due: bool) {
+        // A timer that fires at once counts like a wake-up: both can make a core spin.
+        let follows_at_once = self.now - process.turned_at[core] < AT_ONCE;
+        process.turned_at[core] = self.now;
+        let is_restless = cause == Cause::WakeUp || cause == Cause::Timer && follows_at_once;
+
+        let turns = &mut process.turns_without_input[core];
+        // A burst of input queues one wake-up for each turn. An eventfd would coalesce them, so those that an earlier turn has
+        // served do not count.
+        let was_served = cause == Cause::WakeUp && !is_due;
+        if !is_restless {
+            *turns = 0;
+        } else if !was_served {
+            *turns += 1;
+        }
+        assert!(*turns < RESTLESS_MAX, "spinning: a core takes turn after turn without input");
+    }
+
+    /// Updates the model of a member's disk after a turn of `core-0`.
+    fn update_model(&mut self, process: &ProcessState, voter: &Voter<SimulatedDisk, Pipe>) {
+        let index = process.id.member;
+        let member = &mut self.members[index];
+        if process.votes.is_some() && !voter.replica.has_actions() {
+            member.epochs = epochs(voter);
+        }
+        // A replacement that the turn has not completed must have left the history unchanged.
+        member.replacement = None;
+
+        if member.repaired_before.is_some_and(|before| before < voter.scrub_stats().repaired) {
+            member.repaired_before = None;
+            member.is_lost = false;
+            self.counts.repairs += 1;
+            self.trace(Some(index), || "has repaired its disk".to_owned());
+        }
+    }
+
+    /// Wakes a core when its own clock shows `deadline`, unless its timer fires earlier.
+    fn set_timer(&mut self, life: &mut Life, core: usize, deadline: Duration) {
+        let at = life.true_time(deadline).max(self.now + Duration::from_micros(10));
+        if at < life.process.wakes_at[core] {
+            life.process.wakes_at[core] = at;
+            self.at(at, Event::Wake(life.process.id, core));
+        }
     }
 
     /// A process stops with an error, which is allowed only if its disk is full or damaged. It is restarted later.
@@ -173,15 +209,19 @@ impl World {
     /// Plans events for cores that were woken, segments that were ordered, and bytes that were sent.
     pub(super) fn plan_turns(&mut self, process: &mut ProcessState) {
         for core in process.wake_ups.take_woken() {
-            if !std::mem::replace(&mut process.is_due[core], true) {
+            if !process.is_due[core] {
+                process.is_due[core] = true;
                 let at = self.within(40);
                 self.at(at, Event::Turn(process.id, core));
             }
         }
-        if process.maker.has_orders() && !std::mem::replace(&mut process.is_supplying, true) {
+
+        if process.maker.has_orders() && !process.is_supplying {
+            process.is_supplying = true;
             let at = self.within(2_000);
             self.at(at, Event::Supply(process.id));
         }
+
         self.plan_wires();
     }
 
@@ -191,6 +231,7 @@ impl World {
         let life = self.members[id.member].life.as_mut().expect("it lives");
         life.process.is_supplying = false;
         life.process.supply();
+
         if self.end_operation(id.member) {
             return self.crash_if_due(id.member);
         }
@@ -207,18 +248,22 @@ impl World {
             let at = self.within(2_000);
             return self.at(at, Event::Snapshot(id));
         }
+
         let Some(Job::Snapshot { dir, wall_ms, damaged }) = process.snapshot_job.take() else {
             unreachable!("checked above")
         };
         dir.check().expect("nobody changes the directories");
-        let (exchange, options) = (process.exchange.clone(), process.snapshots.clone());
-        let (tree, is_durable) = (&exchange.tree, |upto| exchange.is_durable(upto));
+        let exchange = process.exchange.clone();
+        let options = process.snapshots.clone();
+        let is_durable = |upto| exchange.is_durable(upto);
         let never = AtomicBool::new(false);
+
         self.begin_operation(id.member, Operation::Snapshot);
-        let ended = take_snapshot(&options, tree, is_durable, &damaged, Some(KEEP), wall_ms, &never);
+        let ended = take_snapshot(&options, &exchange.tree, is_durable, &damaged, Some(KEEP), wall_ms, &never);
         if self.end_operation(id.member) {
             return self.crash_if_due(id.member);
         }
+
         let SimulatedMember { life, sim_disk, .. } = &mut self.members[id.member];
         let what = match &ended {
             SnapshotOutcome::Taken { start, .. } => {
@@ -238,6 +283,7 @@ impl World {
                 "has no room for a snapshot".to_owned()
             }
         };
+
         life.as_mut().expect("it lives").process.job_events.push_back(JobEvent::Snapshot(ended));
         self.check_log_space(id.member);
         self.trace(Some(id.member), || what);

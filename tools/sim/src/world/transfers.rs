@@ -28,6 +28,7 @@ impl World {
             self.at(at, Event::Transfer(id, number));
         }
         self.members[id.member].life = Some(life);
+
         if is_queued {
             self.prompt(id);
         }
@@ -40,18 +41,23 @@ impl World {
         if !self.random.random_ratio(1, 4 * self.plan.settings.weight as u32) {
             return false;
         }
+
         let is_awaited =
             transfer.chunks.is_empty() && !self.network.wires.borrow().is_blocked(process.id, transfer.learner);
-        Probe::PieceQueuedBeforeSleep.hit_if(self.queue_chunks(process, number) && is_awaited)
+        let is_queued = self.queue_chunks(process, number);
+        Probe::PieceQueuedBeforeSleep.hit_if(is_queued && is_awaited)
     }
 
     /// Queues as many chunks of a transfer as its channel takes. Returns true if there were any.
     fn queue_chunks(&mut self, process: &mut ProcessState, number: u64) -> bool {
-        let transfer = process.transfers.remove(&number);
-        let Some(mut transfer) = transfer.filter(|transfer| transfer.wanted.strong_count() > 0) else { return false };
+        let Some(mut transfer) = process.transfers.remove(&number) else { return false };
+        if transfer.wanted.strong_count() == 0 {
+            return false;
+        }
         if transfer.ready.is_empty() {
             self.make_chunks(process, &mut transfer);
         }
+
         let mut is_queued = false;
         while let Some(chunk) = transfer.ready.pop_front() {
             match transfer.chunks.try_send(chunk) {
@@ -63,26 +69,31 @@ impl World {
                 Err(TrySendError::Disconnected(_)) => return false,
             }
         }
-        if !(matches!(transfer.what, TransferSource::Done) && transfer.ready.is_empty()) {
+
+        let is_finished = matches!(transfer.what, TransferSource::Done) && transfer.ready.is_empty();
+        if !is_finished {
             process.transfers.insert(number, transfer);
         }
         is_queued
     }
 
     fn make_chunks(&mut self, process: &ProcessState, transfer: &mut Transfer) {
-        let (id, chunk) = (process.id, CHUNK_BYTES + self.plan.settings.value_max);
+        let id = process.id;
+        let chunk_bytes = CHUNK_BYTES + self.plan.settings.value_max;
         let ready = &mut transfer.ready;
+
         match &mut transfer.what {
-            TransferSource::Tree(zxid, departure) => {
+            TransferSource::Tree(zxid, encoder) => {
                 let tree = &*process.exchange.tree.read();
                 if tree.last_applied() < *zxid {
                     return;
                 }
+
                 let mut bytes = Vec::new();
-                let departure = departure.get_or_insert_with(|| SnapshotEncoder::new(tree, *zxid, &mut bytes));
-                let more = departure.step(tree, 8, chunk, &mut bytes);
+                let encoder = encoder.get_or_insert_with(|| SnapshotEncoder::new(tree, *zxid, &mut bytes));
+                let has_more = encoder.step(tree, 8, chunk_bytes, &mut bytes);
                 ready.push_back(StreamChunk::Bytes(bytes.into()));
-                if !more {
+                if !has_more {
                     ready.push_back(StreamChunk::End);
                     transfer.what = TransferSource::Done;
                 }
@@ -94,12 +105,13 @@ impl World {
                     packet.encode(&mut bytes);
                     Ok(())
                 });
+
                 let bytes = Bytes::from(bytes);
-                ready.extend(
-                    (0..bytes.len())
-                        .step_by(chunk)
-                        .map(|at| StreamChunk::Bytes(bytes.slice(at..(at + chunk).min(bytes.len())))),
-                );
+                for start in (0..bytes.len()).step_by(chunk_bytes) {
+                    let end = bytes.len().min(start + chunk_bytes);
+                    ready.push_back(StreamChunk::Bytes(bytes.slice(start..end)));
+                }
+
                 match read {
                     Ok(_) => {
                         ready.push_back(StreamChunk::End);

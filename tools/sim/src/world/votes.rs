@@ -25,8 +25,9 @@ impl Calls<'_> {
     fn open(&mut self, to: ServerId, port: PeerPort, numbers: Vec<u16>) -> Attempt<Pipe> {
         let world = &mut *self.world;
         // The worst case for two hosts with one name: it leads to the one that the caller can reach.
-        let mut hosts = world.members.iter().filter(|it| it.id == to && !it.is_decommissioned).map(|it| it.index);
-        let host = hosts.find(|host| world.network.passes(world.now, self.id.member, *host));
+        let hosts = world.members.iter().filter(|host| host.id == to && !host.is_decommissioned);
+        let host = hosts.map(|host| host.index).find(|host| world.network.passes(world.now, self.id.member, *host));
+
         let (wire, pipe) = world.network.dial(self.id, host.unwrap_or(to.0 as usize - 1), port, &mut world.random);
         world.transmit(Event::Call(wire, numbers, 0));
         let remote = pipe.remote();
@@ -38,6 +39,7 @@ impl VoteEnvironment<Pipe> for Calls<'_> {
     fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<Pipe> {
         let is_known = self.known.as_ref().is_none_or(|known| known.server(to).is_some());
         assert!(is_known, "membership: server {} dials server {to}, which is no member", self.id.member + 1);
+
         let numbers = addresses.iter().map(|address| address.port).collect();
         match self.world.random.random_range(0..100) {
             0 => Attempt::Failed(io::Error::other("the name has no address")),
@@ -80,10 +82,12 @@ impl World {
         let mut life = self.members[id.member].life.take().expect("the caller has checked that the member runs");
         let now = life.process.now(self.now).uptime;
         let votes = life.process.votes.as_mut().expect("only members of an ensemble have votes");
+
         let mut calls = Calls { world: self, id, known: None };
         for conn in std::mem::take(&mut votes.events) {
             votes.conns.event(now, conn, &mut calls);
         }
+
         calls.known = Some(votes.members.membership.clone());
         for command in std::mem::take(&mut votes.commands) {
             match command {
@@ -97,6 +101,7 @@ impl World {
                 }
             }
         }
+
         for (to, port, numbers) in std::mem::take(&mut votes.found) {
             let attempt = calls.open(to, port, numbers);
             votes.conns.looked_up(now, to, port, attempt, &mut calls);
@@ -106,13 +111,16 @@ impl World {
             votes.conns.accepted(now, pipe, remote, &mut calls);
         }
         votes.conns.tick(now, &mut calls);
-        let (peer_events, deadline) = (votes.conns.take_events(), votes.conns.deadline());
+        let peer_events = votes.conns.take_events();
+
+        let deadline = votes.conns.deadline();
         let at = life.true_time(deadline).max(self.now);
         let wakes_at = &mut life.process.votes.as_mut().expect("as above").wakes_at;
         if at < *wakes_at || *wakes_at <= self.now {
             *wakes_at = at;
             self.at(at, Event::Votes(id));
         }
+
         let has_events = !peer_events.is_empty();
         life.process.peer_events.extend(peer_events);
         self.members[id.member].life = Some(life);
