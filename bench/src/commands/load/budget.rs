@@ -25,6 +25,7 @@ pub(crate) fn parts(mean_us: f64, inside: &ServerTimings) -> Vec<Part> {
     if !inside.is_complete() || inside.mean_us() > mean_us {
         return Vec::new();
     }
+
     let mut parts = vec![("client_and_network", mean_us - inside.mean_us())];
     for stage in &inside.stages {
         match stage.name.trim_start_matches("stage_") {
@@ -37,21 +38,23 @@ pub(crate) fn parts(mean_us: f64, inside: &ServerTimings) -> Vec<Part> {
             _ => parts.push(("reply", stage.mean)),
         }
     }
+
     parts.into_iter().map(|(part, us)| Part { part: part.to_owned(), us: (us * 100.0).round() / 100.0 }).collect()
 }
 
 /// Splits the stage `log`. This needs a batch for each write: a write that waits for a batch of others does not
 /// spend that time on its own bytes.
 fn log(stage: &Distribution, other: &[Distribution]) -> Vec<(&'static str, f64)> {
-    let us_per_write = |name: &str| {
-        let found = other.iter().find(|it| it.name == name && it.unit == "us");
-        found.map_or(0.0, |it| it.mean * it.count as f64 / stage.count.max(1) as f64)
-    };
-    let batches = other.iter().find(|it| it.name == "log_write" && it.unit == "us").map_or(0, |it| it.count);
-    let (write, flush) = (us_per_write("log_write"), us_per_write("log_flush"));
+    let histogram = |name: &str| other.iter().find(|histogram| histogram.name == name && histogram.unit == "us");
+    let us_per_write = |histogram: &Distribution| histogram.mean * histogram.count as f64 / stage.count.max(1) as f64;
+
+    let batches = histogram("log_write").map_or(0, |writes| writes.count);
+    let write = histogram("log_write").map_or(0.0, us_per_write);
+    let flush = histogram("log_flush").map_or(0.0, us_per_write);
     if (batches as f64) < stage.count as f64 * 0.95 || write + flush > stage.mean {
         return vec![("log_and_device", stage.mean)];
     }
+
     vec![("log", stage.mean - write - flush), ("device_write", write), ("device_flush", flush)]
 }
 

@@ -20,20 +20,28 @@ const SEGMENTS_MIN: u64 = 3;
 pub(crate) fn start(
     dir: &Path,
     settings: &[String],
+
     volume: Option<&Volume>,
 ) -> Result<(Embedded, Option<String>), String> {
     let given_kib =
         settings.iter().rev().find_map(|setting| setting.strip_prefix("preAllocSize=")?.parse::<u64>().ok());
     let fitting = volume.map_or(SEGMENT_BYTES, |volume| (volume.step_bytes() >> 20 << 20).max(SEGMENT_BYTES_MIN));
     let segment = given_kib.map_or(fitting, |kib| kib.saturating_mul(1 << 10));
-    volume.map_or(Ok(()), |volume| volume.admit(segment.saturating_mul(SEGMENTS_MIN)))?;
-    let mut all = vec!["log.measure=true".to_owned()];
+    if let Some(volume) = volume {
+        volume.admit(segment.saturating_mul(SEGMENTS_MIN))?;
+    }
+
+    let mut all_settings = vec!["log.measure=true".to_owned()];
     let is_reduced = given_kib.is_none() && segment < SEGMENT_BYTES;
-    all.extend(is_reduced.then(|| format!("preAllocSize={}", segment >> 10)));
-    all.extend_from_slice(settings);
-    let options = EmbeddedOptions { dir: dir.to_owned(), settings: all };
+    if is_reduced {
+        all_settings.push(format!("preAllocSize={}", segment >> 10));
+    }
+    all_settings.extend_from_slice(settings);
+
+    let options = EmbeddedOptions { dir: dir.to_owned(), settings: all_settings };
     let server = placement::near_log(dir, &options.settings, || Embedded::start(&options))
         .map_err(|why| format!("the embedded server did not start: {why}"))?;
+
     let warning = is_reduced.then(|| {
         format!(
             "the volume has little free space, so log segments have {} MiB instead of {}, and roll over more often",

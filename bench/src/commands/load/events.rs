@@ -6,7 +6,7 @@
 //! **Invariant**: an event is always a difference between two replies. A server that does not report its counters has no
 //! events.
 
-use super::observe::{Server, ask};
+use super::observe::{Server, query_all};
 use super::slow_writes::SlowWrite;
 use corral_net::Endpoint;
 use jiff::Timestamp;
@@ -99,13 +99,13 @@ pub(crate) struct EventFinder {
 impl EventFinder {
     /// Reads the state of the servers.
     pub(crate) fn new(hosts: &[Endpoint]) -> EventFinder {
-        let states = ask(hosts, "mntr", TIMEOUT).iter().map(|mntr| State::parse(mntr)).collect();
+        let states = query_all(hosts, "mntr", TIMEOUT).iter().map(|mntr| State::parse(mntr)).collect();
         EventFinder { hosts: hosts.to_vec(), states, events: Vec::new() }
     }
 
     /// Adds what has happened since the last call, unless that was before the measured time.
     pub(crate) fn poll(&mut self, at_s: f64) {
-        for (position, mntr) in ask(&self.hosts, "mntr", TIMEOUT).iter().enumerate() {
+        for (position, mntr) in query_all(&self.hosts, "mntr", TIMEOUT).iter().enumerate() {
             for what in self.states[position].update(mntr) {
                 if at_s > 0.0 {
                     self.events.push(Event { at_s, server: self.hosts[position].address.to_string(), what });

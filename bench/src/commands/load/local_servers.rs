@@ -18,6 +18,7 @@ pub(super) fn find(pids: &[u32], servers: &[Server]) -> Vec<Watched> {
             None => (true, Watched { pid: *pid, log_dir: None, data_dir: None, syncs_log: true }),
         }
     };
+
     let mut all: Vec<(bool, Watched)> = pids.iter().map(matched).collect();
     all.sort_by_key(|(is_follower, _)| *is_follower);
     all.into_iter().map(|(_, watched)| watched).collect()
@@ -30,6 +31,7 @@ fn describe(pid: u32, server: &Server) -> Option<Watched> {
     let dir = |key: &str| setting(key).map(|dir| PathBuf::from(format!("/proc/{pid}/cwd")).join(dir));
     let data_dir = dir("dataDir")?;
     let watched = Watched::new(pid, &dir("dataLogDir").unwrap_or_else(|| data_dir.clone()), &data_dir);
+
     let is_unsynced = matches!(setting("forceSync"), Some("no" | "false")) || setting("log.sync") == Some("none");
     Some(Watched { syncs_log: !is_unsynced, ..watched })
 }

@@ -57,8 +57,8 @@ use corral_measure::messages::print_stderr;
 use corral_net::ClientSecurity;
 use options::LoadOptions;
 use rendezvous::Rendezvous;
-use report::Outcome;
 use report::checks::Check;
+use report::{LoadReport, Outcome};
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::cell::RefCell;
@@ -80,7 +80,8 @@ const OTHER_DESCRIPTORS: u64 = 64;
 /// Runs the load and prints the report. Returns the exit code. An error is one line.
 pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     if options.print_workload {
-        return output::print(&options.shape().to_toml()).map(|()| 0);
+        output::print(&options.shape().to_toml())?;
+        return Ok(0);
     }
 
     // The embedded server replies or fails soon. Clean-up at another server may take as long as that server
@@ -97,13 +98,17 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
         return Err(format!("there is no process {pid} (--server-pid)"));
     }
+
     if options.clean {
-        return cleanup::clean(options, &stop).map(|()| 0);
+        cleanup::clean(options, &stop)?;
+        return Ok(0);
     }
+
     let output = Output::open(options.run.json.as_deref())?;
     let hgrm = options.run.hgrm.as_deref().map(output::create).transpose()?;
     let page = options.run.html.as_deref().map(PageFile::open).transpose()?;
-    make_room(options)?;
+    check_connection_limits(options)?;
+
     let done = if options.sweep {
         find_rate(options, &stop, output, page)
     } else {
@@ -153,7 +158,7 @@ fn load_once(
     let (outcome, Incidents { server_failed, out_of_space, warnings }) =
         with_workers(options, stop, |run| run.measure())?;
     let Outcome { mut report, latencies, log_error, .. } = outcome;
-    let out_of_space = out_of_space.filter(|_| report.interrupted);
+    let out_of_space = if report.interrupted { out_of_space } else { None };
     if report.seconds == 0.0 {
         print_warnings(&warnings);
         return Err(match out_of_space {
@@ -161,20 +166,31 @@ fn load_once(
             None => Failure::Other("interrupted before the measurement started".to_owned()),
         });
     }
-    server_failed.iter().for_each(|why| report.server_failed(why));
-    out_of_space.iter().for_each(|why| report.ran_out_of_space(why));
+
+    if let Some(why) = &server_failed {
+        report.server_failed(why);
+    }
+    if let Some(why) = &out_of_space {
+        report.ran_out_of_space(why);
+    }
     report.warnings.extend(warnings);
-    report.warnings.extend(options.recording.iter().flat_map(|recording| recording.warnings()));
+    if let Some(recording) = &options.recording {
+        report.warnings.extend(recording.warnings());
+    }
     if report.errors.total > 0 {
         report.warnings.extend(run::request_size_warning(options));
     }
     report.conditions = options.fail_if.iter().map(|threshold| Check::of_run(threshold, &report)).collect();
+
     let written = output.write(&report.table(), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
         output::overwrite(&file, text.as_bytes()).map_err(|error| cannot_write(name, &error))?;
     }
-    written.and(page.map_or(Ok(()), |page| page.write(&report)))?;
+    let page_written = page.map_or(Ok(()), |page| page.write(&report));
+    written?;
+    page_written?;
+
     if let Some(why) = log_error {
         return Err(why.into());
     }
@@ -182,21 +198,28 @@ fn load_once(
         print_stderr(&format!("NOT VALID: {why}"));
         return Ok(NOT_VALID);
     }
-    if !report.interrupted
-        && let Some(verdict) = report.gate()
-    {
-        return Ok(verdict.report());
+
+    Ok(report_verdict(&report))
+}
+
+/// Prints why a load did not pass, if it did not. Returns the exit code.
+fn report_verdict(report: &LoadReport) -> u8 {
+    if report.interrupted {
+        return INTERRUPTED;
     }
+    if let Some(verdict) = report.gate() {
+        return verdict.report();
+    }
+
     let worst = report.quota().or(report.problems.iter().max_by_key(|problem| problem.kind.is_failure()));
-    Ok(match worst {
-        _ if report.interrupted => INTERRUPTED,
-        None => 0,
-        Some(problem) => {
-            let (code, verdict) = if problem.kind.is_failure() { (FAILED, "FAILED") } else { (NOT_VALID, "NOT VALID") };
-            print_stderr(&format!("{verdict}: {}", problem.why));
-            code
-        }
-    })
+    let Some(problem) = worst else { return 0 };
+    if problem.kind.is_failure() {
+        print_stderr(&format!("FAILED: {}", problem.why));
+        FAILED
+    } else {
+        print_stderr(&format!("NOT VALID: {}", problem.why));
+        NOT_VALID
+    }
 }
 
 /// Searches the highest rate that meets the objective. Returns the exit code.
@@ -210,12 +233,19 @@ fn find_rate(
     let search =
         |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, &objective, &run.progress, stop));
     let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
-    report.incomplete = out_of_space.filter(|_| report.interrupted).or(server_failed.clone()).or(report.incomplete);
+
+    let out_of_space = if report.interrupted { out_of_space } else { None };
+    report.incomplete = out_of_space.or(server_failed.clone()).or(report.incomplete);
     report.warnings.extend(warnings);
     if report.sustained_per_s.is_none() && !report.interrupted {
         report.warnings.extend(run::request_size_warning(options));
     }
-    output.write(&report.table(), &report).and(page.map_or(Ok(()), |page| page.write(&report)))?;
+
+    let written = output.write(&report.table(), &report);
+    let page_written = page.map_or(Ok(()), |page| page.write(&report));
+    written?;
+    page_written?;
+
     match server_failed {
         Some(why) => Err(why.into()),
         None if report.interrupted && report.incomplete.is_none() => Ok(INTERRUPTED),
@@ -274,12 +304,14 @@ fn with_servers<T>(
         }
         return Ok((done?, Incidents { warnings, ..Incidents::default() }));
     }
+
     let parent = options.run.dir.as_deref().unwrap_or(Path::new("."));
     let dir = ScratchDir::make(parent, "")?;
     let storage = FileSystem::of(dir.path());
     let other_dirs = options.run.settings.iter().filter_map(|setting| live_servers::data_dir(setting)).map(Path::new);
     let mut guard = VolumeGuard::start([parent].into_iter().chain(other_dirs), stop)?;
     let (server, small_segments) = embedded::start(dir.path(), &options.run.settings, guard.tightest())?;
+
     let security = options.run.client.security()?;
     let address = match (&security.tls, server.secure_address()) {
         (None, _) => server.address(),
@@ -291,9 +323,11 @@ fn with_servers<T>(
     // A SASL login is meant for the user's own servers: the embedded one has no accounts.
     let security = ClientSecurity { login: None, ..security };
     let hosts = Hosts::own(vec![security.endpoint(address, "localhost")?], options.auth.as_deref());
+
     let done = body(&Run { storage, rendezvous, ..own_run(&hosts, options, progress, stop) });
     let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
     let warnings = guard.warnings().into_iter().chain(small_segments).collect();
+
     match (done, server_failed, guard.finish()) {
         // Either is the cause of the client's error.
         (Err(_), _, Some(why)) => Err(Failure::OutOfSpace(why)),
@@ -316,10 +350,13 @@ pub(crate) fn fill(
     let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
     let workload = Workload::new(options.shape(), FILLED);
     let hosts = Hosts::plaintext(hosts, options.auth.as_deref());
-    let root = hosts.session().retry(stop, |client| setup::put(client, FILLED, &[]));
-    root.map_err(SetupError::from)
-        .and_then(|()| create_nodes(&hosts, &workload, 1, progress, stop))
-        .map_err(|error| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options)))
+
+    let cannot_create = |error: SetupError| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options));
+    hosts
+        .session()
+        .retry(stop, |client| setup::put(client, FILLED, &[]))
+        .map_err(|error| cannot_create(error.into()))?;
+    create_nodes(&hosts, &workload, 1, progress, stop).map_err(cannot_create)
 }
 
 /// Has the servers log about `bytes` bytes. Stops early when `is_late` says so. Needs a node that [`fill`] has made.
@@ -331,7 +368,10 @@ pub(crate) fn write_log(
 ) -> Result<(), String> {
     const STEP: usize = 1 << 20;
     let mut session = Hosts::plaintext(hosts, None).session();
-    for _ in (0..bytes / STEP).take_while(|_| !is_late()) {
+    for _ in 0..bytes / STEP {
+        if is_late() {
+            break;
+        }
         setup::write_log(&mut session, FILLED, STEP, stop)
             .map_err(|error| format!("cannot write to the log: {error}"))?;
     }
@@ -381,16 +421,18 @@ pub(crate) fn raise_file_limit() -> u64 {
 }
 
 /// Fails if the system does not allow all connections.
-fn make_room(options: &LoadOptions) -> Result<(), String> {
+fn check_connection_limits(options: &LoadOptions) -> Result<(), String> {
     let limit = raise_file_limit();
     // An embedded server has the other end of each connection.
     let ends = if options.run.hosts.is_empty() { 2 } else { 1 };
     let by_files = limit.saturating_sub(OTHER_DESCRIPTORS) / ends;
+
     // Each connection to the same server needs a local port of its own.
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let range: Vec<u64> = range.split_whitespace().filter_map(|port| port.parse().ok()).collect();
     let ports = if let [low, high] = range[..] { high.saturating_sub(low) + 1 } else { u64::MAX };
     let by_ports = ports.saturating_mul(options.run.hosts.len().max(1) as u64);
+
     let (possible, why) = if by_files <= by_ports {
         (by_files, format!("this process may open {limit} files (ulimit -Hn)"))
     } else {

@@ -82,12 +82,12 @@ impl Server {
 
     /// True if it has named its host.
     pub(crate) fn knows_host(&self) -> bool {
-        self.environment.as_ref().is_some_and(|it| it.host_name.is_some())
+        self.environment.as_ref().is_some_and(|environment| environment.host_name.is_some())
     }
 
     /// True if it has described the storage of its log.
     pub(crate) fn knows_disk(&self) -> bool {
-        self.environment.as_ref().is_some_and(|it| it.log_file_system.is_some())
+        self.environment.as_ref().is_some_and(|environment| environment.log_file_system.is_some())
     }
 
     /// Which of its host, disk and settings are unknown, and what would reveal them. `None` if all are known.
@@ -98,15 +98,15 @@ impl Server {
             (only, []) => (*only).to_owned(),
             (last, others) => format!("{} and {last}", others.join(", ")),
         };
-        let why = match self.whitelist_advice(&["envi", "conf"]) {
-            _ if self.environment.is_none() => {
-                "not recorded by that version of corral-bench; repeat the run".to_owned()
-            }
-            Some(advice) => advice,
-            None if self.knows_host() && !self.knows_disk() => {
-                "not in its reply to envi; ZooKeeper never reports it".to_owned()
-            }
-            None => "no reply to envi or conf".to_owned(),
+
+        let why = if self.environment.is_none() {
+            "not recorded by that version of corral-bench; repeat the run".to_owned()
+        } else if let Some(advice) = self.whitelist_advice(&["envi", "conf"]) {
+            advice
+        } else if self.knows_host() && !self.knows_disk() {
+            "not in its reply to envi; ZooKeeper never reports it".to_owned()
+        } else {
+            "no reply to envi or conf".to_owned()
         };
         Some(format!("the server's {what} ({why})"))
     }
@@ -119,13 +119,15 @@ impl Server {
     /// What is known and unknown about it, as labelled lines for a report.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = self.environment.as_ref().map(ServerEnvironment::lines).unwrap_or_default();
-        lines.extend(self.unknown().map(|text| ("unknown", text)));
+        if let Some(text) = self.unknown() {
+            lines.push(("unknown", text));
+        }
         lines
     }
 
     fn whitelist_advice(&self, words: &[&str]) -> Option<String> {
         let refused: Vec<&str> =
-            words.iter().copied().filter(|word| self.refused_words.iter().any(|it| it == word)).collect();
+            words.iter().copied().filter(|word| self.refused_words.iter().any(|refused| refused == word)).collect();
         (!refused.is_empty()).then(|| format!("add {} to 4lw.commands.whitelist", refused.join(",")))
     }
 }
@@ -145,7 +147,8 @@ fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
     // The second field is the command's name in parentheses. The name may contain any character, parentheses
     // included.
     let mut fields = stat[stat.rfind(')')? + 1..].split_ascii_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    let user: u64 = fields.next()?.parse().ok()?;
+    let system: u64 = fields.next()?.parse().ok()?;
     Some(Duration::from_secs_f64((user + system) as f64 / ticks_per_second as f64))
 }
 
@@ -154,7 +157,9 @@ pub(crate) fn identify(host: &Endpoint) -> Server {
     let srvr = Srvr::query(host, TIMEOUT).unwrap_or_default();
     // Corral and Apache ZooKeeper begin this line with different names.
     let version = srvr.first_line().filter(|line| line.contains("version")).map(str::to_owned);
-    let [envi, conf] = ["envi", "conf"].map(|word| four_letter_word(host, word, TIMEOUT).unwrap_or_default());
+    let envi = four_letter_word(host, "envi", TIMEOUT).unwrap_or_default();
+    let conf = four_letter_word(host, "conf", TIMEOUT).unwrap_or_default();
+
     Server {
         address: host.address.to_string(),
         version,
@@ -178,8 +183,8 @@ pub(crate) fn read_final_modes(hosts: &[Endpoint], servers: &mut [Server]) {
 }
 
 /// Reads the reply to `conf`. After the settings, it has the sizes of directories and the members of an ensemble.
-fn parse_settings(answer: &str) -> BTreeMap<String, String> {
-    let lines = answer.lines().take_while(|line| !line.starts_with("membership"));
+fn parse_settings(reply: &str) -> BTreeMap<String, String> {
+    let lines = reply.lines().take_while(|line| !line.starts_with("membership"));
     let is_setting = |(key, _): &(&str, &str)| !["dataDirSize", "dataLogSize"].contains(key);
     let settings = lines.filter_map(|line| line.split_once('=')).filter(is_setting);
     settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -197,7 +202,7 @@ pub(crate) struct Reading {
 /// Reads all servers. Takes a few times `timeout` at most. The histograms come last, because they have to fit best to what the
 /// client measures from then on.
 pub(crate) fn read(hosts: &[Endpoint], timeout: Duration) -> Vec<Reading> {
-    let [mntr, slow, hist] = MEASURING_WORDS.map(|word| ask(hosts, word, timeout));
+    let [mntr, slow, hist] = MEASURING_WORDS.map(|word| query_all(hosts, word, timeout));
     let reading = |at: usize| Reading {
         metrics: parse_metrics(&mntr[at]),
         timings: server_timings::parse(&hist[at]),
@@ -208,13 +213,13 @@ pub(crate) fn read(hosts: &[Endpoint], timeout: Duration) -> Vec<Reading> {
 }
 
 /// Sends a four-letter word to all servers at once. The reply of a server that does not answer is empty.
-pub(crate) fn ask(hosts: &[Endpoint], word: &str, timeout: Duration) -> Vec<String> {
+pub(crate) fn query_all(hosts: &[Endpoint], word: &str, timeout: Duration) -> Vec<String> {
     thread::scope(|scope| {
-        let asked: Vec<_> = hosts
+        let queries: Vec<_> = hosts
             .iter()
             .map(|host| scope.spawn(move || four_letter_word(host, word, timeout).unwrap_or_default()))
             .collect();
-        asked.into_iter().map(|answer| answer.join().unwrap_or_default()).collect()
+        queries.into_iter().map(|query| query.join().unwrap_or_default()).collect()
     })
 }
 
@@ -235,17 +240,20 @@ pub(crate) fn started_at(before: &Reading, after: &Reading, seconds: f64) -> Opt
     // Apache's servers count from their last election.
     after.metrics.get("zk_log_records")?;
     let uptime_s = |reading: &Reading| reading.metrics.get("zk_uptime").map(|ms| ms / 1e3);
-    let (earlier_s, uptime_s) = uptime_s(before).zip(uptime_s(after))?;
+    let before_s = uptime_s(before)?;
+    let after_s = uptime_s(after)?;
+
     // The two clocks need not agree on the last milliseconds.
-    (uptime_s + 0.1 < earlier_s + seconds).then_some((seconds - uptime_s).max(0.0))
+    let has_restarted = after_s + 0.1 < before_s + seconds;
+    has_restarted.then_some((seconds - after_s).max(0.0))
 }
 
-fn parse_metrics(answer: &str) -> BTreeMap<String, f64> {
+fn parse_metrics(reply: &str) -> BTreeMap<String, f64> {
     let number = |line: &str| {
         let (name, value) = line.split_once('\t')?;
         Some((name.to_owned(), value.trim().parse::<f64>().ok().filter(|value| value.is_finite())?))
     };
-    answer.lines().filter(|line| line.starts_with("zk_")).filter_map(number).collect()
+    reply.lines().filter(|line| line.starts_with("zk_")).filter_map(number).collect()
 }
 
 /// The relevant metrics: the growth of counters, and the last value of all others.
@@ -256,16 +264,20 @@ fn over_the_window(before: &BTreeMap<String, f64>, after: &BTreeMap<String, f64>
         if is_summary || !OF_INTEREST.iter().any(|part| name.contains(part)) {
             continue;
         }
-        let counts = COUNTER_STARTS.iter().any(|start| name.starts_with(start))
+
+        let is_counter = COUNTER_STARTS.iter().any(|start| name.starts_with(start))
             || COUNTER_ENDS.iter().any(|end| name.ends_with(end));
         let Some(earlier) = before.get(name) else { continue };
-        let value = if counts && name != BACKLOG { value - earlier } else { *value };
+        let value = if is_counter && name != BACKLOG { value - earlier } else { *value };
+
         let number = if value.fract() == 0.0 && value.abs() < 9e15 {
             Some(Number::from(value as i64))
         } else {
             Number::from_f64(value)
         };
-        kept.extend(number.map(|number| (name.clone(), Value::Number(number))));
+        if let Some(number) = number {
+            kept.insert(name.clone(), Value::Number(number));
+        }
     }
     kept
 }
@@ -284,8 +296,8 @@ mod tests {
 
     #[test]
     fn settings_are_told_apart_from_sizes_and_members() {
-        let answer = "clientPort=2181\ndataDir=/a=b\ndataDirSize=67\npreAllocSize=1024\nmembership: \nserver.1=h:1:2\n";
-        let settings: Vec<_> = parse_settings(answer).into_iter().collect();
+        let reply = "clientPort=2181\ndataDir=/a=b\ndataDirSize=67\npreAllocSize=1024\nmembership: \nserver.1=h:1:2\n";
+        let settings: Vec<_> = parse_settings(reply).into_iter().collect();
         let expected = [("clientPort", "2181"), ("dataDir", "/a=b"), ("preAllocSize", "1024")];
         assert_eq!(settings, expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert!(parse_settings("conf is not executed because it is not in the whitelist.\n").is_empty());

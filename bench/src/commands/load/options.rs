@@ -325,6 +325,7 @@ impl LoadOptions {
         if self.workload == Mix::Watch && self.connections < 2 {
             return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
         }
+
         if self.arrivals.is_some() && self.rate.is_none() && !self.sweep {
             return Err("--arrivals needs --rate or --sweep".into());
         }
@@ -337,6 +338,7 @@ impl LoadOptions {
         if self.duration.is_zero() {
             return Err("--duration must be greater than 0".into());
         }
+
         if self.workers.is_some_and(|workers| workers > self.connections) {
             return Err(
                 "--workers cannot exceed --connections, because the connections are split among the workers".into()

@@ -39,12 +39,12 @@ use std::time::{Duration, Instant};
 
 /// The part of a text that one node holds. Servers refuse packets of 1 MiB.
 const PART_BYTES: usize = 512 << 10;
-/// Pause between two looks at another worker. The workers begin within about this time.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The interval at which another worker is polled. The workers begin within about this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long an interrupted worker waits to see whether the others were interrupted too.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a worker that has finished waits until the others have its result.
-const FAREWELL: Duration = Duration::from_secs(20);
+const READERS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The workers of a load, as one of them sees them.
 pub(crate) struct Rendezvous<'a> {
@@ -73,30 +73,28 @@ impl<'a> Rendezvous<'a> {
                     let warning = cleanup::possible_leftover(&path, &options.coordinate, &coordination);
                     print_stderr(&format!("WARNING: {warning}"));
                 }
-                return Err(cannot(&error.into()));
+                return Err(cannot_coordinate(&error.into()));
             }
         };
 
         let session = RefCell::new(hosts.session());
         let mut rendezvous =
             Rendezvous { coordination, session, claim, workers: Vec::new(), loads: Cell::new(0), stop };
-        let met = rendezvous
-            .remove_dead_workers(&root)
-            .and_then(|()| rendezvous.publish("settings", &settings(count, options).to_string()))
-            .and_then(|()| rendezvous.wait_for_workers(count, &root, options.join_within))
-            .and_then(|workers| {
-                rendezvous.workers = workers;
-                rendezvous.compare_settings()
-            });
-        match met {
-            Ok(()) => Ok(rendezvous),
-            Err(why) => {
-                if let Some(warning) = rendezvous.leave() {
-                    print_stderr(&format!("WARNING: {warning}"));
-                }
-                Err(why)
+        if let Err(why) = rendezvous.handshake(count, &root, options) {
+            if let Some(warning) = rendezvous.leave() {
+                print_stderr(&format!("WARNING: {warning}"));
             }
+            return Err(why);
         }
+        Ok(rendezvous)
+    }
+
+    /// Publishes the settings of this worker, waits for the others, and compares their settings.
+    fn handshake(&mut self, count: usize, root: &str, options: &LoadOptions) -> Result<(), String> {
+        self.remove_dead_workers(root)?;
+        self.publish("settings", &settings(count, options).to_string())?;
+        self.workers = self.wait_for_workers(count, root, options.join_within)?;
+        self.compare_settings()
     }
 
     /// Removes what killed workers have left. Fails if there are no locks, which tell them from live ones.
@@ -104,9 +102,9 @@ impl<'a> Rendezvous<'a> {
         if !self.claim.is_locked {
             return Err(format!("cannot coordinate with the other workers: {}", claim::NO_LOCK));
         }
-        for worker in self.ask(|client| claim::inventory(client, root))?.finished {
+        for worker in self.retry(|client| claim::inventory(client, root))?.finished {
             claim::remove_run(&mut self.session.borrow_mut(), &worker.path, &Progress::hidden(), self.stop)
-                .map_err(|error| cannot(&error))?;
+                .map_err(|error| cannot_coordinate(&error))?;
         }
         Ok(())
     }
@@ -115,9 +113,9 @@ impl<'a> Rendezvous<'a> {
         print_stderr(&format!("waiting for {count} workers below {root}"));
         let begin = Instant::now();
         loop {
-            let inventory = self.ask(|client| claim::inventory(client, root))?;
+            let inventory = self.retry(|client| claim::inventory(client, root))?;
             for path in &inventory.unreadable {
-                if self.ask(|client| get(client, &lock_of(path)))?.is_some() {
+                if self.retry(|client| get(client, &lock_of(path)))?.is_some() {
                     return Err(format!(
                         "the worker at {path} has other credentials: give all workers the same --auth and \
                          --coordinate-auth"
@@ -134,13 +132,13 @@ impl<'a> Rendezvous<'a> {
                 return Err(format!("{} workers joined instead of {count}: {}", found.len(), names()));
             }
             if begin.elapsed() >= timeout {
-                let came = found.len();
+                let joined = found.len();
                 return Err(format!(
-                    "only {came} of {count} workers joined within {timeout:?} (--join-within): {}",
+                    "only {joined} of {count} workers joined within {timeout:?} (--join-within): {}",
                     names()
                 ));
             }
-            self.pause(PAUSE * 10)?;
+            self.pause(POLL_INTERVAL * 10)?;
         }
     }
 
@@ -155,7 +153,8 @@ impl<'a> Rendezvous<'a> {
         let all: Vec<Map<String, Value>> = texts.iter().map(parse).collect();
         for (worker, theirs) in self.workers.iter().zip(&all) {
             if let Some((name, value)) = all[0].iter().find(|(name, value)| theirs.get(*name) != Some(*value)) {
-                let (first, other) = (&self.workers[0].owner, &worker.owner);
+                let first = &self.workers[0].owner;
+                let other = &worker.owner;
                 let different = theirs.get(name).unwrap_or(&Value::Null);
                 // The others must see the same settings before this worker leaves.
                 self.wait_for_readers();
@@ -197,11 +196,14 @@ impl<'a> Rendezvous<'a> {
     ) -> Result<(T, Option<String>), String> {
         // An interrupted worker has measured another time than the others.
         self.pause(Duration::ZERO)?;
+
         let key = self.key_of_load("result");
         self.publish(&key, result)?;
         let results = self.read_all(&key)?;
+
         let missing = self.missing(&results).map(|names| format!("some workers exited without a result: {names}"));
-        Ok((merge(&results.into_iter().flatten().collect::<Vec<_>>())?, missing))
+        let received: Vec<String> = results.into_iter().flatten().collect();
+        Ok((merge(&received)?, missing))
     }
 
     /// The key of a text that belongs to the current load.
@@ -215,13 +217,14 @@ impl<'a> Rendezvous<'a> {
     /// The workers without a text.
     fn missing(&self, texts: &[Option<String>]) -> Option<String> {
         let missing = self.names().zip(texts).filter(|(_, text)| text.is_none()).map(|(name, _)| name);
-        Some(missing.collect::<Vec<_>>().join("; ")).filter(|names| !names.is_empty())
+        let names = missing.collect::<Vec<_>>().join("; ");
+        if names.is_empty() { None } else { Some(names) }
     }
 
     /// Publishes a text.
     pub(crate) fn publish(&self, key: &str, text: &str) -> Result<(), String> {
         let node = format!("{}/{key}", self.claim.path());
-        self.ask(|client| {
+        self.retry(|client| {
             for (nth, part) in text.as_bytes().chunks(PART_BYTES).enumerate() {
                 put(client, &format!("{node}-{nth}"), part)?;
             }
@@ -241,32 +244,38 @@ impl<'a> Rendezvous<'a> {
         let node = format!("{run}/{key}");
         loop {
             // The lock comes first, because a worker may publish its last text and end in between.
-            let (lives, published) =
-                self.ask(|client| Ok((get(client, &lock_of(run))?.is_some(), get(client, &node)?)))?;
+            let (is_alive, published) =
+                self.retry(|client| Ok((get(client, &lock_of(run))?.is_some(), get(client, &node)?)))?;
             if published.is_some() {
-                let part = |nth: usize| self.ask(|client| get(client, &format!("{node}-{nth}"))).transpose();
+                let part = |nth: usize| self.retry(|client| get(client, &format!("{node}-{nth}"))).transpose();
                 let parts = (0..).map_while(part).collect::<Result<Vec<_>, _>>()?;
                 return Ok(Some(String::from_utf8_lossy(&parts.concat()).into_owned()));
             }
-            if !lives {
+            if !is_alive {
                 return Ok(None);
             }
-            self.pause(PAUSE)?;
+            self.pause(POLL_INTERVAL)?;
         }
     }
 
     /// Waits until no other worker needs the texts of this one.
     pub(crate) fn wait_for_readers(&self) {
-        let until = Instant::now() + FAREWELL;
+        let until = Instant::now() + READERS_TIMEOUT;
         let has_read = |worker: &FoundRun| {
             let read_marker = format!("{}/read", worker.path);
-            self.ask(
-                |client| Ok(get(client, &read_marker)?.is_some() || get(client, &lock_of(&worker.path))?.is_none()),
-            )
+            self.retry(|client| {
+                Ok(get(client, &read_marker)?.is_some() || get(client, &lock_of(&worker.path))?.is_none())
+            })
         };
-        if self.publish("read", "").is_ok() {
-            for worker in &self.workers {
-                while Instant::now() < until && has_read(worker) == Ok(false) && self.pause(PAUSE).is_ok() {}
+
+        if self.publish("read", "").is_err() {
+            return;
+        }
+        for worker in &self.workers {
+            while Instant::now() < until && has_read(worker) == Ok(false) {
+                if self.pause(POLL_INTERVAL).is_err() {
+                    break;
+                }
             }
         }
     }
@@ -275,11 +284,11 @@ impl<'a> Rendezvous<'a> {
     pub(crate) fn wait_until_alone(&self) -> bool {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         for worker in self.workers.iter().filter(|worker| worker.path != self.claim.path()) {
-            while self.ask(|client| get(client, &lock_of(&worker.path))) != Ok(None) {
+            while self.retry(|client| get(client, &lock_of(&worker.path))) != Ok(None) {
                 if Instant::now() >= deadline {
                     return false;
                 }
-                sleep(PAUSE * 10);
+                sleep(POLL_INTERVAL * 10);
             }
         }
         true
@@ -300,13 +309,13 @@ impl<'a> Rendezvous<'a> {
         Ok(())
     }
 
-    /// Runs `act`, again if the connection is lost. So `act` must not mind that it was carried out already.
-    fn ask<T>(&self, act: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> Result<T, String> {
-        self.session.borrow_mut().retry(self.stop, act).map_err(|error| cannot(&error.into()))
+    /// Runs `operation`, again if the connection is lost. So `operation` must not mind that it was carried out already.
+    fn retry<T>(&self, operation: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> Result<T, String> {
+        self.session.borrow_mut().retry(self.stop, operation).map_err(|error| cannot_coordinate(&error.into()))
     }
 }
 
-fn cannot(error: &SetupError) -> String {
+fn cannot_coordinate(error: &SetupError) -> String {
     let advice = match error {
         SetupError::Client(error) if error.code() == Some(ErrorCode::NoAuth) => "; check --root and --coordinate-auth",
         _ => "",

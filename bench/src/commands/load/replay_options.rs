@@ -50,8 +50,10 @@ impl ReplayOptions {
     pub(crate) fn load(&self) -> Result<LoadOptions, String> {
         check_auth("--auth", self.auth.as_deref())?;
         self.run.check()?;
+
         let recording = Recording::read(&self.file, self.speed)?;
-        let (file, facts) = (self.file.display(), &recording.facts);
+        let file = self.file.display();
+        let facts = &recording.facts;
         if let Some(cut) = recording.cut {
             print_stderr(&format!(
                 "{file} is truncated at byte {}: replaying its {} complete records",
@@ -64,11 +66,13 @@ impl ReplayOptions {
                 facts.missing
             ));
         }
+
         // The last request is due before the end, and so is its reply.
         let duration = Duration::from_nanos(recording.length_ns) + LAST_REPLY;
         if duration > LENGTH_MAX {
             return Err(format!("{file} would take longer than 30 days (--speed)"));
         }
+
         let connections = recording.connections.len();
         let threads = self.run.threads.map(|threads| threads.min(connections));
         Ok(LoadOptions {

@@ -19,7 +19,7 @@ use super::cleanup;
 use super::events::{Event, EventFinder, outliers};
 use super::liveness;
 use super::local_servers;
-use super::observe::{self, Server};
+use super::observe::{self, Reading, Server};
 use super::options::LoadOptions;
 use super::rendezvous::Rendezvous;
 use super::report::{Environment, Measured, Outcome, Parameters};
@@ -103,13 +103,16 @@ impl Run<'_> {
             }
             self.name_leftovers(&claim.path());
         }
+
         let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
         let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
         let is_filled = filled.is_ok();
-        let done = filled
-            .map_err(|error| self.cannot_prepare(&error))
-            .and_then(|()| self.rendezvous.map_or(Ok(()), |rendezvous| rendezvous.publish("nodes", workload.root())))
-            .and_then(|()| body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() }));
+        let done = filled.map_err(|error| self.cannot_prepare(&error)).and_then(|()| {
+            if let Some(rendezvous) = self.rendezvous {
+                rendezvous.publish("nodes", workload.root())?;
+            }
+            body(&Prepared { run: self, workload: workload.clone(), machine: self.machine() })
+        });
 
         self.leftover.replace(self.release(claim, is_filled));
         self.progress.clear();
@@ -238,21 +241,14 @@ impl Prepared<'_> {
 
     /// The environment of a load with these options.
     pub(crate) fn environment(&self, options: &LoadOptions) -> Environment {
+        let dir = self.run.storage.as_ref().map(|storage| Path::new(&storage.dir));
         Environment {
             machine: self.machine.clone(),
             hosts: self.run.names.clone(),
             embedded: self.run.embedded,
             storage: self.run.storage.clone(),
-            disk: self
-                .run
-                .storage
-                .as_ref()
-                .map(|storage| Storage::inspect(Path::new(&storage.dir)).without_file_system()),
-            placement: self
-                .run
-                .storage
-                .as_ref()
-                .and_then(|storage| Placement::of_server(Path::new(&storage.dir), &options.run.settings)),
+            disk: dir.map(|dir| Storage::inspect(dir).without_file_system()),
+            placement: dir.and_then(|dir| Placement::of_server(dir, &options.run.settings)),
             workers: self.run.rendezvous.iter().flat_map(|rendezvous| rendezvous.names()).map(str::to_owned).collect(),
             parameters: Parameters::new(options, &self.workload),
         }
@@ -263,14 +259,17 @@ impl Prepared<'_> {
         let Run { hosts, stop, progress, rendezvous, .. } = self.run;
         let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
         let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
+
         let (index, workers) = rendezvous.map_or((0, 1), |rendezvous| (rendezvous.index(), rendezvous.names().count()));
         let clients = share(&(0..options.connections), index, workers);
         let threads = options.run.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
         progress.expect(1);
         progress.phase("connect", format!("{} connections", clients.len()));
+
         let (intervals_in, intervals) = mpsc::channel();
         let ns = |time: Duration| time.as_nanos() as u64;
-        let (clock, interrupted_at) = (Clock::start(), Arc::new(AtomicU64::new(u64::MAX)));
+        let clock = Clock::start();
+        let interrupted_at = Arc::new(AtomicU64::new(u64::MAX));
         let job = Job {
             clients,
             connections: options.connections,
@@ -287,7 +286,9 @@ impl Prepared<'_> {
             interrupted_at: interrupted_at.clone(),
         };
         let worker_pool = WorkerPool::connect(job, threads)?;
-        rendezvous.map_or(Ok(()), Rendezvous::begin)?;
+        if let Some(rendezvous) = rendezvous {
+            rendezvous.begin()?;
+        }
 
         let begin = clock.now() + LEAD_NS + OBSERVE_NS.saturating_sub(ns(options.warmup));
         let from = begin + ns(options.warmup);
@@ -295,6 +296,7 @@ impl Prepared<'_> {
         worker_pool.start(window);
         let watch = self.watch(options, &servers, move || (clock.now() as f64 - from as f64) / 1e9);
         progress.takes(window);
+
         let mut collector = TimeSeriesCollector {
             clock,
             window,
@@ -309,23 +311,7 @@ impl Prepared<'_> {
             log_error: None,
             progress,
         };
-        let cpu = || options.run.server_pid.iter().map(|pid| observe::cpu_time(*pid)).sum::<Option<Duration>>();
-        collector.follow(from - OBSERVE_NS);
-        let (asked, timeout) = (clock.now(), Duration::from_nanos(OBSERVE_NS / 4));
-        let mut before = observe::read(hosts, timeout);
-        let needed = (clock.now() - asked) * 3 / 2 + RESERVE_NS;
-        // Without a warm-up, nothing happens until the window.
-        if !options.warmup.is_zero() && needed < LATEST_NS {
-            collector.follow(from - needed);
-            before = observe::read(hosts, timeout);
-        }
-        collector.follow(from);
-        let (cpu_before, late) = (cpu(), clock.now().saturating_sub(from));
-        let began = Timestamp::now() - Duration::from_nanos(late);
-        let quota = QuotaMeter::start();
-        collector.follow(window.end);
-        let (cpu_after, quota) = (cpu(), quota.exhausted());
-        let after = observe::read(hosts, TIMEOUT);
+        let observation = Observation::of_window(&mut collector, hosts, options);
         collector.finish();
         let TimeSeriesCollector { mut interval_samples, texts, events, log_error, .. } = collector;
 
@@ -334,46 +320,43 @@ impl Prepared<'_> {
         let record = watch.map(Watch::end).unwrap_or_default();
         observe::read_final_modes(hosts, &mut servers);
         liveness::mark_down_members(hosts, &servers, options, &mut tally);
+
         let mut incomplete = None;
         if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
             let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
             match rendezvous.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
-                Ok((all, missing)) => (tally, interval_samples, incomplete) = (sum, all, missing),
+                Ok((all_samples, missing)) => {
+                    tally = sum;
+                    interval_samples = all_samples;
+                    incomplete = missing;
+                }
                 Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
             }
         }
         tally.missing_events((options.connections - self.workload.senders(options.connections)) as u64);
+
         let interrupted = interrupted_at.load(Relaxed) < window.end;
         window.end = window.end.min(interrupted_at.load(Relaxed));
         let seconds = window.end.saturating_sub(from) as f64 / 1e9;
-        let server_cpu = cpu_before.zip(cpu_after).filter(|_| !options.run.server_pid.is_empty());
-        servers
-            .iter_mut()
-            .zip(before.iter().zip(&after))
-            .for_each(|(server, (before, after))| observe::compare(server, before, after, seconds));
-        let mut events = events.map(|found| found.events).unwrap_or_default();
-        let slow = hosts.iter().zip(&servers).flat_map(|(host, server)| outliers(host.address, server, began, seconds));
-        events.extend(slow);
-        let started = hosts.iter().zip(before.iter().zip(&after)).filter_map(|(host, (before, after))| {
-            let at_s = (observe::started_at(before, after, seconds)? * 1e3).round() / 1e3;
-            Some(Event { at_s, server: host.address.to_string(), what: "start".to_owned() })
-        });
-        events.extend(started);
+        let mut events = events.map(|finder| finder.events).unwrap_or_default();
+        observation.add_metrics(&mut servers, seconds);
+        events.extend(observation.events(hosts, &servers, seconds));
         events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
+
         let measured = Measured {
             tally,
             window,
             interrupted,
-            server_cpu_us: server_cpu.map(|(before, after)| (after - before).as_secs_f64() * 1e6),
+            server_cpu_us: observation.server_cpu_us(),
             servers,
             interval_samples,
             events,
-            began,
+            began: observation.began,
             record,
             log_error,
             incomplete,
         };
-        Ok((measured, quota))
+        Ok((measured, observation.exhausted_quota))
     }
 
     /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.
@@ -388,8 +371,90 @@ impl Prepared<'_> {
         if pids.is_empty() && self.run.storage.is_some() {
             pids.push(std::process::id());
         }
-        (!pids.is_empty()).then(|| Watch::start(&local_servers::find(&pids, servers), now))
+        if pids.is_empty() {
+            return None;
+        }
+
+        Some(Watch::start(&local_servers::find(&pids, servers), now))
     }
+}
+
+/// What the servers and the kernel reported at the start and at the end of the window.
+struct Observation {
+    began: Timestamp,
+    /// One reading for each server.
+    before: Vec<Reading>,
+    after: Vec<Reading>,
+    cpu_before: Option<Duration>,
+    cpu_after: Option<Duration>,
+    exhausted_quota: Option<String>,
+}
+
+impl Observation {
+    /// Follows the load until the end of its window, and takes the readings around that.
+    fn of_window(collector: &mut TimeSeriesCollector<'_>, hosts: &Hosts, options: &LoadOptions) -> Observation {
+        let clock = collector.clock;
+        let window = collector.window;
+
+        collector.follow(window.from - OBSERVE_NS);
+        let queried_at = clock.now();
+        let timeout = Duration::from_nanos(OBSERVE_NS / 4);
+        let mut before = observe::read(hosts, timeout);
+        let needed_ns = (clock.now() - queried_at) * 3 / 2 + RESERVE_NS;
+        // Without a warm-up, nothing happens until the window.
+        if !options.warmup.is_zero() && needed_ns < LATEST_NS {
+            collector.follow(window.from - needed_ns);
+            before = observe::read(hosts, timeout);
+        }
+
+        collector.follow(window.from);
+        let cpu_before = total_cpu_time(&options.run.server_pid);
+        let late_ns = clock.now().saturating_sub(window.from);
+        let began = Timestamp::now() - Duration::from_nanos(late_ns);
+        let quota = QuotaMeter::start();
+
+        collector.follow(window.end);
+        let cpu_after = total_cpu_time(&options.run.server_pid);
+        let exhausted_quota = quota.exhausted();
+        let after = observe::read(hosts, TIMEOUT);
+
+        Observation { began, before, after, cpu_before, cpu_after, exhausted_quota }
+    }
+
+    fn server_cpu_us(&self) -> Option<f64> {
+        Some((self.cpu_after? - self.cpu_before?).as_secs_f64() * 1e6)
+    }
+
+    /// Adds to each server what it counted during a window of `seconds`.
+    fn add_metrics(&self, servers: &mut [Server], seconds: f64) {
+        for (index, server) in servers.iter_mut().enumerate() {
+            observe::compare(server, &self.before[index], &self.after[index], seconds);
+        }
+    }
+
+    /// The very slow writes and the restarts of `servers`, whose metrics have been added.
+    fn events(&self, hosts: &Hosts, servers: &[Server], seconds: f64) -> Vec<Event> {
+        let mut events = Vec::new();
+        for (host, server) in hosts.iter().zip(servers) {
+            events.extend(outliers(host.address, server, self.began, seconds));
+        }
+
+        for (index, host) in hosts.iter().enumerate() {
+            if let Some(started_s) = observe::started_at(&self.before[index], &self.after[index], seconds) {
+                let at_s = (started_s * 1e3).round() / 1e3;
+                events.push(Event { at_s, server: host.address.to_string(), what: "start".to_owned() });
+            }
+        }
+        events
+    }
+}
+
+/// The CPU time of these processes together. `None` if there are none, or if one has exited.
+fn total_cpu_time(pids: &[u32]) -> Option<Duration> {
+    if pids.is_empty() {
+        return None;
+    }
+    pids.iter().map(|pid| observe::cpu_time(*pid)).sum()
 }
 
 /// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely

@@ -16,33 +16,39 @@ const RATES: std::ops::RangeInclusive<f64> = 1.0..=1e8;
 /// One step: the rate, and whether the server held the bound.
 pub(crate) type Step = (f64, bool);
 
-/// How often a rate held and broke.
-fn counts(steps: &[Step], rate: f64) -> (usize, usize) {
-    let of = |held: bool| steps.iter().filter(|step| **step == (rate, held)).count();
-    (of(true), of(false))
+fn times_held(steps: &[Step], rate: f64) -> usize {
+    steps.iter().filter(|step| **step == (rate, true)).count()
+}
+
+fn times_broken(steps: &[Step], rate: f64) -> usize {
+    steps.iter().filter(|step| **step == (rate, false)).count()
 }
 
 /// The highest rate that held and the lowest rate above it that broke, as far as they are known.
 pub(crate) fn bounds(steps: &[Step]) -> (Option<f64>, Option<f64>) {
-    let broken = steps.iter().map(|(rate, _)| *rate).filter(|rate| counts(steps, *rate).1 >= 2);
+    let broken = steps.iter().map(|(rate, _)| *rate).filter(|rate| times_broken(steps, *rate) >= 2);
     let high = broken.min_by(f64::total_cmp);
+
     let held = steps.iter().filter(|(rate, held)| *held && high.is_none_or(|high| *rate < high));
-    (held.map(|(rate, _)| *rate).max_by(f64::total_cmp), high)
+    let low = held.map(|(rate, _)| *rate).max_by(f64::total_cmp);
+    (low, high)
 }
 
 /// The rate of the next step; `None` when the search is over. The search begins with `first`.
 pub(crate) fn next(steps: &[Step], first: f64) -> Option<f64> {
     let Some((last, _)) = steps.last() else { return Some(first) };
-    if let (0 | 1, 1) = counts(steps, *last) {
+    if times_broken(steps, *last) == 1 && times_held(steps, *last) < 2 {
         return Some(*last);
     }
+
     let next = match bounds(steps) {
         (Some(low), Some(high)) if high / low > PRECISION => readable((low * high).sqrt()),
-        (Some(low), Some(_)) => return Some(low).filter(|low| counts(steps, *low).0 < 2),
+        (Some(low), Some(_)) if times_held(steps, low) < 2 => return Some(low),
+        (Some(_), Some(_)) => return None,
         (Some(low), None) => low * 2.0,
         (None, high) => high? / 2.0,
     };
-    Some(next).filter(|next| RATES.contains(next))
+    RATES.contains(&next).then_some(next)
 }
 
 /// Rounds to three digits, which is finer than [`PRECISION`].

@@ -53,6 +53,7 @@ impl ServerEnvironment {
             let is_known = facts.iter().any(|(_, value)| value.is_some());
             is_known.then(|| (label, facts.iter().map(text).collect::<Vec<_>>().join(", ")))
         };
+
         let log = [
             ("file system", &self.log_file_system),
             ("device", &self.log_device),

@@ -39,6 +39,7 @@ impl Distribution {
             _ => return None,
         };
         let all: Summary = histogram.summary();
+
         let scaled = |value: f64| (value / scale * 1e3).round() / 1e3;
         Some(Distribution {
             name: name.to_owned(),
@@ -50,6 +51,16 @@ impl Distribution {
             p99_9: scaled(all.p99_9 as f64),
             max: scaled(all.max as f64),
         })
+    }
+
+    /// The mean, the percentiles and the maximum, formatted for a table.
+    fn cells(&self) -> [String; 5] {
+        let decimals = if self.unit == "us" { 2 } else { 0 };
+        // Most batches have one or two records, and their mean is in between.
+        let mean_decimals = if self.unit == "records" { 2 } else { decimals };
+
+        let cell = |value: f64| format!("{value:.decimals$}");
+        [format!("{:.mean_decimals$}", self.mean), cell(self.p50), cell(self.p99), cell(self.p99_9), cell(self.max)]
     }
 }
 
@@ -67,12 +78,12 @@ pub(crate) struct ServerTimings {
 pub(crate) type Reading = BTreeMap<String, Histogram>;
 
 /// Reads the reply to `hist`.
-pub(crate) fn parse(answer: &str) -> Reading {
+pub(crate) fn parse(reply: &str) -> Reading {
     let histogram = |line: &str| {
         let (name, pairs) = line.split_once('\t')?;
         Some((name.to_owned(), Histogram::parse(pairs)?))
     };
-    answer.lines().filter_map(histogram).collect()
+    reply.lines().filter_map(histogram).collect()
 }
 
 impl ServerTimings {
@@ -80,11 +91,14 @@ impl ServerTimings {
     pub(crate) fn between(before: &Reading, after: &Reading) -> ServerTimings {
         let mut found = BTreeMap::new();
         for (name, later) in after {
-            let between = before.get(name).map(|earlier| later.since(earlier));
-            let distribution = between.and_then(|between| Distribution::of(name, &between));
-            found.extend(distribution.map(|it| ((it.name.clone(), it.unit.clone()), it)));
+            if let Some(earlier) = before.get(name)
+                && let Some(distribution) = Distribution::of(name, &later.since(earlier))
+            {
+                found.insert((distribution.name.clone(), distribution.unit.clone()), distribution);
+            }
         }
         found.retain(|_, distribution| distribution.count > 0);
+
         let stages =
             STAGES.iter().filter_map(|stage| found.remove(&(format!("stage_{stage}"), "us".to_owned()))).collect();
         ServerTimings { stages, other: found.into_values().collect() }
@@ -92,7 +106,9 @@ impl ServerTimings {
 
     /// The median of the histogram `name`, in µs.
     pub(crate) fn p50_us(&self, name: &str) -> Option<f64> {
-        self.stages.iter().chain(&self.other).find(|it| it.name == name && it.unit == "us").map(|it| it.p50)
+        let mut distributions = self.stages.iter().chain(&self.other);
+        let distribution = distributions.find(|distribution| distribution.name == name && distribution.unit == "us")?;
+        Some(distribution.p50)
     }
 
     /// True if the server reported no writes.
@@ -115,37 +131,32 @@ impl ServerTimings {
         if self.is_empty() {
             return String::new();
         }
+
         let mut table = Table::new();
-        let cells = |it: &Distribution| {
-            let decimals = if it.unit == "us" { 2 } else { 0 };
-            // Most batches have one or two records, and their mean is in between.
-            let mean = format!("{:.*}", if it.unit == "records" { 2 } else { decimals }, it.mean);
-            let [p50, p99, p99_9, max] = [it.p50, it.p99, it.p99_9, it.max].map(|value| format!("{value:.decimals$}"));
-            [mean, p50, p99, p99_9, max]
-        };
         let whole = self.mean_us();
         // A load of reads has a few writes, too: those of its sessions.
         table.row("writes in server us", ["% of mean", "mean", "p50", "p99", "p99.9", "max"]);
         for stage in &self.stages {
-            let [mean, p50, p99, p99_9, max] = cells(stage);
+            let [mean, p50, p99, p99_9, max] = stage.cells();
             let share = if self.is_complete() { format!("{:.1}", 100.0 * stage.mean / whole) } else { "-".to_owned() };
             table.row(stage.name.trim_start_matches("stage_"), [&share, &mean, &p50, &p99, &p99_9, &max]);
         }
         if self.is_complete() {
             table.row("sum of the means", ["100.0", &format!("{whole:.2}")]);
         }
+
         if !self.other.is_empty() {
             table.blank_row();
             table.row("disk I/O", ["count", "mean", "p50", "p99", "p99.9", "max"]);
         }
-        for it in &self.other {
-            let [mean, p50, p99, p99_9, max] = cells(it);
-            let name = format!("{} {}", it.name.replace('_', " "), it.unit);
-            table.row(&name, [&it.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
+        for distribution in &self.other {
+            let [mean, p50, p99, p99_9, max] = distribution.cells();
+            let name = format!("{} {}", distribution.name.replace('_', " "), distribution.unit);
+            table.row(&name, [&distribution.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
         }
 
-        let note = if self.is_complete() { "" } else { "only the leader measures all stages of a write\n" };
-        format!("{note}{table}")
+        let caveat = if self.is_complete() { "" } else { "only the leader measures all stages of a write\n" };
+        format!("{caveat}{table}")
     }
 }
 

@@ -42,27 +42,30 @@ impl SlowWrite {
 }
 
 /// Reads the reply to `slow`. Empty for anything else.
-pub(crate) fn parse(answer: &str) -> Vec<SlowWrite> {
-    let mut lines = answer.lines();
+pub(crate) fn parse(reply: &str) -> Vec<SlowWrite> {
+    let mut lines = reply.lines();
     let names: Vec<&str> = lines.next().unwrap_or_default().split('\t').collect();
-    let write = |line: &str| {
-        let cells: BTreeMap<&str, &str> = names.iter().copied().zip(line.split('\t')).collect();
-        let text = |name: &str| cells.get(name).map(|cell| (*cell).to_owned());
-        let count = |name: &str| cells.get(name)?.parse::<u64>().ok();
-        let us = |name: &str| cells.get(format!("{name}_us").as_str())?.parse().ok().filter(|us: &f64| us.is_finite());
-        Some(SlowWrite {
-            answered: text("answered")?,
-            total_us: us("total")?,
-            stages_us: STAGES.iter().map(|stage| Some(((*stage).to_owned(), us(stage)?))).collect::<Option<_>>()?,
-            op: text("op")?,
-            bytes: count("bytes")?,
-            zxid: text("zxid")?,
-            batch_txns: count("batch_txns")?,
-            batch_bytes: count("batch_bytes")?,
-            beside: text("beside"),
-        })
-    };
-    lines.filter_map(write).collect()
+    lines.filter_map(|line| parse_row(&names, line)).collect()
+}
+
+/// Parses one line of that reply, whose columns have these `names`.
+fn parse_row(names: &[&str], line: &str) -> Option<SlowWrite> {
+    let cells: BTreeMap<&str, &str> = names.iter().copied().zip(line.split('\t')).collect();
+    let text = |name: &str| cells.get(name).map(|cell| (*cell).to_owned());
+    let count = |name: &str| cells.get(name)?.parse::<u64>().ok();
+    let us = |name: &str| cells.get(format!("{name}_us").as_str())?.parse().ok().filter(|us: &f64| us.is_finite());
+
+    Some(SlowWrite {
+        answered: text("answered")?,
+        total_us: us("total")?,
+        stages_us: STAGES.iter().map(|stage| Some(((*stage).to_owned(), us(stage)?))).collect::<Option<_>>()?,
+        op: text("op")?,
+        bytes: count("bytes")?,
+        zxid: text("zxid")?,
+        batch_txns: count("batch_txns")?,
+        batch_bytes: count("batch_bytes")?,
+        beside: text("beside"),
+    })
 }
 
 /// The slowest writes between two readings, slowest first.
@@ -83,9 +86,11 @@ pub(crate) fn table(writes: &[SlowWrite]) -> String {
     if writes.is_empty() {
         return String::new();
     }
+
     let mut table = Table::new();
     let head = ["total"].into_iter().chain(STAGES).chain(["in batch", "at (UTC)", "background"]);
     table.row("slowest writes us", head);
+
     for write in writes.iter().take(SHOWN) {
         let times = [Some(write.total_us)].into_iter().chain(STAGES.map(|stage| write.stages_us.get(stage).copied()));
         let time = write.time_of_day().split('.').next().unwrap_or_default().to_owned();
@@ -129,8 +134,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_server_without_the_word_has_no_slow_writes() {
-        for answer in ["", "slow is not executed because it is not in the whitelist.\n", "a\tb\n1\t2\n"] {
-            assert!(between(&[], &parse(answer)).is_empty() && table(&[]).is_empty());
+        for reply in ["", "slow is not executed because it is not in the whitelist.\n", "a\tb\n1\t2\n"] {
+            assert!(between(&[], &parse(reply)).is_empty() && table(&[]).is_empty());
         }
         assert!(parse(&(HEAD.to_owned() + "2026\tNaN\n")).is_empty());
     }

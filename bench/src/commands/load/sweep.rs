@@ -26,40 +26,52 @@ pub(crate) fn sweep(
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<SweepReport, String> {
-    let (mut steps, mut points, mut interrupted) = (Vec::new(), Vec::new(), false);
-    let (mut servers, mut incomplete) = (Vec::new(), None);
+    let mut steps = Vec::new();
+    let mut points = Vec::new();
+    let mut servers = Vec::new();
+    let mut interrupted = false;
+    let mut incomplete = None;
+
     while let Some(rate) = search::next(&steps, options.rate.unwrap_or(FIRST)) {
         let seed = options.seed.wrapping_add(points.len() as u64);
-        let report =
-            match prepared.load(&LoadOptions { seed, ..options.at_rate(rate, objective.highest_latency_limit()) }) {
-                Ok(Outcome { report, .. }) => report,
-                Err(why) if points.is_empty() => return Err(why),
-                // The steps so far are still reported.
-                Err(_) if stop.load(Relaxed) => {
-                    interrupted = true;
-                    break;
-                }
-                Err(why) => {
-                    incomplete = Some(why);
-                    break;
-                }
-            };
+        let step_options = LoadOptions { seed, ..options.at_rate(rate, objective.highest_latency_limit()) };
+        let report = match prepared.load(&step_options) {
+            Ok(Outcome { report, .. }) => report,
+            Err(why) if points.is_empty() => return Err(why),
+            // The steps so far are still reported.
+            Err(_) if stop.load(Relaxed) => {
+                interrupted = true;
+                break;
+            }
+            Err(why) => {
+                incomplete = Some(why);
+                break;
+            }
+        };
+
         servers = report.servers.iter().cloned().map(Server::identity).collect();
         interrupted = report.interrupted || stop.load(Relaxed);
-        incomplete = report.missing_workers().filter(|_| !interrupted).map(str::to_owned);
-        if interrupted || incomplete.is_some() {
+        if interrupted {
             break;
         }
+        if let Some(why) = report.missing_workers() {
+            incomplete = Some(why.to_owned());
+            break;
+        }
+
         let point = Point::new(&report, rate, objective);
         incomplete = point.why_undecided();
         if incomplete.is_some() {
             break;
         }
+
         progress.print_above(&point.line());
         steps.push((rate, point.held));
         points.push(point);
     }
+
     let environment = prepared.environment(options);
-    let report = SweepReport::new(search::bounds(&steps), objective, points, interrupted, environment);
+    let (sustained_per_s, broken_per_s) = search::bounds(&steps);
+    let report = SweepReport::new(sustained_per_s, broken_per_s, objective, points, interrupted, environment);
     Ok(SweepReport { incomplete, servers, ..report })
 }

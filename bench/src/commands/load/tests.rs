@@ -239,7 +239,8 @@ fn a_sweep_finds_the_capacity_of_the_server() {
         steps.push((rate, point.held));
         points.push(point);
     }
-    let report = SweepReport::new(search::bounds(&steps), &Objective::p99(bound), points, false, ENVIRONMENT.clone());
+    let (sustained, broken) = search::bounds(&steps);
+    let report = SweepReport::new(sustained, broken, &Objective::p99(bound), points, false, ENVIRONMENT.clone());
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
     assert!(report.table().contains("requests/s at p99 <= 500,000 us"), "{}", report.table());
 }

@@ -60,17 +60,28 @@ impl TimeSeriesCollector<'_> {
 
     fn record(&mut self, interval: &Interval) {
         let end = self.window.end.min(self.interrupted_at.load(Relaxed));
-        let moment = IntervalSample::of(interval, &Window { end, ..self.window });
-        self.progress.show(&moment);
-        let end_s = (interval.end as f64 - self.window.from as f64) / 1e9;
-        self.events.iter_mut().for_each(|events| events.poll(end_s));
+        let sample = IntervalSample::of(interval, &Window { end, ..self.window });
+        self.progress.show(&sample);
+        if let Some(events) = &mut self.events {
+            let end_s = (interval.end as f64 - self.window.from as f64) / 1e9;
+            events.poll(end_s);
+        }
+
         // After the window, only intervals in which its last replies came are of interest.
-        if interval.from >= self.window.from && (interval.from < end || !interval.latencies.is_empty()) {
-            self.interval_samples.push(moment);
-            self.texts.iter_mut().for_each(|texts| texts.push(result::interval(interval, &self.window)));
-            if let Some(Err(why)) = self.log.as_mut().map(|log| log.write(interval)) {
-                (self.log, self.log_error) = (None, Some(why));
-            }
+        let is_reported = interval.from >= self.window.from && (interval.from < end || !interval.latencies.is_empty());
+        if !is_reported {
+            return;
+        }
+
+        self.interval_samples.push(sample);
+        if let Some(texts) = &mut self.texts {
+            texts.push(result::interval(interval, &self.window));
+        }
+        if let Some(log) = &mut self.log
+            && let Err(why) = log.write(interval)
+        {
+            self.log = None;
+            self.log_error = Some(why);
         }
     }
 
@@ -79,6 +90,8 @@ impl TimeSeriesCollector<'_> {
         while let Ok(interval) = self.intervals.recv() {
             self.take(interval);
         }
-        self.merger.rest().iter().for_each(|interval| self.record(interval));
+        for interval in self.merger.rest() {
+            self.record(&interval);
+        }
     }
 }

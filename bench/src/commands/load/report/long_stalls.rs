@@ -37,33 +37,36 @@ pub(crate) struct LongStall {
 
 /// What is known about a load beside its stalls.
 #[derive(Debug)]
-pub(crate) struct Known<'a> {
+pub(crate) struct StallContext<'a> {
     /// What the machine counted, in seconds since the start of the measured time.
     pub record: &'a Record,
-    /// The start of the measured time: in ns of the load's clock, and in UTC.
-    pub began: (u64, Timestamp),
+    /// The start of the measured time, in ns of the load's clock.
+    pub began_ns: u64,
+    /// The same in UTC.
+    pub began: Timestamp,
     /// The slowest writes of the servers.
     pub slow_writes: Vec<&'a SlowWrite>,
 }
 
 impl LongStall {
     /// The long ones of `stalls`, longest first. `usual_us` is the time of most requests.
-    pub(crate) fn find(stalls: &[Stall], usual_us: f64, known: &Known<'_>) -> Vec<LongStall> {
+    pub(crate) fn find(stalls: &[Stall], usual_us: f64, context: &StallContext<'_>) -> Vec<LongStall> {
         let is_long = |stall: &&Stall| stall.ns as f64 / 1e6 >= LEAST_MS.max(usual_us * UNUSUAL / 1e3);
-        let long = stalls.iter().filter(is_long).take(COUNT);
-        let explain = |stall: &Stall| {
-            let from_s = stall.due.saturating_sub(known.began.0) as f64 / 1e9;
-            let until_s = from_s + stall.ns as f64 / 1e9;
-            let (origin, counts) = known.record.origin(from_s, until_s);
-            LongStall {
-                at_s: (from_s * 1e3).round() / 1e3,
-                ms: tenths(stall.ns as f64 / 1e6),
-                origin,
-                counts: counts.rounded(),
-                beside: known.beside(from_s, until_s),
-            }
-        };
-        long.map(explain).collect()
+        stalls.iter().filter(is_long).take(COUNT).map(|stall| LongStall::new(stall, context)).collect()
+    }
+
+    fn new(stall: &Stall, context: &StallContext<'_>) -> LongStall {
+        let from_s = stall.due.saturating_sub(context.began_ns) as f64 / 1e9;
+        let until_s = from_s + stall.ns as f64 / 1e9;
+        let (origin, counts) = context.record.origin(from_s, until_s);
+
+        LongStall {
+            at_s: (from_s * 1e3).round() / 1e3,
+            ms: tenths(stall.ns as f64 / 1e6),
+            origin,
+            counts: counts.rounded(),
+            beside: context.beside(from_s, until_s),
+        }
     }
 
     /// Its origin according to a record, and what was counted meanwhile.
@@ -72,13 +75,13 @@ impl LongStall {
     }
 }
 
-impl Known<'_> {
+impl StallContext<'_> {
     /// What a server did to its disks between two moments, if one of its slow writes waited then.
     fn beside(&self, from_s: f64, until_s: f64) -> Option<String> {
         let overlaps = |write: &&&SlowWrite| {
-            let answered = write.answered.parse::<Timestamp>().ok();
-            let end_s = answered.map(|answered| answered.duration_since(self.began.1).as_secs_f64());
-            end_s.is_some_and(|end_s| from_s < end_s && end_s - write.total_us / 1e6 < until_s)
+            let Ok(answered) = write.answered.parse::<Timestamp>() else { return false };
+            let end_s = answered.duration_since(self.began).as_secs_f64();
+            from_s < end_s && end_s - write.total_us / 1e6 < until_s
         };
         let mut works = self.slow_writes.iter().filter(overlaps).filter_map(|write| write.beside.clone());
         works.find(|beside| beside != "-")
@@ -96,17 +99,23 @@ pub(crate) fn table(stalls: &[LongStall]) -> String {
     if stalls.is_empty() {
         return String::new();
     }
+
     let mut table = Table::new().min_widths(&[17, 9, 11, 9, 9, 10, 9, 9, 15]);
     let head = ["at s", "origin", "disk busy", "requests", "others KiB", "core wait", "CPU steal", "background work"];
     table.row("longest stalls ms", head);
+
     for LongStall { at_s, ms, origin, counts, beside } in stalls.iter().take(SHOWN) {
-        let Counts { disk_busy_ms, requests_ms, core_wait_ms, stolen_ms, .. } = counts;
-        let [busy, requests, core_wait, stolen] =
-            [disk_busy_ms, requests_ms, core_wait_ms, stolen_ms].map(|ms| format!("{ms:.1}"));
-        let (at, origin, others) =
-            (format!("{at_s:.2}"), origin.to_string(), format!("{:.0}", counts.others_total_kib()));
-        let beside = beside.as_deref().unwrap_or("-");
-        table.row(&format!("{ms:.1}"), [at, origin, busy, requests, others, core_wait, stolen, beside.to_owned()]);
+        let cells = [
+            format!("{at_s:.2}"),
+            origin.to_string(),
+            format!("{:.1}", counts.disk_busy_ms),
+            format!("{:.1}", counts.requests_ms),
+            format!("{:.0}", counts.others_total_kib()),
+            format!("{:.1}", counts.core_wait_ms),
+            format!("{:.1}", counts.stolen_ms),
+            beside.as_deref().unwrap_or("-").to_owned(),
+        ];
+        table.row(&format!("{ms:.1}"), cells);
     }
     table.to_string()
 }
@@ -126,18 +135,19 @@ mod tests {
             vec![(0.0, busy(0.0)), (3.0, busy(0.0)), (5.62, busy(0.0)), (5.67, busy(40.0)), (7.0, busy(40.0))];
         let record = Record::new(readings);
         let writes = slow_writes::tests::example();
-        let began = (1_000 * MS, "2026-01-02T03:04:00Z".parse().unwrap());
-        let known = Known { record: &record, began, slow_writes: writes.iter().collect() };
+        let began = "2026-01-02T03:04:00Z".parse().unwrap();
+        let context =
+            StallContext { record: &record, began_ns: 1_000 * MS, began, slow_writes: writes.iter().collect() };
         let stall = |from: u64, ms: u64| Stall { ns: ms * MS, due: (1_000 + from) * MS };
         let stalls = [stall(5_628, 42), stall(3_100, 20), stall(1_000, 4)];
-        let found = LongStall::find(&stalls, 100.0, &known);
+        let found = LongStall::find(&stalls, 100.0, &context);
         let seen: Vec<(f64, f64, Origin)> = found.iter().map(|it| (it.at_s, it.ms, it.origin)).collect();
         assert_eq!(seen, [(5.628, 42.0, Origin::Device), (3.1, 20.0, Origin::Unknown)], "4 ms are too short");
         assert_eq!((found[0].beside.as_deref(), found[1].beside.as_deref()), (Some("segment"), None));
-        assert_eq!(LongStall::find(&stalls, 3_000.0, &known).len(), 1, "30 ms are usual there");
+        assert_eq!(LongStall::find(&stalls, 3_000.0, &context).len(), 1, "30 ms are usual there");
         let table = table(&found);
         assert!(table.lines().nth(1).unwrap().ends_with("segment") && table.contains("   device      40.0"), "{table}");
-        let elsewhere = Known { record: &Record::default(), ..known };
+        let elsewhere = StallContext { record: &Record::default(), ..context };
         let unknown = LongStall::find(&stalls, 100.0, &elsewhere);
         assert_eq!((unknown[0].origin, unknown[0].origin_in(&record).0), (Origin::Unknown, Origin::Device));
         let later = LongStall { at_s: unknown[0].at_s + 100.0, ..unknown[0].clone() };

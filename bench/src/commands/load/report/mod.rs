@@ -46,7 +46,7 @@ use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::{percentiles, tenths};
 use hdrhistogram::Histogram;
 use jiff::Timestamp;
-use long_stalls::Known;
+use long_stalls::StallContext;
 use members::Member;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -76,6 +76,18 @@ pub(crate) struct CpuPerOp {
     pub server: Option<f64>,
 }
 
+impl CpuPerOp {
+    fn of(tally: &Tally, server_cpu_us: Option<f64>) -> CpuPerOp {
+        if tally.completed == 0 {
+            return CpuPerOp { client: None, server: None };
+        }
+
+        let per_op = |us: f64| (us / tally.completed as f64 * 100.0).round() / 100.0;
+        let client_cpu_us = tally.threads.iter().map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e3;
+        CpuPerOp { client: Some(per_op(client_cpu_us)), server: server_cpu_us.map(per_op) }
+    }
+}
+
 /// How well the load generator itself did. Shares are parts of the measured time, from 0 to 1.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Generator {
@@ -88,6 +100,23 @@ pub(crate) struct Generator {
     /// Time between the moment when a request was due and could be sent, and the moment when it was sent.
     /// Only in an open loop.
     pub lateness_us: Option<Latency>,
+}
+
+impl Generator {
+    /// Summarizes the load threads over a window of `seconds`.
+    fn of(tally: &Tally, seconds: f64, is_open_loop: bool) -> Generator {
+        let highest_share = |time_ns: fn(&ThreadTime) -> Option<u64>| {
+            let longest_ns = tally.threads.iter().filter_map(time_ns).max()?;
+            (seconds > 0.0).then(|| (longest_ns as f64 / seconds / 1e7).round() / 100.0)
+        };
+
+        Generator {
+            threads: tally.threads.len(),
+            cpu_share: highest_share(|thread| Some(thread.cpu_ns)),
+            core_wait_share: highest_share(|thread| thread.core_wait_ns),
+            lateness_us: is_open_loop.then(|| Latency::of(&tally.lateness)),
+        }
+    }
 }
 
 /// The options of the run, with the words of the command line.
@@ -127,12 +156,14 @@ impl Parameters {
     /// The options, with defaults filled in.
     pub(crate) fn new(options: &LoadOptions, workload: &Workload) -> Parameters {
         let arrivals = options.open_loop().map(|(_, arrivals)| arrivals.name().to_owned());
+        let is_replay = options.recording.is_some();
+
         Parameters {
             operations: options.workload.description(),
-            workload: if options.recording.is_some() { "replay".to_owned() } else { options.workload.name() },
+            workload: if is_replay { "replay".to_owned() } else { options.workload.name() },
             read_ratio: (options.workload == Mix::Mixed).then(|| options.read_ratio()),
             rate: options.rate,
-            arrivals: arrivals.filter(|_| options.recording.is_none()),
+            arrivals: if is_replay { None } else { arrivals },
             connections: options.connections,
             outstanding: options.outstanding(),
             value_size: options.value_size.to_string(),
@@ -145,7 +176,7 @@ impl Parameters {
             duration_s: options.duration.as_secs_f64(),
             interval_s: options.run.interval.as_secs_f64(),
             session_timeout_ms: options.run.session_timeout.as_millis() as u64,
-            seed: Some(options.seed).filter(|_| options.recording.is_none()),
+            seed: if is_replay { None } else { Some(options.seed) },
             root: workload.root().to_owned(),
             server_settings: options.run.settings.clone(),
             replay: options.recording.as_ref().map(|recording| recording.facts.clone()),
@@ -334,14 +365,17 @@ impl Outcome {
         }
 
         let seconds = window.end.saturating_sub(window.from) as f64 / 1e9;
-        let (latency_us, stalls) = (Latency::of(&all), tally.waits.stalls());
+        let latency_us = Latency::of(&all);
+
+        let stalls = tally.waits.stalls();
         let slow_writes = servers.iter().flat_map(|server| &server.slowest_writes).collect();
-        let known = Known { record: &record, began: (window.from, began), slow_writes };
+        let context = StallContext { record: &record, began_ns: window.from, began, slow_writes };
         let usual_us = long_stalls::usual_us(&latency_us, latency_by_operation_us.values());
-        let found = LongStall::find(&stalls, usual_us, &known);
+        let found = LongStall::find(&stalls, usual_us, &context);
         let (longest_stalls, unattributed_stalls) =
             if record.is_empty() { (Vec::new(), found) } else { (found, Vec::new()) };
         let stalls_ns: Vec<u64> = stalls.iter().map(|stall| stall.ns).collect();
+
         let ops = match environment.parameters.rate {
             // With this latency, so many requests are in flight at any time, also when the window begins.
             Some(rate) => {
@@ -350,12 +384,7 @@ impl Outcome {
             }
             None => tally.completed,
         };
-        let per_op = |us: f64| (tally.completed > 0).then(|| (us / tally.completed as f64 * 100.0).round() / 100.0);
-        let client_cpu_us = tally.threads.iter().map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e3;
-        let share = |ns: &dyn Fn(&ThreadTime) -> Option<u64>| {
-            let longest = tally.threads.iter().filter_map(ns).max().filter(|_| seconds > 0.0);
-            longest.map(|ns| (ns as f64 / seconds / 1e7).round() / 100.0)
-        };
+
         let mut report = LoadReport {
             benchmark: "load".to_owned(),
             schema: SCHEMA,
@@ -380,24 +409,12 @@ impl Outcome {
             longest_stalls,
             latency_us,
             percentiles_us: percentiles::curve_us(&all, all.len()),
-            budget: match (servers.as_slice(), latency_by_operation_us.first_key_value()) {
-                ([server], Some((operation, latency)))
-                    if latency_by_operation_us.len() == 1 && matches!(operation.as_str(), "set" | "create") =>
-                {
-                    budget::parts(latency.mean.unwrap_or(0.0), &server.timings)
-                }
-                _ => Vec::new(),
-            },
+            budget: write_budget(&servers, &latency_by_operation_us),
             latency_by_operation_us,
             latency_from_send_us: is_open.then(|| Latency::of(&tally.from_send)),
             latency_of_refused_us: Latency::of(&tally.refused),
-            generator: Generator {
-                threads: tally.threads.len(),
-                cpu_share: share(&|thread| Some(thread.cpu_ns)),
-                core_wait_share: share(&|thread| thread.core_wait_ns),
-                lateness_us: is_open.then(|| Latency::of(&tally.lateness)),
-            },
-            cpu_us_per_op: CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) },
+            generator: Generator::of(&tally, seconds, is_open),
+            cpu_us_per_op: CpuPerOp::of(&tally, server_cpu_us),
             conditions: Vec::new(),
             by_server: Member::all(&environment.hosts, &servers, &tally.servers),
             servers,
@@ -409,8 +426,11 @@ impl Outcome {
             events,
             environment,
         };
+
         report.problems = verdict::problems(&report);
-        report.problems.extend(incomplete.map(|why| Problem { kind: Kind::Workers, why }));
+        if let Some(why) = incomplete {
+            report.problems.push(Problem { kind: Kind::Workers, why });
+        }
         report.warnings = report.find_warnings();
         Outcome { report, latencies: all, stalls_ns, unattributed_stalls, began, record, log_error }
     }
@@ -424,6 +444,18 @@ impl Outcome {
         self.report.longest_stalls.extend(self.unattributed_stalls.drain(..).map(attributed));
         self.record = record;
     }
+}
+
+/// The latency breakdown of a load that sent one kind of write to one server. It is empty for any other load.
+fn write_budget(servers: &[Server], latency_by_operation_us: &BTreeMap<String, Latency>) -> Vec<Part> {
+    if let [server] = servers
+        && latency_by_operation_us.len() == 1
+        && let Some((operation, latency)) = latency_by_operation_us.first_key_value()
+        && matches!(operation.as_str(), "set" | "create")
+    {
+        return budget::parts(latency.mean.unwrap_or(0.0), &server.timings);
+    }
+    Vec::new()
 }
 
 impl LoadReport {
@@ -469,15 +501,18 @@ impl LoadReport {
         if self.environment.machine.build_profile == "debug" {
             warnings.push("this is a debug build, so the results are meaningless: use cargo build --release".into());
         }
-        let volatile = self.environment.disk.as_ref().and_then(|disk| disk.durability.volatile.as_ref());
-        if let Some((storage, why)) = self.environment.storage.as_ref().zip(volatile) {
+        if let Some(storage) = &self.environment.storage
+            && let Some(disk) = &self.environment.disk
+            && let Some(why) = &disk.durability.volatile
+        {
             warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
         }
+
         warnings.extend(self.environment.machine.data_risks());
         warnings.extend(verdict::shared_cores(self));
         warnings.extend(self.omission_warning());
         warnings.extend(self.backlog_warning());
-        warnings.extend(self.stalls.words(self.seconds));
+        warnings.extend(self.stalls.warning(self.seconds));
         warnings.extend(self.steadiness.and_then(|steadiness| steadiness.words()));
         warnings
     }

@@ -41,33 +41,31 @@ pub(crate) struct Steadiness {
 impl Steadiness {
     /// Examines the intervals of a run of `seconds`. `None` if there are too few of them.
     pub(crate) fn of(intervals: &[IntervalSample], seconds: f64, is_closed_loop: bool) -> Option<Steadiness> {
-        let mean =
-            |it: &IntervalSample| Some((it.at_s, it.mean_us.filter(|_| it.at_s >= 0.0 && it.ops_per_s.is_some())?));
-        let means: Vec<(f64, f64)> = intervals.iter().filter_map(mean).collect();
-        let sum_up = |part: &[(f64, f64)]| (part[0].0, median(part.iter().map(|(_, us)| *us).collect()));
-        let parts: Vec<(f64, f64)> = means.chunks(means.len().div_ceil(PARTS).max(1)).map(sum_up).collect();
-        let times_us: Vec<f64> = parts.iter().map(|(_, us)| *us).collect();
+        let means: Vec<MeanLatency> = intervals.iter().filter_map(MeanLatency::of).collect();
+        let part_len = means.len().div_ceil(PARTS).max(1);
+        let times_us: Vec<f64> =
+            means.chunks(part_len).map(|part| median(part.iter().map(|mean| mean.us).collect())).collect();
         if times_us.len() < 2 * SIDE_MIN {
             return None;
         }
+
         let changes = change_points(&times_us, RATIO_MIN);
-        let change = changes.last().map(|from| {
-            let before = if let [.., before, _] = changes[..] { before } else { 0 };
-            let [before, after] = [&times_us[before..*from], &times_us[*from..]].map(|part| median(part.to_vec()));
-            (after / before.max(0.1) * 100.0).round() / 100.0
-        });
-        let drift = drift(&times_us, RATIO_MIN).filter(|_| change.is_none());
-        let drift = drift.map(|(first, last)| (last / first.max(0.1) * 100.0).round() / 100.0);
-        let from_s = parts[changes.last().copied().unwrap_or(0)].0;
+        let change = last_level_shift(&times_us, &changes);
+        let drift = match change {
+            Some(_) => None,
+            None => drift(&times_us, RATIO_MIN).map(|(first, last)| rounded_ratio(last, first)),
+        };
+
+        let first_steady_part = changes.last().copied().unwrap_or(0);
+        let from_s = means[first_steady_part * part_len].at_s;
         let collapses = if is_closed_loop {
-            let since = if change.is_some() { intervals.partition_point(|it| it.at_s < from_s) } else { 0 };
+            let since = if change.is_some() { intervals.partition_point(|interval| interval.at_s < from_s) } else { 0 };
             collapses(&IntervalSample::throughput(&intervals[since..], seconds))
         } else {
-            let since: Vec<f64> = means.iter().filter(|(at_s, _)| *at_s >= from_s).map(|(_, us)| *us).collect();
-            let limit_us = median(since.clone()) * COLLAPSE_FACTOR;
-            since.chunk_by(|a, b| (*a > limit_us) == (*b > limit_us)).filter(|episode| episode[0] > limit_us).count()
+            latency_spikes(&means, from_s)
         };
-        let worst_interval = means.iter().max_by(|a, b| a.1.total_cmp(&b.1)).map(|(at_s, us)| (tenths(*at_s), *us));
+
+        let worst_interval = means.iter().max_by(|a, b| a.us.total_cmp(&b.us)).map(|mean| (tenths(mean.at_s), mean.us));
         Some(Steadiness { from_s: tenths(from_s), change, drift, collapses, worst_interval })
     }
 
@@ -78,28 +76,78 @@ impl Steadiness {
 
     /// What happened, as a sentence without a full stop. `None` if the run was steady.
     pub(crate) fn words(&self) -> Option<String> {
+        if self.is_steady() {
+            return None;
+        }
+
         let Steadiness { from_s, change, drift, collapses, worst_interval } = *self;
-        let advice = |ratio: f64, warm_up: String| match ratio < 1.0 {
-            true => format!("use {warm_up} to exclude the initial phase"),
-            false => "a longer run will show how far it degrades".to_owned(),
-        };
-        let shift = change.map(|change| {
-            let advice = advice(change, format!("--warmup {}s", from_s.ceil()));
-            format!("from {from_s} s on, latency was {change} times its earlier level: {advice}")
-        });
-        let drift = drift.map(|drift| {
-            let advice = advice(drift, "a longer --warmup".to_owned());
-            format!("latency drifted to {drift} times its initial level: {advice}")
-        });
-        let collapsed = match collapses {
-            0 => None,
-            1 => Some("performance collapsed once".to_owned()),
-            _ => Some(format!("performance collapsed {collapses} times")),
-        };
-        let worst = worst_interval
-            .map(|(at_s, us)| format!("the worst interval, at {at_s} s, had a mean latency of {} us", grouped(us, 0)));
-        (!self.is_steady())
-            .then(|| [shift, drift, collapsed, worst].into_iter().flatten().collect::<Vec<_>>().join("; "))
+        let mut clauses = Vec::new();
+        if let Some(change) = change {
+            let advice = advice(change, &format!("--warmup {}s", from_s.ceil()));
+            clauses.push(format!("from {from_s} s on, latency was {change} times its earlier level: {advice}"));
+        }
+        if let Some(drift) = drift {
+            let advice = advice(drift, "a longer --warmup");
+            clauses.push(format!("latency drifted to {drift} times its initial level: {advice}"));
+        }
+
+        match collapses {
+            0 => {}
+            1 => clauses.push("performance collapsed once".to_owned()),
+            _ => clauses.push(format!("performance collapsed {collapses} times")),
+        }
+        if let Some((at_s, us)) = worst_interval {
+            clauses.push(format!("the worst interval, at {at_s} s, had a mean latency of {} us", grouped(us, 0)));
+        }
+        Some(clauses.join("; "))
+    }
+}
+
+/// The mean latency of an interval within the measured time.
+struct MeanLatency {
+    at_s: f64,
+    us: f64,
+}
+
+impl MeanLatency {
+    fn of(interval: &IntervalSample) -> Option<MeanLatency> {
+        let is_measured = interval.at_s >= 0.0 && interval.ops_per_s.is_some();
+        if !is_measured {
+            return None;
+        }
+        Some(MeanLatency { at_s: interval.at_s, us: interval.mean_us? })
+    }
+}
+
+/// The level after the last change point, divided by the level before it.
+fn last_level_shift(times_us: &[f64], change_points: &[usize]) -> Option<f64> {
+    let (&last, earlier) = change_points.split_last()?;
+    let previous = earlier.last().copied().unwrap_or(0);
+
+    let before_us = median(times_us[previous..last].to_vec());
+    let after_us = median(times_us[last..].to_vec());
+    Some(rounded_ratio(after_us, before_us))
+}
+
+fn rounded_ratio(after_us: f64, before_us: f64) -> f64 {
+    (after_us / before_us.max(0.1) * 100.0).round() / 100.0
+}
+
+/// Counts the episodes since `from_s` in which the latency exceeded [`COLLAPSE_FACTOR`] times the median.
+fn latency_spikes(means: &[MeanLatency], from_s: f64) -> usize {
+    let times_us: Vec<f64> = means.iter().filter(|mean| mean.at_s >= from_s).map(|mean| mean.us).collect();
+    let limit_us = median(times_us.clone()) * COLLAPSE_FACTOR;
+
+    let episodes = times_us.chunk_by(|a, b| (*a > limit_us) == (*b > limit_us));
+    episodes.filter(|episode| episode[0] > limit_us).count()
+}
+
+/// What to do about a latency that has changed by `ratio`.
+fn advice(ratio: f64, warm_up_option: &str) -> String {
+    if ratio < 1.0 {
+        format!("use {warm_up_option} to exclude the initial phase")
+    } else {
+        "a longer run will show how far it degrades".to_owned()
     }
 }
 

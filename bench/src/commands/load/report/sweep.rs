@@ -57,9 +57,12 @@ impl Point {
         let was_held_back = from_send_us.is_some_and(|us| {
             us <= bound.as_secs_f64() * 1e6 && rate * us / 1e6 >= (connections * outstanding) as f64 / 2.0
         });
-        let limit = report.quota().map(|problem| problem.why.clone());
-        let limit = limit
-            .or(was_held_back.then(|| format!("--outstanding {outstanding} held requests back; raise or omit it")));
+        let limit = match report.quota() {
+            Some(problem) => Some(problem.why.clone()),
+            None if was_held_back => Some(format!("--outstanding {outstanding} held requests back; raise or omit it")),
+            None => None,
+        };
+
         Point {
             asked_per_s: rate,
             ops_per_s: report.ops_per_s,
@@ -153,7 +156,8 @@ pub(crate) struct SweepReport {
 impl SweepReport {
     /// The report of the steps `points`, between whose rates the limit lies.
     pub(crate) fn new(
-        (sustained_per_s, broken_per_s): (Option<f64>, Option<f64>),
+        sustained_per_s: Option<f64>,
+        broken_per_s: Option<f64>,
         objective: &Objective,
         points: Vec<Point>,
         interrupted: bool,
@@ -213,20 +217,29 @@ impl SweepReport {
 
     /// Why the search has not found the limit of the server. `None` if its result is valid.
     pub(crate) fn why_not_valid(&self) -> Option<String> {
-        let bottleneck = self.broken_per_s.filter(|_| self.generator_was_limit).map(|high| {
-            format!(
-                "the load generator was the bottleneck at {} requests/s (use more --threads, or --workers on other \
-                 machines)",
-                rate(high)
-            )
-        });
-        let mut failed = self.points.iter().filter(|point| Some(point.asked_per_s) == self.broken_per_s && !point.held);
-        let limit = failed.find_map(|point| point.limit.clone());
-        let down = self.points.iter().find_map(|point| {
-            Some(format!("{} at {} requests/s", members::down(&point.by_server)?, rate(point.asked_per_s)))
-        });
+        if let Some(why) = &self.incomplete {
+            return Some(why.clone());
+        }
+        for point in &self.points {
+            if let Some(down) = members::down(&point.by_server) {
+                return Some(format!("{down} at {} requests/s", rate(point.asked_per_s)));
+            }
+        }
 
-        self.incomplete.clone().or(down).or(limit).or(bottleneck)
+        let broken_per_s = self.broken_per_s?;
+        let mut failed = self.points.iter().filter(|point| point.asked_per_s == broken_per_s && !point.held);
+        if let Some(limit) = failed.find_map(|point| point.limit.clone()) {
+            return Some(limit);
+        }
+
+        if !self.generator_was_limit {
+            return None;
+        }
+        Some(format!(
+            "the load generator was the bottleneck at {} requests/s (use more --threads, or --workers on other \
+             machines)",
+            rate(broken_per_s)
+        ))
     }
 
     /// The result in one sentence.
@@ -259,10 +272,18 @@ impl SweepReport {
         points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
         for point in points {
             let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
-            let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(|figure| cell(figure, 0));
-            let (asked, ops, errors) = (rate(point.asked_per_s), rate(point.ops_per_s), point.errors.to_string());
-            table.row(&asked, [&*ops, &p50, &p99, &p99_9, &max, &errors, &point.verdict()]);
+            let cells = [
+                rate(point.ops_per_s),
+                cell(p50, 0),
+                cell(p99, 0),
+                cell(p99_9, 0),
+                cell(max, 0),
+                point.errors.to_string(),
+                point.verdict(),
+            ];
+            table.row(&rate(point.asked_per_s), cells);
         }
+
         let mut out = format!("{}: {}\n\n{table}", self.environment.subject(), self.verdict());
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         line("");
@@ -271,9 +292,14 @@ impl SweepReport {
         }
         for server in &self.servers {
             line(&format!("{:<11} {}", "server", server.address));
-            server.lines().iter().for_each(|(label, text)| line(&format!("  {label:<9} {text}")));
+            for (label, text) in server.lines() {
+                line(&format!("  {label:<9} {text}"));
+            }
         }
-        self.warnings.iter().for_each(|warning| line(&format!("WARNING: {warning}")));
+
+        for warning in &self.warnings {
+            line(&format!("WARNING: {warning}"));
+        }
         if self.interrupted && self.incomplete.is_none() {
             line("INTERRUPTED: the search did not finish");
         }
@@ -300,7 +326,7 @@ mod tests {
         let report = report(Some(500.0), |_| ());
         let table = |generator_was_limit| {
             let failed = Point { held: false, generator_was_limit, ..Point::new(&report, 520.0, bound) };
-            SweepReport::new((Some(500.0), Some(520.0)), bound, vec![failed], false, report.environment.clone()).table()
+            SweepReport::new(Some(500.0), Some(520.0), bound, vec![failed], false, report.environment.clone()).table()
         };
         for is_limited in [true, false] {
             let table = table(is_limited);
@@ -315,7 +341,7 @@ mod tests {
         let mut points = vec![Point::new(&report, 400.0, &objective), Point::new(&report, 500.0, &objective)];
         points[0].by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
 
-        let sweep = SweepReport::new((Some(500.0), None), &objective, points, false, report.environment);
+        let sweep = SweepReport::new(Some(500.0), None, &objective, points, false, report.environment);
         let why = sweep.why_not_valid().unwrap();
         assert!(why.starts_with("server b was not serving"), "{why}");
     }
@@ -329,7 +355,7 @@ mod tests {
             report.servers[0].metrics = metrics.into_iter().collect();
             let point = Point::new(&report, 500.0, bound);
             let environment = report.environment.clone();
-            SweepReport::new((Some(500.0), None), bound, vec![point], false, environment).table()
+            SweepReport::new(Some(500.0), None, bound, vec![point], false, environment).table()
         };
         for (segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
             let table = found(segments);

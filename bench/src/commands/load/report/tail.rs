@@ -17,15 +17,18 @@ pub(crate) struct Stalls {
 impl Stalls {
     /// Counts them, from the longest wait of each stall in ns.
     pub(crate) fn of(latency: &Latency, stalls_ns: &[u64]) -> Stalls {
-        let [p99, p99_9] = [latency.p99, latency.p99_9].map(|us| us.map(|us| behind(stalls_ns, us)));
-        Stalls { p99, p99_9 }
+        let stalls_behind = |us| behind(stalls_ns, us);
+        Stalls { p99: latency.p99.map(stalls_behind), p99_9: latency.p99_9.map(stalls_behind) }
     }
 
     /// What this means for a load of `seconds`, without a full stop. `None` if the percentiles rest on enough stalls.
-    pub(crate) fn words(&self, seconds: f64) -> Option<String> {
-        let is_few = |(_, stalls): &(&str, Option<u64>)| stalls.is_some_and(|stalls| stalls < ENOUGH);
-        let (name, stalls) = [("p99", self.p99), ("p99.9", self.p99_9)].into_iter().find(is_few)?;
-        let stalls = stalls?;
+    pub(crate) fn warning(&self, seconds: f64) -> Option<String> {
+        let (name, stalls) = match (self.p99, self.p99_9) {
+            (Some(stalls), _) if stalls < ENOUGH => ("p99", stalls),
+            (_, Some(stalls)) if stalls < ENOUGH => ("p99.9", stalls),
+            _ => return None,
+        };
+
         let count = if stalls == 1 { "a single stall".to_owned() } else { format!("{stalls} separate stalls") };
         let needed = length_needed(seconds, stalls).ceil();
         Some(format!(
@@ -56,8 +59,8 @@ mod tests {
         assert_eq!(report.stalls, Stalls { p99: Some(1), p99_9: Some(1) });
         let words = "the p99 is determined by a single stall: run for at least 20 s to estimate how often stalls occur";
         assert!(report.warnings.iter().any(|warning| warning == words), "{:?}", report.warnings);
-        let later = Stalls { p99: Some(10), p99_9: Some(4) }.words(10.0).unwrap();
+        let later = Stalls { p99: Some(10), p99_9: Some(4) }.warning(10.0).unwrap();
         assert!(later.starts_with("the p99.9 is determined by 4 separate stalls: run for at least 25 s"), "{later}");
-        assert_eq!(Stalls { p99: Some(10), p99_9: None }.words(10.0), None);
+        assert_eq!(Stalls { p99: Some(10), p99_9: None }.warning(10.0), None);
     }
 }

@@ -86,28 +86,36 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
     let parameters = &report.environment.parameters;
     let mut problems = Vec::new();
     let mut add = |kind, why| problems.push(Problem { kind, why });
+
     if report.ops == 0 {
         add(Kind::Errors, "no request succeeded during the measurement".to_owned());
     } else if report.errors.total > report.ops {
-        let (errors, ops) = (grouped(report.errors.total as f64, 0), grouped(report.ops as f64, 0));
+        let errors = grouped(report.errors.total as f64, 0);
+        let ops = grouped(report.ops as f64, 0);
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
     }
+
     if let Some(outage_ms) = report.outage_ms() {
         add(Kind::Outage, format!("no connection got a reply for {} ms", grouped(outage_ms as f64, 0)));
     }
     for member in report.silent_members() {
         add(Kind::Outage, member.describe_gap());
     }
+
     // A reply counts however late it arrives.
     let Requests { due, answered, .. } = report.requests;
-    if let Some(asked) = parameters.rate.filter(|_| report.falls_short(answered as f64)) {
-        let (asked, share) = (rate(asked), answered as f64 * 100.0 / due as f64);
-        add(Kind::MissedRate, format!("only {share:.1} % of the target {asked} requests/s were answered"));
+    if let Some(target) = parameters.rate
+        && report.falls_short(answered as f64)
+    {
+        let target = rate(target);
+        let share = answered as f64 * 100.0 / due as f64;
+        add(Kind::MissedRate, format!("only {share:.1} % of the target {target} requests/s were answered"));
     } else if let Some(percent) = report.excessive_error_percent()
         && report.errors.total <= report.ops
     {
         add(Kind::ErrorRate, format!("{percent:.1} % of the {} requests failed", grouped(due as f64, 0)));
     }
+
     if let Some(share) = report.generator.cpu_share.filter(|share| *share >= BUSY_SHARE) {
         let why = format!(
             "a load generator thread used {:.0} % of a core, so the server may be faster than measured (use more \
@@ -116,11 +124,13 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
         );
         add(Kind::GeneratorBusy, why);
     }
+
     let whole_us = report.latency_us.p99_or_max().unwrap_or(0.0);
     if let Some(late_us) = report.generator.lateness_us.as_ref().and_then(Latency::p99_or_max)
         && late_us > LATE_US.max(whole_us * LATE_SHARE)
     {
-        let (late, whole) = (grouped(late_us, 0), grouped(whole_us, 0));
+        let late = grouped(late_us, 0);
+        let whole = grouped(whole_us, 0);
         let why = format!(
             "the load generator sent requests {late} us late (p99); this delay is included in the latency of \
              {whole} us"
@@ -192,10 +202,12 @@ impl LoadReport {
 
     /// The limit of this host or of the generator that the run measured instead of the server.
     pub(crate) fn limit(&self) -> Option<String> {
+        if let Some(quota) = self.quota() {
+            return Some(quota.why.clone());
+        }
+
         let is_busy = self.problems.iter().any(|problem| problem.kind == Kind::GeneratorBusy);
-        self.quota()
-            .map(|it| it.why.clone())
-            .or(is_busy.then(|| "the load generator's CPU was the bottleneck".to_owned()))
+        is_busy.then(|| "the load generator's CPU was the bottleneck".to_owned())
     }
 
     /// True if this number of replies is clearly less than the requests that were due.
@@ -206,14 +218,15 @@ impl LoadReport {
 
     /// True if the backlog of an open loop grew during the run, so that its rate cannot be sustained.
     pub(crate) fn fell_behind(&self) -> bool {
-        let (parameters, median_s) = (&self.environment.parameters, self.latency_us.p50.unwrap_or(0.0) / 1e6);
+        let parameters = &self.environment.parameters;
+        let Some(rate) = parameters.rate else { return false };
+
+        let median_s = self.latency_us.p50.unwrap_or(0.0) / 1e6;
         // Without a warm-up, no replies make up for the requests in flight at the end. A growing backlog ends at twice the median.
         let in_flight_s = if parameters.warmup_s < median_s { 1.5 * median_s } else { 0.0 };
         // A request that has failed is no longer waiting.
         let finished = self.ops as f64 + self.requests.refused as f64 + self.requests.lost as f64;
-        parameters
-            .rate
-            .is_some_and(|rate| self.falls_short(finished) && self.requests.due as f64 > finished + rate * in_flight_s)
+        self.falls_short(finished) && self.requests.due as f64 > finished + rate * in_flight_s
     }
 
     /// A warning if an open loop did not keep its schedule.
@@ -221,19 +234,25 @@ impl LoadReport {
         let Parameters { connections, outstanding, .. } = self.environment.parameters;
         // Little's law.
         let in_flight = self.ops_per_s * self.latency_from_send_us.as_ref()?.mean? / 1e6;
-        match in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
-            true => Some(format!(
+
+        if in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
+            Some(format!(
                 "--outstanding {outstanding} held requests back, so the server may be faster than measured: raise it"
-            )),
-            false => self
-                .fell_behind()
-                .then(|| "a backlog remained at the end, so the server may not sustain this rate".to_owned()),
+            ))
+        } else if self.fell_behind() {
+            Some("a backlog remained at the end, so the server may not sustain this rate".to_owned())
+        } else {
+            None
         }
     }
 
     /// A warning if the percentiles of a closed loop hide its stalls.
     pub(crate) fn omission_warning(&self) -> Option<String> {
-        let stalls = self.stalled_time?.warning().filter(|_| self.quota().is_none())?;
+        let stalls = self.stalled_time?.warning()?;
+        if self.quota().is_some() {
+            return None;
+        }
+
         if members::slow(&self.by_server).next().is_some() {
             let why = "a closed loop sends fewer requests to a slow server, so the totals understate the latency";
             return Some(format!("{why} (coordinated omission): use --rate"));
@@ -243,13 +262,14 @@ impl LoadReport {
 
     /// Everything that makes these figures doubtful.
     pub(crate) fn validity_warnings(&self) -> Vec<Kind> {
-        let shared = shared_cores(self).map(|_| Kind::SharedCores);
-        self.problems
-            .iter()
-            .map(|problem| problem.kind)
-            .chain(shared)
-            .chain(self.fell_behind().then_some(Kind::MissedRate))
-            .collect()
+        let mut kinds: Vec<Kind> = self.problems.iter().map(|problem| problem.kind).collect();
+        if shared_cores(self).is_some() {
+            kinds.push(Kind::SharedCores);
+        }
+        if self.fell_behind() {
+            kinds.push(Kind::MissedRate);
+        }
+        kinds
     }
 }
 
