@@ -57,7 +57,10 @@ use std::time::Duration;
 
 /// Runs one server, or the agent on a host of an ensemble, until standard input ends.
 pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
-    options.agent.map_or_else(|| run::process::serve(options), run::remote::run_agent)
+    match options.agent {
+        Some(timeout) => run::remote::run_agent(timeout),
+        None => run::process::serve(options),
+    }
 }
 
 /// Runs the comparison and prints the report. `render` returns its text, given `--verbose` and the path of the HTML report.
@@ -78,26 +81,35 @@ pub(crate) fn run(
             print_stderr(&format!("WARNING: skipped: {why}"));
         }
     }
+
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let mut guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
+
     let output = Output::open(options.json.as_deref())?;
     let page = options.html.as_deref().map(PageFile::open).transpose()?;
     if !options.no_html && page.is_none() && tempfile::tempfile_in(".").is_err() {
         print_stderr("cannot write the HTML report in this directory: choose a file with --html");
     }
+
     let hosts = Hosts::connect(&options.ensemble, plan, &stop)?;
     let (plan, skipped) = match &hosts {
         Some(hosts) => hosts.prepare(plan)?,
         None => skip_unavailable(plan),
     };
     let report = compare(options, &plan, &skipped, hosts.clone(), &output, &stop);
+
     let why_lost = hosts.as_ref().and_then(|hosts| hosts.why_lost());
-    let out_of_space = guard.finish().inspect(|why| print_stderr(why));
-    let why_interrupted = why_lost.clone().or(out_of_space).or_else(interrupt::cause).filter(|_| report.interrupted);
+    let out_of_space = guard.finish();
+    if let Some(why) = &out_of_space {
+        print_stderr(why);
+    }
+    let why_interrupted =
+        if report.interrupted { why_lost.clone().or(out_of_space).or_else(interrupt::cause) } else { None };
     let report = DisksReport { why_interrupted, ..report }.concluded();
+
     // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
     let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
@@ -106,10 +118,17 @@ pub(crate) fn run(
     let text = if prints_report { render(&report, options.verbose, page) } else { String::new() };
     output.write(&text, &report)?;
     written?;
-    why_lost.map_or(Ok(()), Err)?;
+
+    if let Some(why) = why_lost {
+        return Err(why);
+    }
+    if report.has_figures() {
+        return Ok(());
+    }
+    if report.interrupted {
+        return Err("interrupted before every cell was measured once".into());
+    }
     match report.failures.first() {
-        _ if report.has_figures() => Ok(()),
-        _ if report.interrupted => Err("interrupted before every cell was measured once".into()),
         Some(Failure { why, .. }) => Err(format!("no cell could be measured: {why}")),
         None => Err("no cell could be measured".into()),
     }
@@ -121,6 +140,7 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
     if options.no_html || !report.has_figures() {
         return Ok(None);
     }
+
     let page = match page {
         Some(page) => page,
         None => {
@@ -135,6 +155,7 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
             }
         }
     };
+
     page.write(report)?;
     Ok(Some(page.name().to_owned()))
 }
@@ -150,7 +171,10 @@ fn compare(
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
 
-    let testbed = hosts.map_or_else(|| Testbed::Local(TargetDirs::new(&plan.cells, plan.is_steady)), Testbed::Remote);
+    let testbed = match hosts {
+        Some(hosts) => Testbed::Remote(hosts),
+        None => Testbed::Local(TargetDirs::new(&plan.cells, plan.is_steady)),
+    };
     let mut comparison = Comparison::new(options, plan, testbed, seed(options.seed), stop);
     let passes = comparison.passes();
 
@@ -158,22 +182,12 @@ fn compare(
     let all = comparison.entries();
     if !all.is_empty() {
         // The report repeats this warning, but that can be an hour later.
-        comparison.unusable().for_each(|why| print_stderr(&format!("WARNING: skipped: {why}")));
+        for why in comparison.unusable() {
+            print_stderr(&format!("WARNING: skipped: {why}"));
+        }
     }
-    let total = |each: fn(&Sampling) -> Duration| {
-        let round: f64 = plan.samplings.iter().map(|sampling| each(sampling).as_secs_f64()).sum();
-        analysis::steady::format_run_duration(round * (options.rounds * all.len()) as f64)
-    };
-    let (least, most) = (total(|sampling| sampling.min), total(|sampling| sampling.max));
-    if options.steady.is_some() {
-        print_stderr(&format!("this takes {least}; press Ctrl-C to stop early with a report"));
-    } else if most != least {
-        let writes = grouped(WRITES_PER_ROUND as f64, 0);
-        print_stderr(&format!(
-            "the loads take {least}, or up to {most} on slow disks ({writes} writes per round), plus the time to start \
-             and warm up each server"
-        ));
-    }
+    print_expected_duration(options, plan, all.len());
+
     let report = |comparison: &Comparison<'_>| {
         let (environment, hosts) = comparison.testbed.machines();
         let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
@@ -188,10 +202,31 @@ fn compare(
         let why_interrupted = Some("the process was killed, or is still running".to_owned());
         output.checkpoint(|| DisksReport { interrupted: true, why_interrupted, ..report(comparison) }.concluded());
     };
+
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
     comparison.run(Some(&mut live), checkpoint, &mut |subject, round, kept, filling, results| {
         measurement::measure(subject, options, round, kept, filling, stop, results)
     });
     live.end();
     report(&comparison)
+}
+
+/// Tells the user how long the loads of this number of entries will take.
+fn print_expected_duration(options: &DisksOptions, plan: &Plan, entries: usize) {
+    let total = |bound: fn(&Sampling) -> Duration| {
+        let round_s: f64 = plan.samplings.iter().map(|sampling| bound(sampling).as_secs_f64()).sum();
+        analysis::steady::format_run_duration(round_s * (options.rounds * entries) as f64)
+    };
+    let least = total(|sampling| sampling.min);
+    let most = total(|sampling| sampling.max);
+
+    if options.steady.is_some() {
+        print_stderr(&format!("this takes {least}; press Ctrl-C to stop early with a report"));
+    } else if most != least {
+        let writes = grouped(WRITES_PER_ROUND as f64, 0);
+        print_stderr(&format!(
+            "the loads take {least}, or up to {most} on slow disks ({writes} writes per round), plus the time to start \
+             and warm up each server"
+        ));
+    }
 }

@@ -50,20 +50,27 @@ pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
-    options.note().into_iter().for_each(|note| print_stderr(&note));
+    if let Some(notice) = options.notice() {
+        print_stderr(&notice);
+    }
+
     let output = Output::open(options.json.as_deref())?;
-    let report = examine(server, &stop).map_err(|why| match stop.load(Relaxed) {
-        true => "interrupted before everything was measured".into(),
-        false => why,
-    })?;
+    let report = match examine(server, &stop) {
+        Ok(report) => report,
+        Err(_) if stop.load(Relaxed) => return Err("interrupted before everything was measured".into()),
+        Err(why) => return Err(why),
+    };
     output.write(&report.table(), &report)?;
     Ok(u8::from(report.is_serious()))
 }
 
 fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
-    let (log_dir, snapshot_dir) = (&server.log_dir, &server.data_dir);
+    let log_dir = &server.log_dir;
+    let snapshot_dir = &server.data_dir;
+
     // The load of the machine is read first, because the measurement changes it.
-    let (mut host, before) = (Host::inspect(), CpuTimes::now());
+    let mut host = Host::inspect();
+    let before = CpuTimes::now();
     let log = Storage::inspect(log_dir);
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
 
@@ -77,6 +84,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     let members_before = MemberCounters::now(&log);
     let diagnostics = Diagnostics::measure(log_dir, mode.block.bytes(), stop)?;
     let raid_members = members_before.writes_since();
+
     let snapshots_or_log = snapshots.as_ref().unwrap_or(&log);
     let is_shared = log.shared_disk(snapshots_or_log).is_some();
     let measured = Measured {
@@ -87,13 +95,17 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
         other_writers,
     };
     host.cpu.stolen_percent = Some(CpuTimes::now().stolen_percent(before));
+
     // After the measurement, the disk is warm and its link has left any power-saving state.
     let hardware = Hardware::inspect(&log);
     let mut known = [host.findings(&log, Some(snapshots_or_log)), host.load_findings()].concat();
     known.extend(hardware.iter().flat_map(|disk| disk.findings(&host.cpu)).chain(raid::slow_members(&raid_members)));
     let mut findings = weigh(known, &measured, &mode, &log.durability);
     // If a trial has chosen the page cache, it is the fastest way here.
-    findings.retain(|one| one.id != "buffered-log" || trial.is_none());
+    if trial.is_some() {
+        findings.retain(|finding| finding.id != "buffered-log");
+    }
+
     Ok(DoctorReport {
         benchmark: "doctor".to_owned(),
         schema: SCHEMA,
@@ -115,6 +127,7 @@ fn beside_snapshots(server: &Config, stop: &AtomicBool) -> Result<(f64, Option<f
     let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
     writer.stop()?;
     measured?;
+
     let (floor, _) = rounds.floor().ok_or("no commit was measured while snapshots were being written")?;
     Ok((floor.p50_us, floor.p99_us))
 }

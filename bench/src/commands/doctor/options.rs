@@ -45,6 +45,7 @@ impl DoctorOptions {
                 return Err(format!("a server has at most two directories, for log and snapshots, not {}", more.len()));
             }
         };
+
         let (config, _) = config::load(self.config.as_deref(), &settings, &Defaults { cores: 1 })
             .map_err(|error| error.to_string())?;
         check_dir(&config.log_dir)?;
@@ -53,9 +54,10 @@ impl DoctorOptions {
     }
 
     /// What to know before the run: two directories may have been meant as two candidates for the log.
-    pub(crate) fn note(&self) -> Option<String> {
+    pub(crate) fn notice(&self) -> Option<String> {
         let [log, snapshots] = &self.dirs[..] else { return None };
-        let (log, snapshots) = (log.display(), snapshots.display());
+        let log = log.display();
+        let snapshots = snapshots.display();
         Some(format!(
             "checking one server with its log in {log} and its snapshots in {snapshots}. To compare two disks, run: \
              corral-bench disks --log-dir {log} --log-dir {snapshots} --log-io auto --log-sync auto"
@@ -99,11 +101,11 @@ mod tests {
         let dirs = |config: Config| (config.log_dir.display().to_string(), config.data_dir.display().to_string());
         assert_eq!(dirs(server(&[log]).unwrap()), (log.into(), log.into()));
         assert_eq!(dirs(server(&[log, data]).unwrap()), (log.into(), data.into()));
-        let note = |dirs: &[&str]| Cli::parse_from([&["doctor"], dirs].concat()).doctor.note();
-        let message = note(&[log, data]).unwrap();
+        let notice = |dirs: &[&str]| Cli::parse_from([&["doctor"], dirs].concat()).doctor.notice();
+        let message = notice(&[log, data]).unwrap();
         assert!(message.contains(&format!("its log in {log} and its snapshots in {data}")), "{message}");
         assert!(message.contains(&format!("disks --log-dir {log} --log-dir {data} ")), "{message}");
-        assert_eq!(note(&[log]), None);
+        assert_eq!(notice(&[log]), None);
         let file = dir.path().join("zoo.cfg");
         fs::write(&file, format!("clientPort=2181\ndataDir={data}\ndataLogDir={log}\n")).unwrap();
         let file = file.to_str().unwrap();

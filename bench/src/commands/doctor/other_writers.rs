@@ -31,7 +31,9 @@ impl OtherWriters {
         let mut disks = Vec::new();
         for disk in stack.disks() {
             let files = &stack.state(disk).counter_files;
-            disks.extend(DiskStat::read(files).map(|before| (files, before)));
+            if let Some(before) = DiskStat::read(files) {
+                disks.push((files, before));
+            }
         }
         if disks.is_empty() {
             return None;

@@ -64,6 +64,7 @@ impl DoctorReport {
                 "this is a debug build, so the results are meaningless: use cargo build --release",
             );
         }
+
         put_storage(&mut out, "log", &self.log);
         self.put_hardware(&mut out);
         match &self.snapshots {
@@ -78,7 +79,9 @@ impl DoctorReport {
 
     fn put_hardware(&self, out: &mut String) {
         for hardware in &self.hardware {
-            hardware.lines().iter().for_each(|text| line(out, "", &format!("{}: {text}", hardware.disk)));
+            for text in hardware.lines() {
+                line(out, "", &format!("{}: {text}", hardware.disk));
+            }
         }
         for MemberWrites { array, member, writes, mean_us } in &self.raid_members {
             line(out, "", &format!("{member}: {writes} writes as a member of {array}, mean {mean_us:.1} us"));
@@ -100,6 +103,7 @@ impl DoctorReport {
             write!(cores, ", wake-up latency {} us", state.wake_us).expect("a string grows");
         }
         line(out, "cores", &cores);
+
         let swap = match (system.swap_mib, system.swap_used_mib) {
             (Some(0), _) => "no swap".to_owned(),
             (Some(mib), Some(used)) => format!("{used} of {mib} MiB swap used"),
@@ -107,12 +111,15 @@ impl DoctorReport {
         };
         let huge = text(&system.huge_pages);
         line(out, "memory", &format!("{} MiB, {swap}, huge pages: {huge}", self.environment.memory_mib));
-        let ring = system.io_uring_refused.as_ref().map_or("io_uring works".to_owned(), |_| "no io_uring".to_owned());
+
+        let ring = if system.io_uring_refused.is_some() { "no io_uring" } else { "io_uring works" };
         line(out, "kernel", &format!("Linux {}, clock {}, {ring}", text(&system.kernel), text(&system.clock_source)));
+
         let cores = cgroup.cpu_cores.map_or("no CPU quota".to_owned(), |cores| format!("CPU quota of {cores} cores"));
         let memory = cgroup.memory_bytes.map_or(String::new(), |bytes| format!(", {} MiB of memory", bytes >> 20));
         let files = system.open_files.map_or(String::new(), |files| format!(", {files} open files"));
         line(out, "limits", &format!("{cores}{memory}{files}"));
+
         let waited = system.waited_percent;
         if let (Some(cpu), Some(disk), Some(memory)) = (waited.cpu, waited.disk, waited.memory) {
             let text =
@@ -126,7 +133,9 @@ impl DoctorReport {
         let mut table = Table::new().align_left(&[0, 2]);
         table.blank_row();
         table.row(&format!("{} in the log's directory", size_name(diagnostics.floor.bytes)), ["p50 us"]);
-        let (floor, (low, high)) = (&diagnostics.floor, diagnostics.floor_range_us);
+
+        let floor = &diagnostics.floor;
+        let (low, high) = diagnostics.floor_range_us;
         let own_mode = diagnostics.mode(log_mode).filter(|own| own.mode != floor.mode);
         let p99 = |us: Option<f64>| us.map_or(String::new(), |us| format!(", p99 {us:.1}"));
         let rows = [
@@ -141,12 +150,14 @@ impl DoctorReport {
                 beside_snapshots_us.map_or(String::new(), |(_, us)| p99(us).trim_start_matches(", ").to_owned()),
             ),
         ];
+
         for (name, us, more) in rows {
             if let Some(us) = us {
                 table.row(&format!("  {name}"), [format!("{us:.1}"), more]);
             }
         }
         *out += &table.to_string();
+
         if diagnostics.is_disturbed() {
             out.push_str(
                 "  The results vary widely because of other load on the machine, so the costs are approximate.\n",
@@ -195,15 +206,18 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
             .expect("a string grows");
     }
     line(out, name, &text);
+
     for (device, settings) in storage.devices() {
         let BlockDevice { name, partition, model, write_cache, scheduler, fua, .. } = device;
-        let mut parts: Vec<String> = Vec::new();
-        parts.extend(model.clone());
-        parts.extend(settings.firmware.as_ref().map(|version| format!("firmware {version}")));
-        parts.extend(write_cache.as_ref().map(|cache| format!("write cache: {cache}")));
-        parts.extend(fua.map(|fua| if fua { "FUA" } else { "no FUA" }.to_owned()));
-        parts.extend(scheduler.as_ref().map(|scheduler| format!("scheduler {scheduler}")));
-        parts.extend(settings.queue_requests.map(|requests| format!("queue depth {requests}")));
+        let facts = [
+            model.clone(),
+            settings.firmware.as_ref().map(|version| format!("firmware {version}")),
+            write_cache.as_ref().map(|cache| format!("write cache: {cache}")),
+            fua.map(|fua| if fua { "FUA" } else { "no FUA" }.to_owned()),
+            scheduler.as_ref().map(|scheduler| format!("scheduler {scheduler}")),
+            settings.queue_requests.map(|requests| format!("queue depth {requests}")),
+        ];
+        let parts: Vec<String> = facts.into_iter().flatten().collect();
         line(out, "", &format!("{}: {}", partition.as_ref().unwrap_or(name), parts.join(", ")));
     }
 }

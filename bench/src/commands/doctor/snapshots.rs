@@ -41,27 +41,12 @@ impl SnapshotWriter {
             compression: config.snapshots.compression,
             rate_limit: config.snapshots.rate_limit,
         };
+
         let stop = Arc::new(AtomicBool::new(false));
         let is_over = stop.clone();
         let write = move || {
             let _dir = dir;
-            let tree = RwLock::new(Tree::new(1));
-            let mut random = SmallRng::seed_from_u64(1);
-            let mut last = None;
-            // Each snapshot has one more node than the last one. So it has another name, and both exist for a moment,
-            // as in a server.
-            for zxid in 1.. {
-                put_node(&mut tree.write(), zxid, &mut random);
-                if zxid < NODES {
-                    continue;
-                }
-                let taken = take(&options, &tree, 0, &is_over).map_err(|error| error.to_string())?;
-                let Some(taken) = taken else { break };
-                if let Some(before) = last.replace(taken.path) {
-                    removal::remove(&*options.files, &before).map_err(|error| error.to_string())?;
-                }
-            }
-            Ok(())
+            write_snapshots(&options, &is_over)
         };
         let thread = thread::Builder::new().name("snapshots".into()).spawn(write).map_err(describe_error)?;
         Ok(SnapshotWriter { stop, thread })
@@ -72,6 +57,28 @@ impl SnapshotWriter {
         self.stop.store(true, Relaxed);
         self.thread.join().expect("the snapshot thread does not panic")
     }
+}
+
+fn write_snapshots(options: &SnapshotOptions, stop: &AtomicBool) -> Result<(), String> {
+    let tree = RwLock::new(Tree::new(1));
+    let mut random = SmallRng::seed_from_u64(1);
+    let mut last = None;
+
+    // Each snapshot has one more node than the last one. So it has another name, and both exist for a moment,
+    // as in a server.
+    for zxid in 1.. {
+        put_node(&mut tree.write(), zxid, &mut random);
+        if zxid < NODES {
+            continue;
+        }
+
+        let taken = take(options, &tree, 0, stop).map_err(|error| error.to_string())?;
+        let Some(taken) = taken else { break };
+        if let Some(before) = last.replace(taken.path) {
+            removal::remove(&*options.files, &before).map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
 }
 
 fn put_node(tree: &mut Tree, zxid: i64, random: &mut SmallRng) {

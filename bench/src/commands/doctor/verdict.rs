@@ -63,12 +63,13 @@ pub(crate) fn weigh(
     durability: &Durability,
 ) -> Vec<Finding> {
     // Where the kernel does not flush, it is no wonder that a flush takes no time.
-    let is_flushed = !known.iter().any(|one| matches!(one.id.as_str(), "no-barriers" | "in-memory"));
+    let is_flushed = !known.iter().any(|finding| matches!(finding.id.as_str(), "no-barriers" | "in-memory"));
     let weigh = |finding: Finding| match finding.id.as_str() {
         "volatile-cache" if measured.diagnostics.flush_is_free && is_flushed => free_flush(&finding),
         _ => with_cost(finding, measured),
     };
     let mut found: Vec<Finding> = known.into_iter().map(weigh).collect();
+
     found.extend(unsynced(measured, mode, durability).or_else(|| log_mode(measured, mode, &found)));
     found.extend(slow_after_pause(measured, &found));
     found.extend(measured.other_writers.as_ref().and_then(|others| disturbed(measured, others)));
@@ -110,10 +111,12 @@ fn unsynced(measured: &Measured, mode: &WriteMode, durability: &Durability) -> O
 
 /// The mode of the log: through the page cache, or slower than another one.
 fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<Finding> {
-    let (best, mode_figures) = (&measured.diagnostics.floor.mode, measured.diagnostics.mode(&measured.log_mode)?);
+    let best = &measured.diagnostics.floor.mode;
+    let mode_stats = measured.diagnostics.mode(&measured.log_mode)?;
+
     // Modes differ only if every repeat of one was slower than every repeat of the other.
-    let cost_us = mode_figures.p50_us - measured.diagnostics.floor.p50_us;
-    if mode_figures.p50_us_low > measured.diagnostics.floor_range_us.1 && cost_us >= NOISE_US {
+    let cost_us = mode_stats.p50_us - measured.diagnostics.floor.p50_us;
+    if mode_stats.p50_us_low > measured.diagnostics.floor_range_us.1 && cost_us >= NOISE_US {
         let remedy = best.split_once('/').map(|(io, sync)| format!("set log.io={io} and log.sync={sync}"));
         return Some(
             slow(
@@ -125,44 +128,52 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
             .costing(cost_us),
         );
     }
-    let has_cause = known.iter().any(|one| matches!(one.id.as_str(), "no-io-uring" | "journaled-data" | "in-memory"));
-    (!measured.is_log_direct && !has_cause).then(|| {
-        slow(
-            "buffered-log",
-            format!("the log is written through the page cache: {}", mode.why),
-            "each write is copied, and only one is in flight",
-            "use a file system with direct I/O for the log, such as ext4 or XFS",
-        )
-    })
+
+    let has_cause =
+        known.iter().any(|finding| matches!(finding.id.as_str(), "no-io-uring" | "journaled-data" | "in-memory"));
+    if measured.is_log_direct || has_cause {
+        return None;
+    }
+    Some(slow(
+        "buffered-log",
+        format!("the log is written through the page cache: {}", mode.why),
+        "each write is copied, and only one is in flight",
+        "use a file system with direct I/O for the log, such as ext4 or XFS",
+    ))
 }
 
 /// Something falls asleep, but no fact says what.
 fn slow_after_pause(measured: &Measured, known: &[Finding]) -> Option<Finding> {
     let cost = measured.cost_us(Part::WakeUp).filter(|cost| *cost > measured.diagnostics.floor.p50_us)?;
-    let is_explained = known.iter().any(|one| one.part == Some(Part::WakeUp));
-    (!is_explained).then(|| {
-        slow(
-            "slow-after-pause",
-            "after 0.1 s of idle time, a commit takes more than twice as long",
-            "the disk, the CPUs or the hypervisor enter a sleep state",
-            "check the power-saving settings of the machine and, if it is virtual, of its host",
-        )
-        .costing(cost)
-    })
+    let is_explained = known.iter().any(|finding| finding.part == Some(Part::WakeUp));
+    if is_explained {
+        return None;
+    }
+
+    let finding = slow(
+        "slow-after-pause",
+        "after 0.1 s of idle time, a commit takes more than twice as long",
+        "the disk, the CPUs or the hypervisor enter a sleep state",
+        "check the power-saving settings of the machine and, if it is virtual, of its host",
+    );
+    Some(finding.costing(cost))
 }
 
 fn disturbed(measured: &Measured, others: &OtherWriters) -> Option<Finding> {
-    (others.writes > QUIET_WRITES).then(|| {
-        let who = others.biggest.as_ref().map_or(String::new(), |who| format!(", mostly from {who}"));
-        let (writes, kib) = (others.writes, others.bytes >> 10);
-        slow(
-            "other-writers",
-            format!("other processes write to the log's disk: {writes} writes and {kib} KiB per second{who}"),
-            "commits wait in the same queue, and each flush writes their data too",
-            "give the log a dedicated disk",
-        )
-        .costing(measured.disturbance_us())
-    })
+    if others.writes <= QUIET_WRITES {
+        return None;
+    }
+
+    let who = others.biggest.as_ref().map_or(String::new(), |who| format!(", mostly from {who}"));
+    let writes = others.writes;
+    let kib = others.bytes >> 10;
+    let finding = slow(
+        "other-writers",
+        format!("other processes write to the log's disk: {writes} writes and {kib} KiB per second{who}"),
+        "commits wait in the same queue, and each flush writes their data too",
+        "give the log a dedicated disk",
+    );
+    Some(finding.costing(measured.disturbance_us()))
 }
 
 /// All other costs are differences of medians, in which a stall of any length is one commit.
@@ -181,23 +192,25 @@ fn stalls(measured: &Measured) -> Option<Finding> {
 
 fn growing_file(measured: &Measured) -> Option<Finding> {
     let cost = measured.diagnostics.growing_us? - measured.diagnostics.prepared_us?;
-    (!measured.is_noise(cost)).then(|| {
-        note(
-            "growing-file",
-            "appending to a growing file is slower than overwriting preallocated, zero-filled blocks",
-            "each commit also writes the metadata of the file system",
-            "no action is needed for corral-server, which preallocates its log; for other programs, zero-fill the \
-             file first",
-        )
-        .costing(cost)
-    })
+    if measured.is_noise(cost) {
+        return None;
+    }
+
+    let finding = note(
+        "growing-file",
+        "appending to a growing file is slower than overwriting preallocated, zero-filled blocks",
+        "each commit also writes the metadata of the file system",
+        "no action is needed for corral-server, which preallocates its log; for other programs, zero-fill the \
+         file first",
+    );
+    Some(finding.costing(cost))
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::commands::probe::diagnostics::ModeStats;
-    use crate::commands::probe::figures::Floor;
+    use crate::commands::probe::metrics::Floor;
     use corral_engine::disk::{BlockSize, LogIo};
     use corral_measure::statistics::omission::StalledTime;
 
@@ -255,7 +268,7 @@ pub(crate) mod tests {
     }
 
     fn costs(found: &[Finding]) -> Vec<(&str, Severity, Option<f64>)> {
-        found.iter().map(|one| (one.id.as_str(), one.severity, one.cost_us)).collect()
+        found.iter().map(|finding| (finding.id.as_str(), finding.severity, finding.cost_us)).collect()
     }
 
     #[test]
@@ -281,7 +294,7 @@ pub(crate) mod tests {
         free.diagnostics.flush_is_free = true;
         assert_eq!(costs(&by_default(known(), &free))[0], ("free-flush", Severity::Loss, None));
         let unflushed = [known(), vec![loss("no-barriers", "", "", "")]].concat();
-        assert!(by_default(unflushed, &free).iter().all(|one| one.id != "free-flush"), "the cause is known");
+        assert!(by_default(unflushed, &free).iter().all(|finding| finding.id != "free-flush"), "the cause is known");
     }
 
     #[test]
@@ -304,14 +317,14 @@ pub(crate) mod tests {
         (in_memory.diagnostics.floor.p50_us, in_memory.diagnostics.floor_range_us) = (2.4, (2.2, 2.6));
         (in_memory.diagnostics.modes[2].p50_us, in_memory.diagnostics.modes[2].p50_us_low) = (3.2, 3.0);
         let found = weighed(vec![], &in_memory, LogIo::Pwrite, LogSync::Fsync);
-        assert!(found.iter().all(|one| one.id != "slow-log-mode"), "{found:?}");
+        assert!(found.iter().all(|finding| finding.id != "slow-log-mode"), "{found:?}");
     }
 
     #[test]
     fn the_mode_of_the_log_is_compared_with_the_best() {
         let check = |io, sync, expected| {
             let found = weighed(vec![], &measured(), io, sync);
-            assert_eq!(costs(&found).first().map(|one| (one.0, one.2)), expected, "{io}/{sync}");
+            assert_eq!(costs(&found).first().map(|finding| (finding.0, finding.2)), expected, "{io}/{sync}");
         };
         check(LogIo::UringDirect, LogSync::Dsync, None);
         check(LogIo::Pwrite, LogSync::Fsync, Some(("slow-log-mode", Some(40.0))));
@@ -346,6 +359,6 @@ pub(crate) mod tests {
         );
         let found = by_default(known(), &bad);
         assert_eq!(costs(&found)[0], ("deep-sleep", Severity::Slow, Some(350.0)), "the cause is known");
-        assert!(found.iter().all(|one| one.id != "slow-after-pause"));
+        assert!(found.iter().all(|finding| finding.id != "slow-after-pause"));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: interpreting the results.
 
-use super::figures::{Figures, Floor, Repeats, best, write_only};
+use super::metrics::{Floor, Metrics, Repeats, best, write_only};
 use super::report::{CellReport, ProbeReport, cells, find};
 use super::rounds::Results;
 use super::verdict::QUIET;
@@ -66,29 +66,30 @@ impl Diagnostics {
         }
 
         let measured = &report.cells;
-        let figures = find(&report.last_cells, best).expect("the floor is one of the last cells");
+        let metrics = find(&report.last_cells, best).expect("the floor is one of the last cells");
         let baseline = Cell::baseline(bytes);
         let prepared = Cell { state: State::Zeroed, ..baseline };
-        let p50 = |cell| find(measured, cell).map(|figures| figures.p50_us);
-        let mode = |one: &CellReport| {
-            let Figures { p50_us, p50_us_low, .. } = one.figures;
-            ModeStats { mode: one.cell.mode.clone(), p50_us, p50_us_low }
+        let p50 = |cell| find(measured, cell).map(|metrics| metrics.p50_us);
+        let mode = |row: &CellReport| {
+            let Metrics { p50_us, p50_us_low, .. } = row.metrics;
+            ModeStats { mode: row.cell.mode.clone(), p50_us, p50_us_low }
         };
+
         Ok(Diagnostics {
-            floor_range_us: (figures.p50_us_low, figures.p50_us_high),
+            floor_range_us: (metrics.p50_us_low, metrics.p50_us_high),
             write_us: report.write_p50_us,
             flush_us: report.flush_p50_us,
             flush_is_free: report.flush_is_free,
             growing_us: p50(baseline),
             prepared_us: p50(prepared),
-            modes: measured.iter().filter(|one| one.cell.state == State::Zeroed.name()).map(mode).collect(),
+            modes: measured.iter().filter(|row| row.cell.state == State::Zeroed.name()).map(mode).collect(),
             after_pause_us: after_pause(dir, &best, stop)?,
             stalled_time: report.stalled_time,
             floor: report.floor,
         })
     }
 
-    /// Returns true if something else used the machine, so that the figures are rough.
+    /// Returns true if something else used the machine, so that the metrics are rough.
     pub(crate) fn is_disturbed(&self) -> bool {
         let (low, high) = self.floor_range_us;
         high > low * QUIET
@@ -96,7 +97,7 @@ impl Diagnostics {
 
     /// Commits in a mode such as `uring-direct/dsync`.
     pub(crate) fn mode(&self, name: &str) -> Option<&ModeStats> {
-        self.modes.iter().find(|figures| figures.mode == name)
+        self.modes.iter().find(|metrics| metrics.mode == name)
     }
 }
 
@@ -107,12 +108,12 @@ fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &Ato
     let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &ProgressBar::hidden());
 
     let mut durable = results.cells();
-    durable.retain(|(cell, _)| cell.is_durable() && results.figures(Item::Commits(*cell)).is_some());
+    durable.retain(|(cell, _)| cell.is_durable() && results.metrics(Item::Commits(*cell)).is_some());
     let (fastest, _) = best(&durable).ok_or_else(|| why_no_floor(&results, dir))?;
 
     let measured = results.measured();
     report.floor = floor_of(&results, fastest).expect("the cell was measured");
-    report.write_p50_us = write_only(&measured, bytes).map(|figures| figures.p50_us);
+    report.write_p50_us = write_only(&measured, bytes).map(|metrics| metrics.p50_us);
     report.cells = cells(&measured);
     report.last_cells = cells(&measured);
     Ok(fastest)
@@ -123,5 +124,5 @@ fn after_pause(dir: &Path, cell: &Cell, stop: &AtomicBool) -> Result<Option<f64>
     let mut target = files.target(cell)?;
     let mut repeats = Repeats::none();
     repeats.add(&commits::measure(cell, &mut target, PAUSE, Duration::from_millis(500), stop)?);
-    Ok(repeats.figures().map(|figures| figures.p50_us))
+    Ok(repeats.metrics().map(|metrics| metrics.p50_us))
 }

@@ -4,7 +4,7 @@
 //!
 //! **Not here**: one round on one disk ([`FloorRounds`]).
 
-use super::figures::Floor;
+use super::metrics::Floor;
 use super::{FloorRounds, progress};
 use crate::cli::output::{SCHEMA, as_text};
 use crate::host::Machine;
@@ -38,12 +38,20 @@ pub(crate) struct DiskFloor {
 pub(crate) fn compare(floors: &[(&Path, &Floor)]) -> Vec<DiskFloor> {
     // An interrupt may have come between two directories.
     let rounds = floors.iter().map(|(_, floor)| floor.rounds_p50_us.len()).min().unwrap_or(0);
-    let candidates =
-        floors.iter().map(|(_, it)| Candidate { may_win: true, time: it.p50_us, rounds: &it.rounds_p50_us[..rounds] });
-    let Some(ranking) = rank(&candidates.collect::<Vec<_>>()).filter(|_| floors.len() > 1) else { return Vec::new() };
-    let found = floors.iter().zip(ranking.ratios);
-    let mut found: Vec<DiskFloor> =
-        found.map(|((dir, it), to_fastest)| DiskFloor { dir: as_text(dir), p50_us: it.p50_us, to_fastest }).collect();
+    let candidates: Vec<_> = floors
+        .iter()
+        .map(|(_, floor)| Candidate { may_win: true, time: floor.p50_us, rounds: &floor.rounds_p50_us[..rounds] })
+        .collect();
+    let Some(ranking) = rank(&candidates) else { return Vec::new() };
+    if floors.len() < 2 {
+        return Vec::new();
+    }
+
+    let mut found: Vec<DiskFloor> = floors
+        .iter()
+        .zip(ranking.ratios)
+        .map(|((dir, floor), to_fastest)| DiskFloor { dir: as_text(dir), p50_us: floor.p50_us, to_fastest })
+        .collect();
     found.sort_by(|a, b| a.to_fastest.ratio.total_cmp(&b.to_fastest.ratio));
     found
 }
@@ -51,9 +59,11 @@ pub(crate) fn compare(floors: &[(&Path, &Floor)]) -> Vec<DiskFloor> {
 /// What [`compare`] has found, in one line.
 fn verdict(floors: &[DiskFloor]) -> Option<String> {
     let (fastest, others) = floors.split_first()?;
-    let (dir, p50_us) = (fastest.dir.display(), fastest.p50_us);
+    let dir = fastest.dir.display();
+    let p50_us = fastest.p50_us;
     let (slower, equal): (Vec<_>, Vec<_>) = others.iter().partition(|floor| floor.to_fastest.is_slower());
     let equal: Vec<String> = equal.iter().map(|floor| floor.dir.display().to_string()).collect();
+
     let mut text = match (&equal[..], &slower[..]) {
         (_, []) => format!("the disks are not significantly different; {dir} makes 4 KiB durable in {p50_us:.1} us"),
         ([], _) => format!("{dir} is the fastest disk: it makes 4 KiB durable in {p50_us:.1} us"),
@@ -62,6 +72,7 @@ fn verdict(floors: &[DiskFloor]) -> Option<String> {
             equal.join(", ")
         ),
     };
+
     for DiskFloor { dir, p50_us, to_fastest } in slower {
         let _ = write!(
             text,
@@ -74,7 +85,7 @@ fn verdict(floors: &[DiskFloor]) -> Option<String> {
 }
 
 /// Explains a ratio that contradicts the medians beside it.
-fn ratio_note(floors: &[DiskFloor]) -> Option<String> {
+fn ratio_explanation(floors: &[DiskFloor]) -> Option<String> {
     let (fastest, others) = floors.split_first()?;
     let lower = others.iter().find(|floor| floor.p50_us < fastest.p50_us)?;
     Some(format!(
@@ -133,6 +144,23 @@ struct DirReport {
     why_volatile: Option<String>,
 }
 
+impl DirReport {
+    /// `None` if no round is complete.
+    fn new(dir: &Path, rounds: &FloorRounds) -> Option<DirReport> {
+        let Storage { file_system, durability, stack, .. } = Storage::inspect(dir);
+        let (floor, _) = rounds.floor()?;
+
+        Some(DirReport {
+            dir: as_text(dir),
+            storage: file_system,
+            drives: stack.drives(),
+            floor,
+            stalled_time: rounds.stalled_time(),
+            why_volatile: durability.volatile.map(|why| why.to_string()),
+        })
+    }
+}
+
 impl FloorsReport {
     /// Measures each directory once in each round.
     ///
@@ -146,32 +174,28 @@ impl FloorsReport {
     ) -> Result<FloorsReport, String> {
         let mut measured: Vec<FloorRounds> = dirs.iter().map(|_| FloorRounds::new(FLOOR_BYTES)).collect();
         let turns = shuffled(&(0..dirs.len()).collect::<Vec<_>>(), rounds, seed).concat();
-        let (bar, quota) = (progress(turns.len()), QuotaMeter::start());
-        let ended = turns.into_iter().zip(0..).take_while(|_| !stop.load(Relaxed)).try_for_each(|(at, turn)| {
+        let bar = progress(turns.len());
+        let quota = QuotaMeter::start();
+
+        let mut ended = Ok(());
+        for (at, turn) in turns.into_iter().zip(0..) {
+            if ended.is_err() || stop.load(Relaxed) {
+                break;
+            }
             bar.set_message(dirs[at].display().to_string());
             bar.set_position(turn);
-            measured[at].add(&dirs[at], seed.wrapping_add(turn), stop)
-        });
+            ended = measured[at].add(&dirs[at], seed.wrapping_add(turn), stop);
+        }
         bar.finish_and_clear();
         let interrupted = stop.load(Relaxed);
         if !interrupted {
             ended?;
         }
-        let dir_report = |(dir, rounds): (&PathBuf, &FloorRounds)| {
-            let Storage { file_system, durability, stack, .. } = Storage::inspect(dir);
-            let why_volatile = durability.volatile.map(|why| why.to_string());
-            let (floor, stalled_time) = (rounds.floor()?.0, rounds.stalled_time());
-            Some(DirReport {
-                dir: as_text(dir),
-                storage: file_system,
-                drives: stack.drives(),
-                floor,
-                stalled_time,
-                why_volatile,
-            })
-        };
-        let dir_reports: Option<Vec<DirReport>> = dirs.iter().zip(&measured).map(dir_report).collect();
+
+        let dir_reports: Option<Vec<DirReport>> =
+            dirs.iter().zip(&measured).map(|(dir, rounds)| DirReport::new(dir, rounds)).collect();
         let dir_reports = dir_reports.ok_or("interrupted before the first round was complete")?;
+
         let limit = quota.exhausted();
         let durable = dir_reports.iter().filter(|dir_report| dir_report.why_volatile.is_none() && limit.is_none());
         let floors = compare(&durable.map(|dir_report| (&*dir_report.dir, &dir_report.floor)).collect::<Vec<_>>());
@@ -193,32 +217,52 @@ impl FloorsReport {
         let mut table = Table::new().align_left(&[2, 3, 4, 5]);
         table.row("p50 us", ["p99 us", "vs best (95% CI)", "mode", "device", "directory (durable 4 KiB appends)"]);
         for DirReport { dir, floor, storage, .. } in &self.dir_reports {
-            let slower = self.floors.iter().skip(1).find(|it| it.dir == *dir);
-            let ratio = slower.map_or(String::new(), |it| it.to_fastest.with_interval('-'));
-            let (p50, p99) = (cell(Some(floor.p50_us), 1), cell(floor.p99_us, 0));
+            let slower = self.floors.iter().skip(1).find(|disk| disk.dir == *dir);
+            let ratio = slower.map_or(String::new(), |disk| disk.to_fastest.with_interval('-'));
+            let p50 = cell(Some(floor.p50_us), 1);
+            let p99 = cell(floor.p99_us, 0);
             let device = storage.as_ref().map_or("unknown", |system| &system.device);
             table.row(&p50, [&*p99, &ratio, &floor.mode, device, &dir.to_string_lossy()]);
         }
+
         let mut out = format!("{table}\n");
-        let warnings = self.warnings().into_iter().map(|text| ("WARNING", text));
-        let note = ratio_note(&self.floors).map(|text| ("vs best", text));
-        for (name, text) in warnings.chain(note).chain(verdict(&self.floors).map(|text| ("floor", text))) {
-            let _ = writeln!(out, "{name:<10} {text}");
+        let mut line = |name: &str, text: &str| writeln!(out, "{name:<10} {text}").expect("a string grows");
+        for warning in self.warnings() {
+            line("WARNING", &warning);
+        }
+        if let Some(explanation) = ratio_explanation(&self.floors) {
+            line("vs best", &explanation);
+        }
+        if let Some(verdict) = verdict(&self.floors) {
+            line("floor", &verdict);
         }
         out
     }
 
     fn warnings(&self) -> Vec<String> {
-        let durable = self.dir_reports.iter().filter(|it| it.why_volatile.is_none());
+        let durable = self.dir_reports.iter().filter(|report| report.why_volatile.is_none());
         let mut lines = self.environment.data_risks();
-        lines.extend(shared_disks(durable.map(|it| (&*it.dir, disk_names(&it.drives, it.storage.as_ref())))));
+        lines.extend(shared_disks(
+            durable.map(|report| (&*report.dir, disk_names(&report.drives, report.storage.as_ref()))),
+        ));
+
         for DirReport { dir, why_volatile, stalled_time, .. } in &self.dir_reports {
-            let stalls = stalled_time.warning().filter(|_| self.limit.is_none());
-            lines.extend(stalls.map(|stalls| format!("in {}, {stalls}; the floor is only a median", dir.display())));
-            lines.extend(why_volatile.iter().map(|why| format!("nothing in {} is durable: {why}", dir.display())));
+            if self.limit.is_none()
+                && let Some(stalls) = stalled_time.warning()
+            {
+                lines.push(format!("in {}, {stalls}; the floor is only a median", dir.display()));
+            }
+            if let Some(why) = why_volatile {
+                lines.push(format!("nothing in {} is durable: {why}", dir.display()));
+            }
         }
-        lines.extend(self.limit.iter().map(|why| format!("no verdict: {why}")));
-        lines.extend(self.interrupted.then(|| "interrupted, so the results are based on fewer rounds".to_owned()));
+
+        if let Some(why) = &self.limit {
+            lines.push(format!("no verdict: {why}"));
+        }
+        if self.interrupted {
+            lines.push("interrupted, so the results are based on fewer rounds".to_owned());
+        }
         lines
     }
 }
@@ -230,7 +274,7 @@ mod tests {
     #[test]
     fn a_ratio_that_contradicts_the_medians_is_explained() {
         let floor = |p50_us, us| Floor { p50_us, rounds_p50_us: vec![us; 8], ..Floor::default() };
-        let note = |a: Floor, b: Floor| ratio_note(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
+        let note = |a: Floor, b: Floor| ratio_explanation(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
         let found = note(floor(1_013.0, 800.0), floor(755.0, 896.0)).unwrap();
         assert!(found.ends_with("b has the lower p50 over all rounds, but a was faster within rounds"), "{found}");
         assert_eq!(note(floor(800.0, 800.0), floor(896.0, 896.0)), None);

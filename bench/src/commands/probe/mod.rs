@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! options ─ plan ─ rounds ─┬─ files ─ commits ─┐
-//!                          └─ engine, echo ────┴─ figures ─ verdict ─ report
+//!                          └─ engine, echo ────┴─ metrics ─ verdict ─ report
 //! ```
 //!
 //! **Invariants**: a mode that the file system refuses is reported with its reason, and the others go on. The
@@ -17,9 +17,9 @@
 //! **Not here**: a server, and so batches and queues. One commit here is one write.
 
 pub(crate) mod diagnostics;
-pub(crate) mod figures;
 pub(crate) mod floors;
 mod hosts;
+pub(crate) mod metrics;
 mod model_input;
 mod options;
 mod programs;
@@ -41,8 +41,8 @@ use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
 use corral_measure::probe::service_times::ServiceTimes;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::{seed, shuffled};
-use figures::{Figures, Floor, Measured, best, finalists, write_only};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use metrics::{Floor, Measured, Metrics, best, finalists, write_only};
 use programs::Length;
 use report::{Parameters, ProbeReport, Refused};
 use rounds::Results;
@@ -63,6 +63,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
     }
+
     let json = options.json.as_deref();
     let Some(dir) = dirs.first() else {
         let host = options.to.as_deref().expect("clap requires it without a directory");
@@ -70,10 +71,11 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
         let round = Duration::from_millis(if options.quick { 200 } else { 1_000 });
         return Ok(hosts::measure(host, round, seed(options.seed), json).map(|()| 0));
     };
+
     match options.program() {
         Some(program) => {
-            programs::run(program, dir, options.p99, if options.quick { Length::QUICK } else { Length::DEFAULT }, json)
-                .map(Ok)
+            let length = if options.quick { Length::QUICK } else { Length::DEFAULT };
+            programs::run(program, dir, options.p99, length, json).map(Ok)
         }
         None => Ok(floor(dirs, options).map(|()| 0)),
     }
@@ -83,11 +85,13 @@ fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
     let stop = interrupt::listen(interrupt::SecondInterrupt::HasNoEffect)?;
     let _guard = VolumeGuard::start(dirs, &stop)?;
     let output = Output::open(options.json.as_deref())?;
+
     let [dir] = dirs else {
         let rounds = if options.quick { 10 } else { 30 };
         let report = floors::FloorsReport::measure(dirs, rounds, seed(options.seed), &stop)?;
         return output.write(&report.table(), &report);
     };
+
     let (extent, name) = match (options.quick, options.full) {
         (true, _) => (Extent::Quick, "quick"),
         (_, true) => (Extent::Full, "full"),
@@ -134,7 +138,7 @@ impl FloorRounds {
     /// The floor and the p50 of a TCP echo in µs, over all rounds.
     pub(crate) fn floor(&self) -> Option<(Floor, f64)> {
         let (cell, _) = best(&self.results.cells())?;
-        Some((floor_of(&self.results, cell)?, self.results.figures(Item::Echo)?.p50_us))
+        Some((floor_of(&self.results, cell)?, self.results.metrics(Item::Echo)?.p50_us))
     }
 }
 
@@ -154,27 +158,31 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     let sustained = Results::of(&sustained, seed, &mut files, stop, &bar);
     bar.finish_and_clear();
 
-    match model_input::service_times(&results, (auto.io, auto.sync)) {
-        _ if stop.load(Relaxed) => Err("interrupted before everything was measured".into()),
-        Some(mut times) => {
-            sustained.add_to(&mut times.stalls);
-            times.stalls = times.stalls.rounded();
-            quota.exhausted().map_or(Ok(times), |why| Err(format!("cannot measure {}: {why}", dir.display())))
-        }
-        None => Err(why_no_floor(&results, dir)),
+    if stop.load(Relaxed) {
+        return Err("interrupted before everything was measured".into());
+    }
+    let Some(mut times) = model_input::service_times(&results, (auto.io, auto.sync)) else {
+        return Err(why_no_floor(&results, dir));
+    };
+
+    sustained.add_to(&mut times.stalls);
+    times.stalls = times.stalls.rounded();
+    match quota.exhausted() {
+        Some(why) => Err(format!("cannot measure {}: {why}", dir.display())),
+        None => Ok(times),
     }
 }
 
 /// The floor of this cell. The same cell with pauses gives the median with pauses.
 fn floor_of(results: &Results, cell: Cell) -> Option<Floor> {
-    let Figures { p50_us, p99_us, mean_us, .. } = results.figures(Item::Commits(cell))?;
+    let Metrics { p50_us, p99_us, mean_us, .. } = results.metrics(Item::Commits(cell))?;
     Some(Floor {
         mode: cell.mode(),
         state: cell.state.name().to_owned(),
         bytes: cell.bytes,
         p50_us,
         p99_us,
-        paced_p50_us: results.figures(Item::Paced(cell)).map(|figures| figures.p50_us),
+        paced_p50_us: results.metrics(Item::Paced(cell)).map(|metrics| metrics.p50_us),
         mean_us,
         rounds_p50_us: results.p50s_us(Item::Commits(cell)),
     })
@@ -188,20 +196,24 @@ fn why_no_floor(results: &Results, dir: &Path) -> String {
 
 /// Measures the survey, then the final with its fastest cells. Also returns the best of them.
 fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -> Result<(ProbeReport, Cell), String> {
-    let survey = Plan::survey(extent);
+    let survey_plan = Plan::survey(extent);
     let mut files = Files::make(dir, seed, stop)?;
     let Storage { file_system, block_device, durability, stack, .. } = Storage::inspect(dir);
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
     let auto = files.log_mode()?;
-    let (bar, quota) = (progress(survey.len()), QuotaMeter::start());
-    let first = Results::of(&survey, seed, &mut files, stop, &bar);
-    let finalists = finalists(&first.measured(), (auto.io, auto.sync));
     let mode = (auto.io, auto.sync);
-    let plan = (survey, Plan::last(extent, &finalists).with(model_input::items(mode)));
-    bar.inc_length(plan.1.len() as u64);
-    let results = Results::of(&plan.1, seed, &mut files, stop, &bar);
+
+    let bar = progress(survey_plan.len());
+    let quota = QuotaMeter::start();
+    let first = Results::of(&survey_plan, seed, &mut files, stop, &bar);
+
+    let finalists = finalists(&first.measured(), mode);
+    let final_plan = Plan::last(extent, &finalists).with(model_input::items(mode));
+    bar.inc_length(final_plan.len() as u64);
+    let results = Results::of(&final_plan, seed, &mut files, stop, &bar);
     let limit = quota.exhausted();
+
     bar.set_message("removing the files");
     let file_bytes = files.bytes();
     drop(files);
@@ -209,19 +221,22 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     if first.rounds == 0 || results.rounds == 0 {
         return Err("interrupted before the first round was complete".into());
     }
+
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
-    let service_times = model_input::service_times(&results, mode).filter(|_| limit.is_none());
-    let is_compared = |one: &Measured| (one.cell.bytes, one.cell.depth) == (FLOOR_BYTES, 1);
-    let (survey, mut last) = (first.measured(), results.measured());
-    last.retain(is_compared);
+    let service_times = if limit.is_none() { model_input::service_times(&results, mode) } else { None };
+    let survey = first.measured();
+    let mut last = results.measured();
+    last.retain(|Measured { cell, .. }| cell.bytes == FLOOR_BYTES && cell.depth == 1);
+
     let why_volatile = durability.volatile.as_ref().map(ToString::to_string);
-    let figures = |item| results.figures(item);
-    let (engine, flush, echo) = (figures(Item::Engine), figures(Item::Flush), figures(Item::Echo));
+    let engine = results.metrics(Item::Engine);
+    let flush = results.metrics(Item::Flush);
+    let echo = results.metrics(Item::Echo);
     let facts = Facts {
         survey: &survey,
         last: &last,
-        best: last.iter().find(|one| one.cell == best).expect("the final has measured it"),
+        best: last.iter().find(|measured| measured.cell == best).expect("the final has measured it"),
         floor: floor_of(&results, best).expect("the final has measured it"),
         ratios: &ratios,
         engine: engine.as_ref(),
@@ -232,7 +247,8 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         auto: &format!("{}/{}", auto.io, auto.sync),
         load_average: &load_average,
     };
-    let p50 = |figures: Option<&Figures>| figures.map(|figures| figures.p50_us);
+
+    let p50 = |metrics: Option<&Metrics>| metrics.map(|metrics| metrics.p50_us);
     let refused = first.refused.iter().filter_map(|(item, why)| match item {
         Item::Commits(cell) => Some(Refused::new(cell, why, block_device.as_ref())),
         _ => None,
@@ -240,12 +256,13 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let mut stalled_time = StalledTime::default();
     first.add_to(&mut stalled_time);
     results.add_to(&mut stalled_time);
+
     let report = ProbeReport {
         benchmark: "probe".to_owned(),
         schema: SCHEMA,
         floor: facts.floor.clone(),
         engine_p50_us: p50(facts.engine),
-        engine_p99_us: facts.engine.and_then(|figures| figures.p99_us),
+        engine_p99_us: facts.engine.and_then(|metrics| metrics.p99_us),
         echo_p50_us: p50(facts.echo),
         write_p50_us: p50(write_only(&last, FLOOR_BYTES)),
         flush_p50_us: p50(facts.flush),
@@ -266,9 +283,9 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         load_average: load_average.clone(),
         parameters: Parameters {
             extent: name.to_owned(),
-            rounds: plan.0.rounds,
-            last_rounds: plan.1.rounds,
-            cell_ms: plan.0.time.as_millis() as u64,
+            rounds: survey_plan.rounds,
+            last_rounds: final_plan.rounds,
+            cell_ms: survey_plan.time.as_millis() as u64,
             file_bytes,
             seed,
         },

@@ -1,6 +1,6 @@
 //! Selects the measurements that `predict` needs, and turns their results into [`ServiceTimes`].
 
-use super::figures::Figures;
+use super::metrics::Metrics;
 use super::rounds::Results;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_measure::probe::distribution::Time;
@@ -11,20 +11,25 @@ use corral_measure::statistics::omission::StalledTime;
 /// The items that must be measured for a server with this log mode.
 pub(super) fn items(mode: (LogIo, LogSync)) -> Vec<Item> {
     let cell = one_at_a_time(mode, FLOOR_BYTES);
-    let two = (mode.0 != LogIo::Pwrite).then_some(Item::Commits(Cell { depth: 2, ..cell }));
     let large = Item::Commits(Cell { bytes: LARGE_BYTES, ..cell });
     let commits = [Item::Commits(cell), Item::Paced(cell), Item::Rested(cell), large];
     let messages = [Item::Echo, Item::EchoAfter(NAP), Item::EchoAfter(REST), Item::Message];
-    commits.into_iter().chain(messages).chain(two).collect()
+
+    let mut items = [commits, messages].concat();
+    let (io, _) = mode;
+    if io != LogIo::Pwrite {
+        items.push(Item::Commits(Cell { depth: 2, ..cell }));
+    }
+    items
 }
 
 /// Takes the times from the results of a plan with these items. `None` if one of them could not be measured.
 pub(super) fn service_times(results: &Results, mode: (LogIo, LogSync)) -> Option<ServiceTimes> {
     let cell = one_at_a_time(mode, FLOOR_BYTES);
-    let p50 = |item| results.figures(item).map(|figures| Time(figures.p50_us));
+    let p50 = |item| results.metrics(item).map(|metrics| Time(metrics.p50_us));
     // Both threads wake up.
     let wake = |pause| Some(Time((p50(Item::EchoAfter(pause))?.0 - p50(Item::Echo)?.0).max(0.0) / 2.0));
-    let Figures { p50_us_low, p50_us_high, cpu_us_per_commit, .. } = results.figures(Item::Commits(cell))?;
+    let Metrics { p50_us_low, p50_us_high, cpu_us_per_commit, .. } = results.metrics(Item::Commits(cell))?;
     let mut stalls = StalledTime::default();
     results.add_to(&mut stalls);
 

@@ -5,7 +5,7 @@
 //!
 //! **Not here**: measuring; interpreting the results ([`super::verdict`]).
 
-use super::figures::{self, Figures, Floor, Measured};
+use super::metrics::{self, Floor, Measured, Metrics};
 use crate::host::Machine;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
@@ -32,8 +32,14 @@ pub(crate) struct CellName {
 impl CellName {
     fn of(cell: &Cell) -> CellName {
         let Cell { io, sync, state, bytes, depth } = *cell;
-        let (io, sync, state) = (io.to_string(), sync.to_string(), state.name().to_owned());
-        CellName { mode: cell.mode(), io, sync, state, bytes, depth }
+        CellName {
+            mode: cell.mode(),
+            io: io.to_string(),
+            sync: sync.to_string(),
+            state: state.name().to_owned(),
+            bytes,
+            depth,
+        }
     }
 
     fn is_durable(&self) -> bool {
@@ -46,15 +52,15 @@ impl CellName {
     }
 }
 
-/// A cell and its figures.
+/// A cell and its metrics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CellReport {
     /// The cell.
     #[serde(flatten)]
     pub cell: CellName,
-    /// Its figures.
+    /// Its metrics.
     #[serde(flatten)]
-    pub figures: Figures,
+    pub metrics: Metrics,
     /// Its p50 divided by the p50 of the baseline of its size.
     pub p50_to_baseline: Option<f64>,
 }
@@ -130,7 +136,7 @@ pub(crate) struct ProbeReport {
     pub auto_block_bytes: usize,
     /// What `predict` needs; `None` if something could not be measured.
     pub service_times: Option<ServiceTimes>,
-    /// The lines at the end of the table, which interpret the figures.
+    /// The lines at the end of the table, which interpret the metrics.
     pub verdict: Vec<String>,
     /// The cgroup quota that throttled the run. The results then say nothing about the disk.
     pub limit: Option<String>,
@@ -154,22 +160,22 @@ pub(crate) struct ProbeReport {
     pub refused: Vec<Refused>,
 }
 
-/// The figures of one cell.
-pub(crate) fn find(cells: &[CellReport], cell: Cell) -> Option<&Figures> {
+/// The metrics of one cell.
+pub(crate) fn find(cells: &[CellReport], cell: Cell) -> Option<&Metrics> {
     named(cells, &CellName::of(&cell))
 }
 
-fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a Figures> {
-    cells.iter().find(|one| one.cell == *cell).map(|one| &one.figures)
+fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a Metrics> {
+    cells.iter().find(|row| row.cell == *cell).map(|row| &row.metrics)
 }
 
 /// Measured cells for the report.
 pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
-    let report = |one: &Measured| {
-        let baseline = figures::find(measured, Cell::baseline(one.cell.bytes));
-        let ratio = baseline.map(|baseline| one.figures.p50_us / baseline.p50_us);
+    let report = |row: &Measured| {
+        let baseline = metrics::find(measured, Cell::baseline(row.cell.bytes));
+        let ratio = baseline.map(|baseline| row.metrics.p50_us / baseline.p50_us);
         let p50_to_baseline = ratio.map(|ratio| (ratio * 1000.0).round() / 1000.0);
-        CellReport { cell: CellName::of(&one.cell), figures: one.figures.clone(), p50_to_baseline }
+        CellReport { cell: CellName::of(&row.cell), metrics: row.metrics.clone(), p50_to_baseline }
     };
     measured.iter().map(report).collect()
 }
@@ -183,7 +189,8 @@ impl ProbeReport {
     pub(crate) fn table(&self) -> String {
         let mut out = String::new();
         self.put_head(&mut out);
-        let mut sizes: Vec<usize> = self.cells.iter().map(|one| one.cell.bytes).collect();
+
+        let mut sizes: Vec<usize> = self.cells.iter().map(|row| row.cell.bytes).collect();
         sizes.sort_unstable();
         sizes.dedup();
         for bytes in sizes {
@@ -192,6 +199,7 @@ impl ProbeReport {
         self.put_details(&mut out);
         self.put_depths(&mut out);
         self.put_refused(&mut out);
+
         out.push('\n');
         let parts = [
             ("write only", self.write_p50_us, "4 KiB with direct I/O, zeroed file, not durable"),
@@ -203,6 +211,7 @@ impl ProbeReport {
                 line(&mut out, name, &format!("{us:.1} us  ({what})"));
             }
         }
+
         out.push('\n');
         for (name, text) in self.verdict.iter().filter_map(|text| text.split_once(": ")) {
             line(&mut out, name, text);
@@ -217,12 +226,15 @@ impl ProbeReport {
         if self.interrupted {
             line(out, "WARNING", "interrupted: some cells are missing or were measured too few times");
         }
-        if let Some(warning) = self.stalled_time.warning().filter(|_| self.limit.is_none()) {
+        if self.limit.is_none()
+            && let Some(warning) = self.stalled_time.warning()
+        {
             line(out, "WARNING", &format!("{warning}, which the percentiles do not show"));
         }
         for risk in self.environment.data_risks() {
             line(out, "WARNING", &risk);
         }
+
         if let Some(fs) = &self.file_system {
             if let Some(why) = &self.why_volatile {
                 line(out, "WARNING", &format!("{} is VOLATILE: {why}", fs.dir));
@@ -236,29 +248,25 @@ impl ProbeReport {
             }
             line(out, "directory", &format!("{}: {} on {} ({})", fs.dir, fs.kind, fs.device, fs.options));
         }
+
         match &self.block_device {
             Some(device) => put_device(out, "device", device),
             None => line(out, "device", "unknown (no block device, or the kernel does not report it)"),
         }
         line(out, "log", &format!("a server uses {} here, with blocks of {} B", self.auto, self.auto_block_bytes));
-        let m = &self.environment;
-        let machine = format!(
-            "corral-bench {} ({}), Linux {}, {} x {}",
-            m.client_version, m.build_profile, m.kernel, m.cores, m.cpu_model
-        );
+
+        let Machine { client_version, build_profile, kernel, cores, cpu_model, .. } = &self.environment;
+        let machine = format!("corral-bench {client_version} ({build_profile}), Linux {kernel}, {cores} x {cpu_model}");
         line(out, "machine", &machine);
-        let p = &self.parameters;
-        let (rounds, last, ms, mib) = (p.rounds, p.last_rounds, p.cell_ms, p.file_bytes >> 20);
+
+        let Parameters { rounds, last_rounds, cell_ms, file_bytes, seed, .. } = self.parameters;
         let cells = self.cells.len() + self.refused.len();
-        line(
-            out,
-            "measured",
-            &format!(
-                "{cells} cells in {rounds} rounds, the fastest in {last} more, {ms} ms each; files of {mib} MiB; \
-                 seed {}",
-                p.seed
-            ),
+        let file_mib = file_bytes >> 20;
+        let measured = format!(
+            "{cells} cells in {rounds} rounds, the fastest in {last_rounds} more, {cell_ms} ms each; files of \
+             {file_mib} MiB; seed {seed}"
         );
+        line(out, "measured", &measured);
     }
 
     /// One size: the p50 of each mode, with one column per state of the file.
@@ -268,12 +276,14 @@ impl ProbeReport {
         writeln!(out, "\n{}, one at a time: p50 us{ratios}", size_name(bytes)).expect("a string grows");
         let mut table = Table::new().min_widths(&[0, 16, 16, 16, 16]);
         table.row("", STATES.map(State::name));
+
         let mut modes: Vec<&CellName> = Vec::new();
-        for cell in self.cells.iter().map(|one| &one.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1)) {
+        for cell in self.cells.iter().map(|row| &row.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1)) {
             if !modes.iter().any(|known| known.mode == cell.mode) {
                 modes.push(cell);
             }
         }
+
         for mode in modes {
             let p50 = |state: State| {
                 let cell = CellName { state: state.name().to_owned(), ..mode.clone() };
@@ -288,20 +298,21 @@ impl ProbeReport {
         *out += &table.to_string();
     }
 
-    /// All figures of all modes at the size of the floor on a zeroed file, and of the fastest cells.
+    /// All metrics of all modes at the size of the floor on a zeroed file, and of the fastest cells.
     fn put_details(&self, out: &mut String) {
-        let is_shown = |one: &&CellReport| {
-            let CellName { state, bytes, depth, .. } = &one.cell;
+        let is_shown = |row: &&CellReport| {
+            let CellName { state, bytes, depth, .. } = &row.cell;
             state == State::Zeroed.name() && (*bytes, *depth) == (self.floor.bytes, 1)
         };
         let size = size_name(self.floor.bytes);
-        let rows = sorted(self.cells.iter().filter(is_shown)).map(|one| (name_of(&one.cell), one)).collect();
+        let rows = sorted(self.cells.iter().filter(is_shown)).map(|row| (name_of(&row.cell), row)).collect();
         self.put_rows(out, &format!("{size}, zeroed file, one at a time"), rows);
-        let name = |one: &CellReport| {
-            let mark = if self.is_best(&one.cell) { "* " } else { "  " };
-            format!("{mark}{}, {} file", name_of(&one.cell), one.cell.state)
+
+        let name = |row: &CellReport| {
+            let mark = if self.is_best(&row.cell) { "* " } else { "  " };
+            format!("{mark}{}, {} file", name_of(&row.cell), row.cell.state)
         };
-        let rows = sorted(self.last_cells.iter()).map(|one| (name(one), one)).collect();
+        let rows = sorted(self.last_cells.iter()).map(|row| (name(row), row)).collect();
         self.put_rows(out, &format!("{size}, the fastest (* the best), measured again"), rows);
     }
 
@@ -312,20 +323,21 @@ impl ProbeReport {
 
     /// The cells with more than one write in flight.
     fn put_depths(&self, out: &mut String) {
-        let deep = self.cells.iter().map(|one| &one.cell).filter(|cell| cell.depth > 1);
+        let deep = self.cells.iter().map(|row| &row.cell).filter(|cell| cell.depth > 1);
         let deep: Vec<CellName> = deep.map(CellName::alone).collect();
-        let position_of = |one: &CellReport| deep.iter().position(|cell| *cell == one.cell.alone());
-        let mut rows: Vec<&CellReport> = self.cells.iter().filter(|one| position_of(one).is_some()).collect();
+        let position_of = |row: &CellReport| deep.iter().position(|cell| *cell == row.cell.alone());
+        let mut rows: Vec<&CellReport> = self.cells.iter().filter(|row| position_of(row).is_some()).collect();
         // The sort is stable: cells that differ only in depth stand together, and the rest keeps the order of
         // the plan.
-        rows.sort_by_key(|one| (position_of(one), one.cell.depth));
-        let name = |one: &CellReport| {
-            let CellName { state, bytes, depth, .. } = &one.cell;
-            let mode = name_of(&one.cell);
+        rows.sort_by_key(|row| (position_of(row), row.cell.depth));
+
+        let name = |row: &CellReport| {
+            let CellName { state, bytes, depth, .. } = &row.cell;
+            let mode = name_of(&row.cell);
             format!("{mode}, {}, {state}, {depth} in flight", size_name(*bytes))
         };
         if !rows.is_empty() {
-            self.put_rows(out, "more than one in flight", rows.into_iter().map(|one| (name(one), one)).collect());
+            self.put_rows(out, "more than one in flight", rows.into_iter().map(|row| (name(row), row)).collect());
         }
     }
 
@@ -333,11 +345,11 @@ impl ProbeReport {
         let mut table = Table::new();
         table.blank_row();
         table.row(title, ["p50 us", "p90 us", "p99 us", "max us", "commits/s", "CPU us each"]);
-        for (name, one) in rows {
-            let f = &one.figures;
-            let latencies = [Some(f.p50_us), f.p90_us, f.p99_us, Some(f.max_us)];
+        for (name, row) in rows {
+            let Metrics { p50_us, p90_us, p99_us, max_us, commits_per_s, cpu_us_per_commit, .. } = row.metrics;
+            let latencies = [Some(p50_us), p90_us, p99_us, Some(max_us)];
             let latencies = latencies.map(|us| us.map_or("-".to_owned(), |us| format!("{us:.1}")));
-            let costs = [format!("{:.0}", f.commits_per_s), format!("{:.1}", f.cpu_us_per_commit)];
+            let costs = [format!("{commits_per_s:.0}"), format!("{cpu_us_per_commit:.1}")];
             table.row(&name, latencies.into_iter().chain(costs));
         }
         *out += &table.to_string();
@@ -354,6 +366,7 @@ impl ProbeReport {
                 None => reasons.push((why, vec![what])),
             }
         }
+
         if !reasons.is_empty() {
             out.push_str("\nnot supported here\n");
         }
@@ -368,7 +381,7 @@ fn sorted<'a>(rows: impl Iterator<Item = &'a CellReport>) -> impl Iterator<Item 
     let mut rows: Vec<&CellReport> = rows.collect();
     rows.sort_by(|a, b| {
         let unsafe_last = b.cell.is_durable().cmp(&a.cell.is_durable());
-        unsafe_last.then(a.figures.p50_us.total_cmp(&b.figures.p50_us))
+        unsafe_last.then(a.metrics.p50_us.total_cmp(&b.metrics.p50_us))
     });
     rows.into_iter()
 }
@@ -386,11 +399,11 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
         None => format!("{yes}: unknown"),
     };
     let text = |text: &Option<String>| text.clone().unwrap_or_else(unknown);
-    let partition_note =
-        device.partition.as_ref().map_or(String::new(), |partition| format!(" (partition {partition})"));
+
+    let partition = device.partition.as_ref().map_or(String::new(), |partition| format!(" (partition {partition})"));
     let file = device.file.as_ref().map_or(String::new(), |file| format!(" (file {file})"));
     let first = format!(
-        "{}{partition_note}{file}: model {}, driver {}, {}, scheduler {}",
+        "{}{partition}{file}: model {}, driver {}, {}, scheduler {}",
         device.name,
         text(&device.model),
         text(&device.driver),
@@ -398,6 +411,7 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
         text(&device.scheduler)
     );
     line(out, name, &first);
+
     let second = format!(
         "blocks {} logical, {} physical; write cache: {}; {}",
         bytes(device.logical_block_bytes),
@@ -406,6 +420,7 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
         known("FUA", "no FUA", device.fua)
     );
     line(out, "", &second);
+
     for below in &device.below {
         put_device(out, "  on", below);
     }
@@ -413,7 +428,7 @@ fn put_device(out: &mut String, name: &str, device: &BlockDevice) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::tests::measured;
+    use super::super::metrics::tests::measured;
     use super::*;
     use corral_engine::disk::LogSync;
     use corral_measure::probe::plan::FLOOR_BYTES;

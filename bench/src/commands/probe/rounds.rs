@@ -3,9 +3,9 @@
 //! **Invariants**: a round that is interrupted leaves no results, so all items have the same number of repeats. An item
 //! that was refused once is not tried again, and has no results: it did not work.
 //!
-//! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results ([`super::figures`]).
+//! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results ([`super::metrics`]).
 
-use super::figures::{Figures, Measured, Repeats};
+use super::metrics::{Measured, Metrics, Repeats};
 use corral_measure::probe::distribution::Distribution;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Item, PAUSE, Plan, REST};
@@ -49,6 +49,7 @@ impl Results {
         if stop.load(Relaxed) {
             return;
         }
+
         files.next_round();
         let mut round = Vec::new();
         for item in order {
@@ -57,14 +58,20 @@ impl Results {
             if self.refused.iter().any(|(refused, _)| refused == item) {
                 continue;
             }
-            match measure(item, self.time, files, stop) {
-                _ if stop.load(Relaxed) => return,
+
+            let result = measure(item, self.time, files, stop);
+            if stop.load(Relaxed) {
+                return;
+            }
+            match result {
                 Ok(sample) => round.push((*item, sample)),
                 Err(why) => self.refused.push((*item, why)),
             }
         }
+
         for (item, sample) in round {
-            let (_, repeats) = self.items.iter_mut().find(|(one, _)| *one == item).expect("the item is in the plan");
+            let (_, repeats) =
+                self.items.iter_mut().find(|(planned, _)| *planned == item).expect("the item is in the plan");
             repeats.add(&sample);
         }
         self.rounds += 1;
@@ -82,9 +89,9 @@ impl Results {
         self.working().filter_map(cell).collect()
     }
 
-    /// The same cells with their figures.
+    /// The same cells with their metrics.
     pub(crate) fn measured(&self) -> Vec<Measured> {
-        let measured = |(cell, repeats): (Cell, &Repeats)| Some(Measured { cell, figures: repeats.figures()? });
+        let measured = |(cell, repeats): (Cell, &Repeats)| Some(Measured { cell, metrics: repeats.metrics()? });
         self.cells().into_iter().filter_map(measured).collect()
     }
 
@@ -97,19 +104,24 @@ impl Results {
         }
     }
 
-    /// The figures of one item.
-    pub(crate) fn figures(&self, item: Item) -> Option<Figures> {
-        self.working().find(|(one, _)| *one == item)?.1.figures()
+    /// The repeats of one item, if it works here.
+    fn repeats(&self, item: Item) -> Option<&Repeats> {
+        self.working().find(|(working, _)| *working == item).map(|(_, repeats)| repeats)
+    }
+
+    /// The metrics of one item.
+    pub(crate) fn metrics(&self, item: Item) -> Option<Metrics> {
+        self.repeats(item)?.metrics()
     }
 
     /// The p50 of one item in each round.
     pub(crate) fn p50s_us(&self, item: Item) -> Vec<f64> {
-        self.working().find(|(one, _)| *one == item).map_or(Vec::new(), |(_, repeats)| repeats.p50s_us())
+        self.repeats(item).map_or(Vec::new(), Repeats::p50s_us)
     }
 
     /// The distribution of one item.
     pub(crate) fn distribution(&self, item: Item) -> Option<Distribution> {
-        self.working().find(|(one, _)| *one == item)?.1.distribution()
+        self.repeats(item)?.distribution()
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! **Not here**: the table ([`super::report`]).
 
-use super::figures::{Figures, Floor, Measured, find, write_only};
+use super::metrics::{Floor, Measured, Metrics, find, write_only};
 use corral_engine::disk::stack::StorageStack;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
 use corral_measure::statistics::Ratio;
@@ -26,9 +26,9 @@ pub(crate) struct Facts<'a> {
     pub floor: Floor,
     /// The fastest cells, each compared with the best one.
     pub ratios: &'a [(Cell, Ratio)],
-    pub engine: Option<&'a Figures>,
-    pub flush: Option<&'a Figures>,
-    pub echo: Option<&'a Figures>,
+    pub engine: Option<&'a Metrics>,
+    pub flush: Option<&'a Metrics>,
+    pub echo: Option<&'a Metrics>,
     pub stack: &'a StorageStack,
     /// Why a power loss deletes what is written there.
     pub why_volatile: Option<&'a str>,
@@ -42,15 +42,16 @@ impl Facts<'_> {
     /// True if making a write durable costs nothing. Some file systems skip the sync of a file without new
     /// data. So the latency of a durable write must also be close to that of a write without a sync.
     pub(crate) fn flush_is_free(&self) -> bool {
-        self.flush.is_some_and(|flush| flush.p50_us < FREE_US) && self.sync_us().is_none_or(|(sync, _)| !sync)
+        self.flush.is_some_and(|flush| flush.p50_us < FREE_US) && self.sync_us().is_none()
     }
 
-    /// The cost of the sync of a direct write in µs, and whether it is more than noise.
-    fn sync_us(&self) -> Option<(bool, f64)> {
+    /// The cost of the sync of a direct write in µs, if it was measured and is more than noise.
+    fn sync_us(&self) -> Option<f64> {
         let durable = find(self.last, one_at_a_time(MAIN[0], FLOOR_BYTES))?;
         let write = write_only(self.last, FLOOR_BYTES)?;
         let sync_us = durable.p50_us - write.p50_us;
-        Some((sync_us > FREE_US.max(write.p50_us / 2.0), sync_us))
+        let noise_us = FREE_US.max(write.p50_us / 2.0);
+        (sync_us > noise_us).then_some(sync_us)
     }
 
     /// The lines, each with its name.
@@ -62,12 +63,16 @@ impl Facts<'_> {
                 format!("{why}: a power loss deletes synced data, so THESE RESULTS DO NOT DESCRIBE A DURABLE DISK");
             lines.push(("VOLATILE", text));
         }
+
         let Cell { io, sync, state, .. } = best.cell;
         lines.push(("best mode", format!("log.io={io} log.sync={sync}, {} file; {}", state.name(), self.about_auto())));
+
         let ratio = ratio(self.last, best.cell, Cell::baseline(floor.bytes));
         let ratio = ratio.map_or(String::new(), |ratio| format!("; {ratio:.2} x pwrite/fdatasync on a growing file"));
-        let (p50, size) = (floor.p50_us, size_name(floor.bytes));
+        let p50 = floor.p50_us;
+        let size = size_name(floor.bytes);
         lines.push(("floor", format!("{size}: p50 {p50:.1} us, p99 {}{ratio}", us(floor.p99_us))));
+
         if let Some(paced) = floor.paced_p50_us {
             let text = format!(
                 "p50 {paced:.1} us with a pause before each write, as between one client's requests (x{:.2})",
@@ -75,27 +80,32 @@ impl Facts<'_> {
             );
             lines.push(("paced", text));
         }
-        if let Some(Figures { p50_us, p99_us, .. }) = self.engine {
-            let (ratio, p99) = (p50_us / p50, us(*p99_us));
-            lines
-                .push(("engine", format!("a commit of the server's log: p50 {p50_us:.1} us (x{ratio:.2}), p99 {p99}")));
+        if let Some(Metrics { p50_us, p99_us, .. }) = self.engine {
+            let ratio = p50_us / p50;
+            let text = format!("a commit of the server's log: p50 {p50_us:.1} us (x{ratio:.2}), p99 {}", us(*p99_us));
+            lines.push(("engine", text));
         }
         if let Some(echo) = self.echo {
-            let (echo, sum) = (echo.p50_us, p50 + echo.p50_us);
+            let echo = echo.p50_us;
+            let sum = p50 + echo;
             lines.push(("target", format!("floor + echo = {p50:.1} + {echo:.1} = {sum:.1} us for one client's write")));
         }
-        lines.extend(self.about_flush().map(|text| ("flush", text)));
-        lines.extend(self.about_files().map(|text| ("files", text)));
-        let Figures { p50_us_low: low, p50_us_high: high, .. } = best.figures;
+
+        if let Some(text) = self.about_flush() {
+            lines.push(("flush", text));
+        }
+        if let Some(text) = self.about_files() {
+            lines.push(("files", text));
+        }
+
+        let Metrics { p50_us_low: low, p50_us_high: high, .. } = best.metrics;
         if high > low * QUIET {
-            lines.push((
-                "noise",
-                format!(
+            let text = format!(
                 "the floor varied between {low:.1} and {high:.1} us across rounds: the machine had other load (load \
                  average before: {})",
                 self.load_average
-            ),
-            ));
+            );
+            lines.push(("noise", text));
         }
         lines
     }
@@ -107,6 +117,7 @@ impl Facts<'_> {
         let Some((_, ratio)) = self.ratios.iter().find(|(cell, _)| cell.mode() == self.auto) else {
             return format!("auto picks {}", self.auto);
         };
+
         let interval = ratio.interval.map_or(String::new(), |(low, high)| format!(", {low:.2} to {high:.2}"));
         let same = if ratio.is_slower() { "" } else { ", which is not significantly different from the best" };
         format!("auto picks {} (x{:.2}{interval}){same}", self.auto, ratio.ratio)
@@ -115,18 +126,21 @@ impl Facts<'_> {
     fn about_flush(&self) -> Option<String> {
         let flush = self.flush?.p50_us;
         if self.flush_is_free() {
-            let why = match self.stack.has_volatile_cache() {
-                _ if self.why_volatile.is_some() => " (here: not durable)",
-                Some(false) => " (the device reports no volatile cache)",
-                _ => "",
+            let why = if self.why_volatile.is_some() {
+                " (here: not durable)"
+            } else if self.stack.has_volatile_cache() == Some(false) {
+                " (the device reports no volatile cache)"
+            } else {
+                ""
             };
             return Some(format!(
                 "a flush costs nothing: the device has power-loss protection, or writes are not durable{why}"
             ));
         }
+
         let fua = if self.stack.has_fua() { "; the device has FUA: a direct dsync write needs no flush" } else { "" };
         match self.sync_us() {
-            Some((true, sync)) if flush < FREE_US => Some(format!(
+            Some(sync) if flush < FREE_US => Some(format!(
                 "the sync of a file without new data is skipped here; syncing a direct write costs {sync:.1} us{fua}"
             )),
             _ => Some(format!("a flush takes {flush:.1} us{fua}")),
@@ -137,7 +151,9 @@ impl Facts<'_> {
     fn about_files(&self) -> Option<String> {
         let cell = |state| Cell { state, ..self.best.cell };
         let to = |state| ratio(self.survey, cell(state), cell(State::Grow));
-        let (prealloc, zeroed) = (to(State::Prealloc)?, to(State::Zeroed)?);
+        let prealloc = to(State::Prealloc)?;
+        let zeroed = to(State::Zeroed)?;
+
         let fallocate = if prealloc < 0.95 { "fallocate" } else { "fallocate (does not help)" };
         Some(format!("compared with a growing file: {fallocate} x{prealloc:.2}, zero-filled x{zeroed:.2}"))
     }
@@ -155,7 +171,7 @@ fn us(percentile: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::tests::{figures, measured};
+    use super::super::metrics::tests::{measured, metrics};
     use super::*;
     use corral_engine::disk::block::BlockDevice;
     use corral_engine::disk::{LogIo, LogSync};
@@ -174,11 +190,11 @@ mod tests {
         StorageStack::read("/nonexistent".as_ref(), None, Some(device))
     }
 
-    fn facts<'a>(measured: &'a [Measured], flush: &'a Figures, stack: &'a StorageStack) -> Facts<'a> {
+    fn facts<'a>(measured: &'a [Measured], flush: &'a Metrics, stack: &'a StorageStack) -> Facts<'a> {
         let auto = "uring-direct/dsync";
         let load_average = "1.50";
         let (best, why_volatile, flush) = (&measured[0], None, Some(flush));
-        let Measured { cell, figures: Figures { p50_us, p99_us, .. } } = best;
+        let Measured { cell, metrics: Metrics { p50_us, p99_us, .. } } = best;
         let (mode, paced_p50_us) = (cell.mode(), Some(*p50_us));
         let (p50_us, p99_us) = (*p50_us, *p99_us);
         let (mean_us, rounds_p50_us) = (Some(p50_us), vec![]);
@@ -208,7 +224,7 @@ mod tests {
 
     #[test]
     fn mode_floor_and_target_are_named() {
-        let (cells, flush, device) = (cells(100.0, 50.0), figures(52.0, 1.0), StorageStack::default());
+        let (cells, flush, device) = (cells(100.0, 50.0), metrics(52.0, 1.0), StorageStack::default());
         let text = text(&facts(&cells, &flush, &device));
         for part in [
             "best mode: log.io=uring-direct log.sync=dsync, zeroed file; auto picks the same\n",
@@ -228,7 +244,7 @@ mod tests {
     fn a_free_flush_is_distinguished_from_a_skipped_one() {
         let free = "a flush costs nothing: the device has power-loss protection, or writes are not durable";
         let (plp, skips) = (cells(21.0, 20.0), cells(400.0, 20.0));
-        let flush = figures(1.0, 1.0);
+        let flush = metrics(1.0, 1.0);
         let device = stack_of(BlockDevice { write_cache: Some("write through".into()), ..BlockDevice::default() });
         assert!(text(&facts(&plp, &flush, &device)).contains(&format!("{free} (the device reports")));
         let skipped = text(&facts(&skips, &flush, &device));
@@ -240,8 +256,8 @@ mod tests {
 
     #[test]
     fn noise_and_a_slower_auto_mode_are_reported() {
-        let (mut cells, flush) = (cells(100.0, 50.0), figures(52.0, 1.0));
-        cells[0].figures.p50_us_high = 300.0;
+        let (mut cells, flush) = (cells(100.0, 50.0), metrics(52.0, 1.0));
+        cells[0].metrics.p50_us_high = 300.0;
         let device = stack_of(BlockDevice { fua: Some(true), ..BlockDevice::default() });
         let auto = one_at_a_time((LogIo::Pwrite, LogSync::Fdatasync), FLOOR_BYTES);
         let ratio = |interval| [(auto, Ratio { ratio: 1.5, interval: Some(interval) })];

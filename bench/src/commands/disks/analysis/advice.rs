@@ -34,24 +34,28 @@ impl Advice {
     }
 }
 
+/// The absolute path of `dir` as a value in `zoo.cfg`.
+fn config_path(dir: &Path) -> String {
+    // Behind a symbolic link, only the system knows where `..` leads.
+    let leads_up = dir.components().any(|part| part == Component::ParentDir);
+    let absolute = if leads_up { dir.canonicalize() } else { std::path::absolute(dir) };
+
+    // In a properties file, a line break would begin another setting, and a backslash an escape sequence.
+    let escaped = |c: char| if c.is_control() || c == '\\' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+    absolute.unwrap_or_else(|_| dir.to_owned()).to_string_lossy().chars().map(escaped).collect()
+}
+
 /// What `zoo.cfg` needs for a configuration.
 pub(super) fn lines(cell: &CellReport) -> Vec<String> {
-    let path = |dir: &Path| {
-        // Behind a symbolic link, only the system knows where `..` leads.
-        let leads_up = dir.components().any(|part| part == Component::ParentDir);
-        let found = if leads_up { dir.canonicalize() } else { std::path::absolute(dir) };
-        // In a properties file, a line break would begin another setting, and a backslash an escape sequence.
-        let escaped = |c: char| if c.is_control() || c == '\\' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
-        found.unwrap_or_else(|_| dir.to_owned()).to_string_lossy().chars().map(escaped).collect::<String>()
-    };
     let mut lines = Vec::new();
     // Without options, the user has not asked for a directory.
     if cell.data_dir != Path::new(".") {
-        lines.push(format!("dataDir={}", path(&cell.data_dir)));
+        lines.push(format!("dataDir={}", config_path(&cell.data_dir)));
     }
     if cell.log_dirs[0] != cell.data_dir {
-        lines.push(format!("dataLogDir={}", path(&cell.log_dirs[0])));
+        lines.push(format!("dataLogDir={}", config_path(&cell.log_dirs[0])));
     }
+
     let is_needed = |setting: &&String| match setting.split_once('=') {
         Some(("log.io" | "log.sync", value)) => !cell.is_default && value != "auto",
         _ => true,

@@ -41,6 +41,13 @@ pub(crate) enum Reservation<'a> {
     SlowMember(String),
 }
 
+/// One of the best cells, with what decides between them.
+struct Finalist {
+    cell: usize,
+    zoo_cfg: Vec<String>,
+    reservations: usize,
+}
+
 impl DisksReport {
     /// Ranks the cells, and adds the recommendation and the warnings.
     pub(crate) fn concluded(mut self) -> DisksReport {
@@ -54,13 +61,17 @@ impl DisksReport {
         for cell in self.cells.iter_mut().filter(|cell| cell.why_excluded.is_none()) {
             cell.why_excluded = avoidable_slow_disk(&self.hosts, &cell.log_dirs[0], dirs.iter().map(AsRef::as_ref));
         }
+
         let count = self.tables.len();
-        self.tables.iter_mut().for_each(|table| table.rank(&self.cells, self.parameters.rank_by, count));
+        for table in &mut self.tables {
+            table.rank(&self.cells, self.parameters.rank_by, count);
+        }
+
         let advice = self.advise();
         self.why_no_advice = self.why_undecided(advice.as_ref().map(|advice| advice.cell));
         // The only cell of a steady run was compared with nothing.
         let is_wanted = self.time_series.is_empty() || self.cells.len() > 1;
-        self.advice = advice.filter(|_| is_wanted && self.why_no_advice.is_none());
+        self.advice = if is_wanted && self.why_no_advice.is_none() { advice } else { None };
         self.with_warnings()
     }
 
@@ -92,28 +103,35 @@ impl DisksReport {
     fn longest_writes(
         &self,
         table: &Table,
-        has: impl Fn(usize) -> bool,
+        includes_cell: impl Fn(usize) -> bool,
         metric: fn(&MemberReport) -> Option<f64>,
     ) -> Option<LongestWrites<'_>> {
-        let is_in_table =
-            |it: &MemberReport| (it.nodes, &it.noise, &it.load) == (table.nodes, &table.noise, &table.load);
-        LongestWrites::of(&self.hosts, |it| metric(it).filter(|_| is_in_table(it) && has(it.cell)))
+        LongestWrites::of(&self.hosts, |member| {
+            let is_in_table = member.nodes == table.nodes && member.noise == table.noise && member.load == table.load;
+            if is_in_table && includes_cell(member.cell) { metric(member) } else { None }
+        })
     }
 
     /// The cells whose log stalls repeatedly on a host of the ensemble while that of another does so on none, each with the reason.
     fn avoidable_stalls(&self) -> Vec<(usize, String)> {
-        let (mut pool, mut excluded) = (Vec::from_iter(self.eligible_cells()), Vec::new());
-        for table in self
-            .deciding_tables()
-            .into_iter()
-            .filter(|it| it.limit.is_none() && self.parameters.rank_by != Criterion::Median)
-        {
+        if self.parameters.rank_by == Criterion::Median {
+            return Vec::new();
+        }
+
+        let mut pool: Vec<usize> = self.eligible_cells().collect();
+        let mut excluded = Vec::new();
+        for table in self.deciding_tables().into_iter().filter(|table| table.limit.is_none()) {
             let recurring =
-                |cell| Some((cell, self.longest_writes(table, |it| it == cell, |it| it.device_recurring_max_us)?));
-            let all: Vec<_> = pool.iter().copied().filter_map(recurring).collect();
-            let worse = all.iter().filter(|(_, own)| all.iter().any(|(_, other)| own.is_much_worse_than(other)));
-            excluded.extend(worse.filter_map(|(cell, own)| Some((*cell, own.stalling_host()?))));
-            pool.retain(|cell| excluded.iter().all(|(it, _)| it != cell));
+                |cell| self.longest_writes(table, |other| other == cell, |member| member.device_recurring_max_us);
+            let writes_by_cell: Vec<_> = pool.iter().filter_map(|&cell| Some((cell, recurring(cell)?))).collect();
+
+            for (cell, own) in &writes_by_cell {
+                let is_avoidable = writes_by_cell.iter().any(|(_, other)| own.is_much_worse_than(other));
+                if is_avoidable && let Some(why) = own.stalling_host() {
+                    excluded.push((*cell, why));
+                    pool.retain(|other| other != cell);
+                }
+            }
         }
         excluded
     }
@@ -125,20 +143,27 @@ impl DisksReport {
 
     /// Why the results of a cell are not those of a working server.
     pub(crate) fn why_unreliable(&self, cell: usize) -> Option<String> {
-        let failure = self.failures.iter().find(|failure| failure.cell == cell).map(|failure| failure.why.clone());
-        // Failed writes are not in the latencies, so a cell could win with them.
-        let mut figures = self.tables.iter().filter_map(|table| Some(&table.row(cell)?.figures));
-        let errors = figures.find(|it| it.errors > it.writes / 100);
+        if let Some(failure) = self.failures.iter().find(|failure| failure.cell == cell) {
+            return Some(failure.why.clone());
+        }
+
         // A disk that still has its burst credits must not be compared with one that has run out of them.
-        let is_cut_short = |it: &TimeSeries| {
-            let is_comparable =
-                |other: &&TimeSeries| (other.nodes, &other.noise, &other.load) == (it.nodes, &it.noise, &it.load);
-            it.cell == cell
-                && self.time_series.iter().filter(is_comparable).any(|other| it.seconds() < 0.9 * other.seconds())
-        };
-        let failure =
-            failure.or(self.time_series.iter().any(is_cut_short).then(|| "its load was cut short".to_owned()));
-        failure.or(errors.map(|it| format!("{} writes failed, and {} succeeded", it.errors, it.writes)))
+        if self.time_series.iter().any(|series| series.cell == cell && self.is_cut_short(series)) {
+            return Some("its load was cut short".to_owned());
+        }
+
+        // Failed writes are not in the latencies, so a cell could win with them.
+        let mut rows = self.tables.iter().filter_map(|table| table.row(cell));
+        let failing = rows.find(|row| row.figures.errors > row.figures.writes / 100)?;
+        Some(format!("{} writes failed, and {} succeeded", failing.figures.errors, failing.figures.writes))
+    }
+
+    /// True if another cell ran clearly longer in the same scenario and under the same load.
+    fn is_cut_short(&self, series: &TimeSeries) -> bool {
+        self.time_series
+            .iter()
+            .filter(|other| other.nodes == series.nodes && other.noise == series.noise && other.load == series.load)
+            .any(|other| series.seconds() < 0.9 * other.seconds())
     }
 
     /// Each table breaks the ties of those before it. Among the best cells, the one with the fewest settings is recommended.
@@ -150,17 +175,25 @@ impl DisksReport {
             let best = self.rule(table).best(rows);
             pool.retain(|cell| best.iter().any(|row| self.can_replace(table, *cell, row)));
         }
-        let mut pool = Vec::from_iter(pool.into_iter().map(|cell| (cell, lines(&self.cells[cell]))));
-        let fewest = pool.iter().map(|(_, lines)| lines.len()).min()?;
-        pool.retain(|(_, lines)| lines.len() == fewest);
-        let pool = Vec::from_iter(pool.into_iter().map(|(cell, lines)| (self.reservations(cell).len(), cell, lines)));
-        let (_, cell, zoo_cfg) = pool.iter().min_by_key(|(reservations, ..)| *reservations)?.clone();
-        let equal = pool.into_iter().filter(|(reservations, ..)| *reservations == 0).map(|(.., lines)| lines);
-        let is_best = |table: &&Table| {
-            self.rule(table).best(self.eligible(table)).iter().any(|row| self.can_replace(table, cell, row))
-        };
-        let alternatives = once(equal.filter(|other| *other != zoo_cfg && !self.has_too_few_rounds()));
-        Some(Advice { cell, zoo_cfg, is_best_everywhere: tables.iter().all(is_best), alternatives })
+
+        let mut configs: Vec<_> = pool.into_iter().map(|cell| (cell, lines(&self.cells[cell]))).collect();
+        let fewest = configs.iter().map(|(_, zoo_cfg)| zoo_cfg.len()).min()?;
+        configs.retain(|(_, zoo_cfg)| zoo_cfg.len() == fewest);
+
+        let finalists: Vec<Finalist> = configs
+            .into_iter()
+            .map(|(cell, zoo_cfg)| Finalist { cell, zoo_cfg, reservations: self.reservations(cell).len() })
+            .collect();
+        let winner = finalists.iter().min_by_key(|finalist| finalist.reservations)?;
+
+        let equals = finalists.iter().filter(|other| other.reservations == 0 && other.zoo_cfg != winner.zoo_cfg);
+        let alternatives =
+            if self.has_too_few_rounds() { Vec::new() } else { once(equals.map(|other| other.zoo_cfg.clone())) };
+        let is_best_everywhere = tables.iter().all(|table| {
+            let best = self.rule(table).best(self.eligible(table));
+            best.iter().any(|row| self.can_replace(table, winner.cell, row))
+        });
+        Some(Advice { cell: winner.cell, zoo_cfg: winner.zoo_cfg.clone(), is_best_everywhere, alternatives })
     }
 
     /// True if `cell` is that of `best`, or differs only in that it saves the disk for snapshots at little cost.
@@ -182,35 +215,48 @@ impl DisksReport {
         let Some(row) = table.row(cell) else { return false };
         let rule = self.rule(table);
         let is_as_steady = rule.gap(row, best).is_none_or(|gap| gap.evidence == Evidence::Weak);
-        is_as_steady && rule.ratio(row, best).is_some_and(|it| it.ratio < SECOND_DISK_GAIN_MIN)
+        is_as_steady && rule.ratio(row, best).is_some_and(|slowdown| slowdown.ratio < SECOND_DISK_GAIN_MIN)
     }
 
     /// Why the run cannot recommend `best`, or any other cell.
     fn why_undecided(&self, best: Option<usize>) -> Option<String> {
         let main = *self.deciding_tables().first()?;
+        if let Some(limit) = &main.limit {
+            return Some(limit.clone());
+        }
+
         // If only some I/O modes fail on a disk, the others stand for it.
         let is_measured =
             |cell: usize| self.eligible(main).iter().any(|row| self.cells[row.cell].shares_dirs(&self.cells[cell]));
-        let missing = || self.unfinished(main, best).find(|(cell, _)| !is_measured(*cell));
-        main.limit.clone().or_else(|| {
-            missing().map(|(cell, why)| format!("{} was not measured completely ({why})", self.names().plain(cell)))
-        })
+        let (cell, why) = self.unfinished(main, best).find(|(cell, _)| !is_measured(*cell))?;
+        Some(format!("{} was not measured completely ({why})", self.names().plain(cell)))
     }
 
     /// The candidates that have no complete result and had not lost to `best` by then, each with the reason.
     pub(crate) fn unfinished(&self, table: &Table, best: Option<usize>) -> impl Iterator<Item = (usize, String)> {
         (0..self.cells.len()).filter(|cell| self.is_candidate(*cell)).filter_map(move |cell| {
-            let row = table.row(cell);
-            let why = self
-                .why_unreliable(cell)
-                .or_else(|| row.is_none().then(|| "the run ended before its turn".to_owned()))?;
-            let rows = row.zip(best.and_then(|best| table.row(best))).filter(|(row, _)| row.rounds.p50_us.len() > 2);
-            let rule = self.rule(table);
-            let has_lost = rows.is_some_and(|(row, best)| {
-                rule.gap(best, row).is_none() && rule.best(vec![row, best]).iter().all(|it| it.cell != cell)
-            });
-            (!has_lost).then_some((cell, why))
+            let why = match self.why_unreliable(cell) {
+                Some(why) => why,
+                None if table.row(cell).is_none() => "the run ended before its turn".to_owned(),
+                None => return None,
+            };
+            if best.is_some_and(|best| self.has_lost(table, cell, best)) {
+                return None;
+            }
+            Some((cell, why))
         })
+    }
+
+    /// True if the rounds that `cell` has completed already show that it loses to `best`.
+    fn has_lost(&self, table: &Table, cell: usize, best: usize) -> bool {
+        let Some(row) = table.row(cell) else { return false };
+        let Some(best) = table.row(best) else { return false };
+        if row.rounds.p50_us.len() <= 2 {
+            return false;
+        }
+
+        let rule = self.rule(table);
+        rule.gap(best, row).is_none() && rule.best(vec![row, best]).iter().all(|winner| winner.cell != cell)
     }
 
     /// What speaks against a cell, at most one reservation of each kind.
@@ -218,65 +264,88 @@ impl DisksReport {
         let tables = self.deciding_tables();
         let rows =
             || tables.iter().filter(|table| table.limit.is_none()).filter_map(|table| Some((*table, table.row(cell)?)));
-        let stalls = rows().find_map(|(table, row)| {
-            let rule = self.rule(table);
-            let gaps = rule
-                .rows
-                .iter()
-                .filter(|it| self.is_candidate(it.cell))
-                .filter_map(|other| Some((*other, rule.gap(row, other)?)));
-            // The isolated stalls of one disk hit its cells at random.
-            let counts = |(other, gap): &(&Row, Gap)| {
-                gap.evidence > Evidence::Weak || !self.cells[cell].shares_dirs(&self.cells[other.cell])
-            };
-            gaps.into_iter().find(counts).map(|(other, gap)| Reservation::Stalls(table, other, gap))
-        });
+
+        let stalls = rows().find_map(|(table, row)| self.more_stalls(table, row));
         let long_stall = rows().find_map(|(table, _)| self.long_stall(table, cell));
-        let slower = rows().find_map(|(table, row)| {
-            let (rule, fastest) = (self.rule(table), *self.eligible(table).first()?);
-            let is_justified = rule.gap(fastest, row).is_some_and(|gap| gap.evidence == Evidence::Significant);
-            let ratio = rule.ratio(row, fastest)?.ratio;
-            (ratio >= MATERIAL && !is_justified).then_some(Reservation::Slower(table, fastest, ratio))
-        });
+        let slower = rows().find_map(|(table, row)| self.unjustified_slowness(table, row));
         let declined =
             rows().find_map(|(table, row)| Some(Reservation::Declined(table, decline(&self.times_us(table, row))?)));
+
         let retried = self.retries.iter().any(|failure| failure.cell == cell).then_some(Reservation::Retried);
-        let slow_member = self.cells[cell].log_dirs.iter().flat_map(|dir| slow_disks_of(&self.hosts, dir)).next();
-        let is_on_disk = |other: usize| self.cells.get(other).is_some_and(|it| it.shares_dirs(&self.cells[cell]));
+        let slow_member = self.slow_member(&tables, cell).map(Reservation::SlowMember);
+        let errors = rows()
+            .find(|(_, row)| row.figures.errors > 0)
+            .map(|(table, row)| Reservation::Errors(table, row.figures.errors));
+
+        [errors, stalls.or(long_stall), slower, declined, retried, slow_member].into_iter().flatten().collect()
+    }
+
+    /// Finds a candidate that stalls less than the cell of `row`.
+    fn more_stalls<'a>(&self, table: &'a Table, row: &Row) -> Option<Reservation<'a>> {
+        let rule = self.rule(table);
+        for &other in rule.rows.iter().filter(|other| self.is_candidate(other.cell)) {
+            let Some(gap) = rule.gap(row, other) else { continue };
+
+            // The isolated stalls of one disk hit its cells at random.
+            if gap.evidence > Evidence::Weak || !self.cells[row.cell].shares_dirs(&self.cells[other.cell]) {
+                return Some(Reservation::Stalls(table, other, gap));
+            }
+        }
+        None
+    }
+
+    /// Checks whether `row` is materially slower than the fastest one without being significantly steadier.
+    fn unjustified_slowness<'a>(&self, table: &'a Table, row: &Row) -> Option<Reservation<'a>> {
+        let rule = self.rule(table);
+        let fastest = *self.eligible(table).first()?;
+
+        let is_justified = rule.gap(fastest, row).is_some_and(|gap| gap.evidence == Evidence::Significant);
+        let ratio = rule.ratio(row, fastest)?.ratio;
+        (ratio >= MATERIAL && !is_justified).then_some(Reservation::Slower(table, fastest, ratio))
+    }
+
+    /// One line if the disk of `cell` is slow or stalls on a host of the ensemble.
+    fn slow_member(&self, tables: &[&Table], cell: usize) -> Option<String> {
+        let own = &self.cells[cell];
+        if let Some(slow_disk) = own.log_dirs.iter().flat_map(|dir| slow_disks_of(&self.hosts, dir)).next() {
+            return Some(slow_disk);
+        }
+
+        let is_on_disk = |index: usize| self.cells.get(index).is_some_and(|other| other.shares_dirs(own));
         let stalling_host =
             |metric| tables.iter().find_map(|table| self.longest_writes(table, is_on_disk, metric)?.stalling_host());
-        let slow_member = slow_member
-            .or_else(|| stalling_host(|it| it.device_recurring_max_us))
-            .or_else(|| stalling_host(|it| it.device_max_us));
-        let errors = rows().find(|(_, row)| row.figures.errors > 0);
-        let errors = errors.map(|(table, row)| Reservation::Errors(table, row.figures.errors));
-        [errors, stalls.or(long_stall), slower, declined, retried, slow_member.map(Reservation::SlowMember)]
-            .into_iter()
-            .flatten()
-            .collect()
+        stalling_host(|member| member.device_recurring_max_us).or_else(|| stalling_host(|member| member.device_max_us))
     }
 
     /// Finds stalls on the disk of `cell` that are longer than those on another disk, or hit more of its cells. Rare stalls miss some
     /// cells of a disk, and one of those would be recommended.
     fn long_stall<'a>(&self, table: &'a Table, cell: usize) -> Option<Reservation<'a>> {
-        let (mut rows, disks) = (self.eligible(table), &self.rule(table).disks);
+        let disks = &self.rule(table).disks;
+        let mut rows = self.eligible(table);
         rows.sort_by(|a, b| b.figures.max_us.total_cmp(&a.figures.max_us));
-        let rows_on = |disk| rows.iter().filter(move |it| disks[it.cell] == disk);
-        let stalled = Vec::from_iter(rows_on(disks[cell]).take_while(|it| it.figures.max_us >= LONG_STALL_US));
+        let rows_on = |disk| rows.iter().filter(move |row| disks[row.cell] == disk);
+
+        let stalled: Vec<_> = rows_on(disks[cell]).take_while(|row| row.figures.max_us >= LONG_STALL_US).collect();
         let longest_us = stalled.first()?.figures.max_us;
-        let is_no_worse = |disk: &usize| rows_on(*disk).all(|it| it.figures.max_us < longest_us * MATERIAL);
-        let mut pairs = once(disks.iter().copied())
-            .into_iter()
-            .filter(is_no_worse)
-            .flat_map(|disk| stalled.iter().zip(rows_on(disk)));
-        let (own, other) = pairs.find(|(own, other)| own.figures.max_us >= other.figures.max_us * MATERIAL)?;
-        Some(Reservation::LongStall(own, other))
+
+        for disk in once(disks.iter().copied()) {
+            let is_no_worse = rows_on(disk).all(|row| row.figures.max_us < longest_us * MATERIAL);
+            if !is_no_worse {
+                continue;
+            }
+            for (own, other) in stalled.iter().zip(rows_on(disk)) {
+                if own.figures.max_us >= other.figures.max_us * MATERIAL {
+                    return Some(Reservation::LongStall(own, other));
+                }
+            }
+        }
+        None
     }
 
     /// The speed of a cell in each round, or in each interval of a steady run.
     fn times_us(&self, table: &Table, row: &Row) -> Vec<f64> {
         let key = (row.cell, table.nodes, &table.noise, &table.load);
-        match self.time_series.iter().find(|it| (it.cell, it.nodes, &it.noise, &it.load) == key) {
+        match self.time_series.iter().find(|series| (series.cell, series.nodes, &series.noise, &series.load) == key) {
             Some(series) => series.intervals.iter().filter_map(|interval| interval.mean_us).collect(),
             None => row.rounds.times_us(self.rule(table).load),
         }
@@ -285,8 +354,18 @@ impl DisksReport {
 
 /// How many times as long the last fifth of `times` took as the first third, if most of it is clearly above that.
 fn decline(times: &[f64]) -> Option<f64> {
-    let count = Some(times.len()).filter(|count| *count >= 6)?;
-    let (first, last) = (median(times[..count / 3].to_vec()), &times[count - (count / 5).max(2)..]);
-    let slow = last.iter().filter(|time| **time >= first * DECLINE).count();
-    (slow * 4 >= last.len() * 3).then(|| median(last.to_vec()) / first).filter(|ratio| ratio.is_finite())
+    let count = times.len();
+    if count < 6 {
+        return None;
+    }
+
+    let initial = median(times[..count / 3].to_vec());
+    let last_fifth = &times[count - (count / 5).max(2)..];
+    let slow = last_fifth.iter().filter(|time| **time >= initial * DECLINE).count();
+    if slow * 4 < last_fifth.len() * 3 {
+        return None;
+    }
+
+    let ratio = median(last_fifth.to_vec()) / initial;
+    ratio.is_finite().then_some(ratio)
 }

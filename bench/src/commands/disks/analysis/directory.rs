@@ -4,7 +4,7 @@
 //! **Not here**: the servers.
 
 use crate::cli::output::as_text;
-use crate::commands::probe::figures::Floor;
+use crate::commands::probe::metrics::Floor;
 use crate::host::device::DeviceSettings;
 use crate::host::storage::{Space, Storage, disk_names};
 use corral_engine::disk::block::BlockDevice;
@@ -92,6 +92,7 @@ impl DirReport {
         if let Some(model) = self.block_device.as_ref().and_then(|device| device.model.as_ref()) {
             add(format_args!(" ({model})"));
         }
+
         if let (Some(floor), Some(echo)) = (&self.floor, self.echo_p50_us) {
             let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after idling"));
             add(format_args!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode));
@@ -99,6 +100,7 @@ impl DirReport {
         if let Some(why) = &self.why_no_floor {
             add(format_args!("; no floor: {why}"));
         }
+
         if let Some(why) = &self.why_volatile {
             add(format_args!("; NOT DURABLE: {why}"));
         }
@@ -110,14 +112,16 @@ impl DirReport {
 }
 
 /// Checks that servers can use a directory, and that this number of bytes is free.
-pub(crate) fn check(dir: &Path, room: u64) -> Result<(), String> {
+pub(crate) fn check(dir: &Path, needed_bytes: u64) -> Result<(), String> {
     let name = dir.display();
     if !dir.metadata().map_err(|error| format!("cannot use {name}: {error}"))?.is_dir() {
         return Err(format!("{name} is not a directory"));
     }
+
     let cannot_write = |error| format!("cannot write to {name}: {error}");
     tempfile::tempfile_in(dir).map_err(cannot_write)?;
-    let needed = room >> 20;
+
+    let needed = needed_bytes >> 20;
     match free_bytes(dir).map_err(cannot_write)?.map(|free| free >> 20) {
         Some(free) if free < needed => Err(format!("{name} has only {free} MiB free; a server needs {needed} MiB")),
         _ => Ok(()),

@@ -30,9 +30,7 @@ pub(crate) struct Round {
     /// How many long stalls came from each origin.
     origins: BTreeMap<Origin, u64>,
     errors: u64,
-    /// CPU time of the servers, and the writes that took it. The system counts it in steps that are too long for one
-    /// round.
-    cpu: (f64, u64),
+    cpu: CpuTime,
     parts: Option<Parts>,
     slowest_writes: Vec<SlowWrite>,
     problems: BTreeSet<Kind>,
@@ -41,6 +39,14 @@ pub(crate) struct Round {
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     log_segments: Option<u64>,
     snapshots: Option<SnapshotActivity>,
+}
+
+/// CPU time of the servers, and the writes that took it. The system counts it in steps that are too long for one
+/// round.
+#[derive(Clone, Copy, Debug, Default)]
+struct CpuTime {
+    us: f64,
+    ops: u64,
 }
 
 /// Reported by the server for one round: the p50 of the stage `log`, and the device's part of it (write and flush), as
@@ -68,20 +74,35 @@ impl Round {
 
     /// Sums up the loads of a round, which had at least one successful write.
     pub(crate) fn of(loads: &[Outcome]) -> Round {
-        let (mut latencies, mut ops, mut seconds) = (histogram(), 0, 0.0);
-        let (mut errors, mut cpu, mut stalls, mut log_segments) = (0, (0.0, 0), Vec::new(), None::<u64>);
+        let mut latencies = histogram();
+        let mut ops = 0;
+        let mut seconds = 0.0;
+        let mut errors = 0;
+        let mut cpu = CpuTime::default();
+        let mut log_segments = None;
+        let mut stalls = Vec::new();
         let mut origins = BTreeMap::new();
+
         for Outcome { report, latencies: own, stalls_ns, .. } in loads {
             latencies.add(own).expect("all histograms have the same bounds");
-            (ops, seconds) = (ops + report.ops, seconds + report.seconds);
+            ops += report.ops;
+            seconds += report.seconds;
             errors += report.errors.total;
+
             stalls.extend(stalls_ns);
-            report.longest_stalls.iter().for_each(|stall| *origins.entry(stall.origin).or_default() += 1);
-            if let Some(cpu_us) = report.cpu_us_per_op.server {
-                cpu = (cpu.0 + cpu_us * report.ops as f64, cpu.1 + report.ops);
+            for stall in &report.longest_stalls {
+                *origins.entry(stall.origin).or_default() += 1;
             }
-            log_segments = log_segments.into_iter().chain(report.log_segments()).reduce(|sum, more| sum + more);
+
+            if let Some(cpu_us) = report.cpu_us_per_op.server {
+                cpu.us += cpu_us * report.ops as f64;
+                cpu.ops += report.ops;
+            }
+            if let Some(segments) = report.log_segments() {
+                log_segments = Some(log_segments.unwrap_or(0) + segments);
+            }
         }
+
         let round = Round::new(&counts(&latencies), ops, seconds);
         let parts = loads.last().map(|Outcome { report, .. }| {
             let part = |name: &str| report.server_p50_us(name).map(|us| us / round.percentile_us(0.5));
@@ -91,6 +112,7 @@ impl Round {
                 budget: report.budget.clone(),
             }
         });
+
         let servers = loads.iter().flat_map(|load| &load.report.servers);
         Round {
             stalls,
@@ -129,9 +151,10 @@ pub(crate) struct Rounds {
 impl Rounds {
     /// The times that decide between cells: the p50 of a write, or the time per write if many are in flight.
     pub(crate) fn times_us(&self, load: Load) -> Vec<f64> {
-        match load.compares_throughput() {
-            true => self.ops_per_s.iter().map(|rate| 1e6 / rate).collect(),
-            false => self.p50_us.clone(),
+        if load.compares_throughput() {
+            self.ops_per_s.iter().map(|rate| 1e6 / rate).collect()
+        } else {
+            self.p50_us.clone()
         }
     }
 }
@@ -147,7 +170,7 @@ pub(crate) struct Series {
     stalls: Vec<u64>,
     origins: BTreeMap<Origin, u64>,
     errors: u64,
-    cpu: (f64, u64),
+    cpu: CpuTime,
     parts: Vec<Parts>,
     slowest_writes: Vec<SlowWrite>,
     problems: BTreeMap<Kind, u64>,
@@ -167,14 +190,21 @@ impl Series {
         self.latencies.push(round.latencies);
         self.seconds += round.seconds;
         self.limits.extend(round.limit);
+
         self.stalls.extend(round.stalls);
-        round.origins.into_iter().for_each(|(origin, count)| *self.origins.entry(origin).or_default() += count);
+        for (origin, count) in round.origins {
+            *self.origins.entry(origin).or_default() += count;
+        }
         self.errors += round.errors;
-        self.cpu = (self.cpu.0 + round.cpu.0, self.cpu.1 + round.cpu.1);
+        self.cpu.us += round.cpu.us;
+        self.cpu.ops += round.cpu.ops;
+
         self.snapshots.extend(round.snapshots);
         self.parts.extend(round.parts);
         self.slowest_writes = slowest(std::mem::take(&mut self.slowest_writes).into_iter().chain(round.slowest_writes));
-        round.problems.into_iter().for_each(|kind| *self.problems.entry(kind).or_default() += 1);
+        for kind in round.problems {
+            *self.problems.entry(kind).or_default() += 1;
+        }
         if let Some(segments) = round.log_segments {
             self.log_segments = Some(self.log_segments.unwrap_or(0) + segments);
         }
@@ -191,28 +221,31 @@ impl Series {
 
     /// What limited at least a quarter of the rounds, other than the server and its disk.
     pub(crate) fn limit(&self) -> Option<&String> {
-        self.limits.first().filter(|_| self.limits.len() * 4 >= self.rounds.p50_us.len())
+        if self.limits.len() * 4 >= self.rounds.p50_us.len() { self.limits.first() } else { None }
     }
 
     fn figures(&self, weight: Weight) -> Option<Figures> {
         if self.rounds.p50_us.is_empty() {
             return None;
         }
+
         let p50_us = self.latencies.p50_us();
         let part = |pick: fn(&Parts) -> Option<f64>| {
             let all: Vec<f64> = self.parts.iter().filter_map(pick).collect();
             (!all.is_empty()).then(|| tenths(median(all) * p50_us))
         };
-        let (cpu_us, ops) = self.cpu;
+        let CpuTime { us: cpu_us, ops } = self.cpu;
+
         let p99_us = self.latencies.percentile_us(0.99);
         let p99_9_us = self.latencies.percentile_us(0.999);
         let interval = |us: Option<f64>, quantile| us.and_then(|_| self.latencies.interval_us(quantile));
         let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
-        let (corrected_p99_us, corrected_mean_us) = Some(p99_and_mean_us(&self.latencies.rounds, weight)).unzip();
+        let (corrected_p99_us, corrected_mean_us) = p99_and_mean_us(&self.latencies.rounds, weight);
+
         Some(Figures {
             p50_us,
-            corrected_p99_us,
-            corrected_mean_us,
+            corrected_p99_us: Some(corrected_p99_us),
+            corrected_mean_us: Some(corrected_mean_us),
             seconds: Some(tenths(self.seconds)),
             p99_us,
             p99_9_us,
@@ -341,7 +374,7 @@ pub(crate) mod tests {
             stalls: vec![latencies.max()],
             origins: [(Origin::Device, 1)].into(),
             errors: 0,
-            cpu: (123_400.0, 100_000),
+            cpu: CpuTime { us: 123_400.0, ops: 100_000 },
             parts: Some(Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] }),
             ..Round::new(&counts(&latencies), 1, 1.0)
         }
@@ -366,7 +399,9 @@ pub(crate) mod tests {
 
     #[test]
     fn a_few_steps_of_the_cpu_clock_are_no_mean() {
-        let with = |cpu| Series { cpu, ..series(&[100.0], 900) }.figures(Weight::Count).unwrap().cpu_us_per_op;
+        let with = |(us, ops)| {
+            Series { cpu: CpuTime { us, ops }, ..series(&[100.0], 900) }.figures(Weight::Count).unwrap().cpu_us_per_op
+        };
         assert_eq!((with((0.0, 60)), with((20_000.0, 60)), with((180_000.0, 2_000))), (None, None, Some(90.0)));
     }
 

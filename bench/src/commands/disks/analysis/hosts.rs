@@ -9,7 +9,7 @@ use crate::commands::disks::analysis::directory::DirReport;
 use crate::commands::disks::plan::Scenario;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::load::observe::Server;
-use crate::commands::probe::figures::Floor;
+use crate::commands::probe::metrics::Floor;
 use crate::host::Machine;
 use corral_measure::host::origin::Origin;
 use corral_measure::load::intensity::Load;
@@ -71,20 +71,29 @@ pub(crate) struct MemberReport {
 pub(crate) struct MemberSample {
     host: usize,
     pub(crate) is_leader: bool,
-    /// The p50 and the maximum of its device latency.
-    device_us: Option<(f64, f64)>,
+    device: Option<DeviceLatency>,
     /// The origin of each stall, according to this host's counters.
     origins: Vec<Origin>,
+}
+
+/// The device latency of a log write with its flush.
+#[derive(Clone, Copy, Debug)]
+struct DeviceLatency {
+    p50_us: f64,
+    max_us: f64,
 }
 
 impl MemberSample {
     /// `server` is what the member reported about the measurement.
     pub(crate) fn new(host: usize, server: Option<&Server>, origins: Vec<Origin>) -> MemberSample {
         let timings = server.iter().flat_map(|server| &server.timings.other);
-        let device = timings.filter(|it| it.unit == "us" && ["log_write", "log_flush"].contains(&it.name.as_str()));
-        let device_us = device.map(|it| (it.p50, it.max)).reduce(|a, b| (a.0 + b.0, a.1.max(b.1)));
+        let device = timings
+            .filter(|timing| timing.unit == "us" && ["log_write", "log_flush"].contains(&timing.name.as_str()))
+            .map(|timing| DeviceLatency { p50_us: timing.p50, max_us: timing.max })
+            .reduce(|a, b| DeviceLatency { p50_us: a.p50_us + b.p50_us, max_us: a.max_us.max(b.max_us) });
+
         let is_leader = server.is_some_and(|server| server.mode.as_deref() == Some("leader"));
-        MemberSample { host, is_leader, device_us, origins }
+        MemberSample { host, is_leader, device, origins }
     }
 }
 
@@ -102,10 +111,16 @@ impl HostReport {
         if own.is_empty() {
             return;
         }
-        let (p50s, mut maxima): (Vec<f64>, Vec<f64>) = own.iter().filter_map(|sample| sample.device_us).unzip();
+
+        let p50s: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.p50_us)).collect();
+        let mut maxima: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.max_us)).collect();
         maxima.sort_by(|a, b| b.total_cmp(a));
+
         let mut stall_origins = BTreeMap::new();
-        own.iter().flat_map(|sample| &sample.origins).for_each(|it| *stall_origins.entry(*it).or_default() += 1);
+        for origin in own.iter().flat_map(|sample| &sample.origins) {
+            *stall_origins.entry(*origin).or_default() += 1;
+        }
+
         self.members.push(MemberReport {
             cell,
             nodes: scenario.nodes,
@@ -128,7 +143,7 @@ impl HostReport {
     }
 
     fn dir_report(&self, dir: &Path) -> Option<&DirReport> {
-        self.dir_reports.iter().find(|it| it.dir == dir)
+        self.dir_reports.iter().find(|report| report.dir == dir)
     }
 }
 
@@ -144,22 +159,31 @@ impl MemberReport {
 
     /// The load with its scenario, such as `1x1, 1000 nodes, writer`.
     pub(crate) fn title(&self) -> String {
-        let nodes = (self.nodes > 0).then(|| format!("{} nodes", self.nodes));
-        let noise = (self.noise != Noise::None.name()).then(|| self.noise.clone());
-        [Some(self.load.clone()), nodes, noise].into_iter().flatten().collect::<Vec<_>>().join(", ")
+        let mut parts = vec![self.load.clone()];
+        if self.nodes > 0 {
+            parts.push(format!("{} nodes", self.nodes));
+        }
+        if self.noise != Noise::None.name() {
+            parts.push(self.noise.clone());
+        }
+        parts.join(", ")
     }
 
     /// The origins of the stalls, such as `3 x device, 1 x unknown`.
     pub(crate) fn stalls(&self) -> Option<String> {
-        let counts: Vec<String> = self.stall_origins.iter().map(|(it, count)| format!("{count} x {it}")).collect();
+        let counts: Vec<String> =
+            self.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect();
         (!counts.is_empty()).then(|| counts.join(", "))
     }
 }
 
 /// The members of all hosts, grouped by cell and load.
 pub(crate) fn members(hosts: &[HostReport]) -> Vec<(&HostReport, &MemberReport)> {
-    let all = hosts.iter().flat_map(|host| host.members.iter().enumerate().map(move |(nth, it)| (nth, host, it)));
-    let mut all: Vec<_> = all.collect();
+    let mut all = Vec::new();
+    for host in hosts {
+        all.extend(host.members.iter().enumerate().map(|(nth, member)| (nth, host, member)));
+    }
+
     all.sort_by_key(|(nth, ..)| *nth);
     all.into_iter().map(|(_, host, member)| (host, member)).collect()
 }
@@ -169,17 +193,22 @@ pub(crate) fn text(hosts: &[HostReport], name: impl Fn(usize) -> String) -> Stri
     if hosts.is_empty() {
         return String::new();
     }
+
     let mut machines = Table::new().align_left(&[0, 1]);
     for host in hosts {
-        let labels = [format!("host {}", host.name)].into_iter().chain(std::iter::repeat(String::new()));
-        labels.zip(host.lines()).for_each(|(label, line)| machines.row(&label, [line]));
+        for (index, line) in host.lines().into_iter().enumerate() {
+            let label = if index == 0 { format!("host {}", host.name) } else { String::new() };
+            machines.row(&label, [line]);
+        }
     }
+
     let mut table = Table::new().align_left(&[0, 1, 2, 3, 6]);
     table.row("members", ["load", "host", "role", "device p50 us", "max us", "during the clients' stalls"]);
-    for (host, it) in members(hosts) {
-        let (p50, max, stalls) =
-            (cell(it.device_p50_us, 1), cell(it.device_max_us, 0), it.stalls().unwrap_or_default());
-        table.row(&name(it.cell), [&it.title(), &host.name, it.role(), &p50, &max, &stalls]);
+    for (host, member) in members(hosts) {
+        let p50 = cell(member.device_p50_us, 1);
+        let max = cell(member.device_max_us, 0);
+        let stalls = member.stalls().unwrap_or_default();
+        table.row(&name(member.cell), [&member.title(), &host.name, member.role(), &p50, &max, &stalls]);
     }
     format!("\n{machines}\n{table}")
 }
@@ -187,19 +216,22 @@ pub(crate) fn text(hosts: &[HostReport], name: impl Fn(usize) -> String) -> Stri
 /// For each directory, the report of the host that completes the fastest quorum. It has no echo, because a loopback round trip is no
 /// bound for an ensemble.
 pub(crate) fn of_quorum(hosts: &[HostReport]) -> Vec<DirReport> {
-    let floor_us = |it: &DirReport| it.floor.as_ref().map_or(f64::INFINITY, |floor| floor.p50_us);
+    let Some(first_host) = hosts.first() else { return Vec::new() };
+
+    let floor_us = |report: &DirReport| report.floor.as_ref().map_or(f64::INFINITY, |floor| floor.p50_us);
     let deciding = |first: &DirReport| {
         let mut all: Vec<&DirReport> = hosts.iter().filter_map(|host| host.dir_report(&first.dir)).collect();
         all.sort_by(|a, b| floor_us(a).total_cmp(&floor_us(b)));
-        let why_volatile = all.iter().find_map(|it| it.why_volatile.clone());
+        let why_volatile = all.iter().find_map(|report| report.why_volatile.clone());
         DirReport { echo_p50_us: None, why_volatile, ..all[all.len() / 2].clone() }
     };
-    hosts.iter().take(1).flat_map(|host| &host.dir_reports).map(deciding).collect()
+    first_host.dir_reports.iter().map(deciding).collect()
 }
 
 /// One line for each disk that is much slower than the same directory on another host.
 pub(crate) fn slow_disks(hosts: &[HostReport]) -> Vec<String> {
-    hosts.iter().take(1).flat_map(|host| &host.dir_reports).flat_map(|it| slow_disks_of(hosts, &it.dir)).collect()
+    let Some(first_host) = hosts.first() else { return Vec::new() };
+    first_host.dir_reports.iter().flat_map(|report| slow_disks_of(hosts, &report.dir)).collect()
 }
 
 /// The highest floor of a directory among the hosts, which determines the latency once other members have failed.
@@ -214,20 +246,36 @@ pub(super) fn avoidable_slow_disk<'a>(
     others: impl Iterator<Item = &'a Path>,
 ) -> Option<String> {
     let best_us = others.filter_map(|other| slowest_us(hosts, other)).reduce(f64::min)?;
-    (slowest_us(hosts, dir)? >= best_us * SLOW_RATIO).then(|| slow_disks_of(hosts, dir).into_iter().next())?
+    if slowest_us(hosts, dir)? >= best_us * SLOW_RATIO { slow_disks_of(hosts, dir).into_iter().next() } else { None }
+}
+
+/// The disk of a directory on one host.
+struct HostDisk<'a> {
+    host: &'a str,
+    report: &'a DirReport,
+    floor: &'a Floor,
+}
+
+impl<'a> HostDisk<'a> {
+    /// `None` unless the disk is durable and its floor was measured.
+    fn of(host: &'a HostReport, dir: &Path) -> Option<Self> {
+        let report = host.dir_report(dir).filter(|report| report.why_volatile.is_none())?;
+        Some(HostDisk { host: &host.name, report, floor: report.floor.as_ref()? })
+    }
 }
 
 /// One line for each host on which the disk of `dir` is slow.
 pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
-    let durable =
-        hosts.iter().filter_map(|host| Some((host, host.dir_report(dir).filter(|it| it.why_volatile.is_none())?)));
-    let disks: Vec<(&HostReport, &DirReport, &Floor)> =
-        durable.filter_map(|(host, it)| Some((host, it, it.floor.as_ref()?))).collect();
-    let rounds = disks.iter().map(|(.., floor)| floor.rounds_p50_us.len()).min().filter(|rounds| *rounds > 1);
-    let Some(rounds) = rounds else { return Vec::new() };
-    let candidates =
-        disks.iter().map(|(.., it)| Candidate { may_win: true, time: it.p50_us, rounds: &it.rounds_p50_us[..rounds] });
-    let candidates: Vec<Candidate<'_>> = candidates.collect();
+    let disks: Vec<HostDisk<'_>> = hosts.iter().filter_map(|host| HostDisk::of(host, dir)).collect();
+    let rounds = disks.iter().map(|disk| disk.floor.rounds_p50_us.len()).min().unwrap_or(0);
+    if rounds < 2 {
+        return Vec::new();
+    }
+
+    let candidates: Vec<Candidate<'_>> = disks
+        .iter()
+        .map(|disk| Candidate { may_win: true, time: disk.floor.p50_us, rounds: &disk.floor.rounds_p50_us[..rounds] })
+        .collect();
     let Some(ranking) = rank(&candidates) else { return Vec::new() };
     let is_slow = |at: &usize| {
         let mut pairs = candidates[*at].rounds.iter().zip(candidates[ranking.best].rounds);
@@ -235,18 +283,22 @@ pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
         ratio.ratio >= SLOW_RATIO && (ratio.is_slower() || pairs.all(|(own, best)| *own >= best * OBVIOUS_RATIO))
     };
     let slow: Vec<usize> = (0..disks.len()).filter(is_slow).collect();
-    let effect = match slow.len() * 2 < hosts.len() {
-        true => "the quorum can hide this until another member fails",
-        false => "every quorum includes a slow disk",
+
+    let effect = if slow.len() * 2 < hosts.len() {
+        "the quorum can hide this until another member fails"
+    } else {
+        "every quorum includes a slow disk"
     };
+    let fastest = &disks[ranking.best];
     let line = |at: &usize| {
-        let ((host, dir_report, floor), (fastest, _, best)) = (disks[*at], disks[ranking.best]);
-        let device = dir_report.file_system.as_ref().map_or(String::new(), |it| format!(" ({})", it.device));
-        let (name, own, best) = (&host.name, time(floor.p50_us), time(best.p50_us));
+        let HostDisk { host: name, report, floor } = disks[*at];
+        let device = report.file_system.as_ref().map_or(String::new(), |system| format!(" ({})", system.device));
+        let own = time(floor.p50_us);
+        let best = time(fastest.floor.p50_us);
         printable(&format!(
             "host {name} has a slow disk in {}{device}: a durable append takes {own}, against {best} on {}; {effect}",
             dir.display(),
-            fastest.name
+            fastest.host
         ))
     };
     slow.iter().map(line).collect()
@@ -254,8 +306,10 @@ pub(super) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
 
 /// The best and the worst host by the latency of its slowest log write, each with that latency in µs.
 pub(super) struct LongestWrites<'a> {
-    best: (&'a str, f64),
-    worst: (&'a str, f64),
+    best_host: &'a str,
+    best_us: f64,
+    worst_host: &'a str,
+    worst_us: f64,
 }
 
 impl<'a> LongestWrites<'a> {
@@ -265,20 +319,28 @@ impl<'a> LongestWrites<'a> {
             |host: &'a HostReport| Some((&*host.name, host.members.iter().filter_map(&longest_us).reduce(f64::max)?));
         let mut all: Vec<_> = hosts.iter().filter_map(of_host).collect();
         all.sort_by(|a, b| a.1.total_cmp(&b.1));
-        Some(LongestWrites { best: *all.first()?, worst: *all.last()? })
+
+        let (best_host, best_us) = *all.first()?;
+        let (worst_host, worst_us) = *all.last()?;
+        Some(LongestWrites { best_host, best_us, worst_host, worst_us })
     }
 
     /// One line if the log stalls on some hosts only, which a quorum can hide.
     pub(super) fn stalling_host(&self) -> Option<String> {
-        let LongestWrites { best: (other, best_us), worst: (host, us) } = *self;
-        (us >= STALL_US.max(best_us * SLOW_RATIO)).then(|| {
-            printable(&format!("the log of host {host} stalled for {}, against {} on {other}", time(us), time(best_us)))
-        })
+        let LongestWrites { best_host, best_us, worst_host, worst_us } = *self;
+        let has_stalled = worst_us >= STALL_US.max(best_us * SLOW_RATIO);
+        if !has_stalled {
+            return None;
+        }
+
+        let worst = time(worst_us);
+        let best = time(best_us);
+        Some(printable(&format!("the log of host {worst_host} stalled for {worst}, against {best} on {best_host}")))
     }
 
     /// True if all hosts of `other` are much steadier than the worst of these.
     pub(super) fn is_much_worse_than(&self, other: &Self) -> bool {
-        self.worst.1 >= other.worst.1 * OBVIOUS_RATIO
+        self.worst_us >= other.worst_us * OBVIOUS_RATIO
     }
 }
 
@@ -290,8 +352,10 @@ pub(crate) mod tests {
     /// Adds a member to each host, with the longest log write of each of its measurements.
     pub(crate) fn add_members(hosts: &mut [HostReport], cell: usize, maxima_us: [[f64; 4]; 3]) {
         for (host, (report, maxima)) in hosts.iter_mut().zip(maxima_us).enumerate() {
-            let samples = maxima
-                .map(|us| MemberSample { device_us: Some((100.0, us)), ..MemberSample::new(host, None, Vec::new()) });
+            let samples = maxima.map(|us| MemberSample {
+                device: Some(DeviceLatency { p50_us: 100.0, max_us: us }),
+                ..MemberSample::new(host, None, Vec::new())
+            });
             report.add_member(host, cell, Scenario { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap(), &samples);
         }
     }

@@ -53,34 +53,41 @@ impl<'a> Names<'a> {
         self.dirs.iter().position(|known| *known == dir).map_or("?".into(), letter)
     }
 
-    /// `call` gives the name of a directory beside a mode.
-    fn name(&self, cell: usize, picked: &str, call: impl Fn(&Path) -> String) -> String {
-        let it = &self.cells[cell];
-        let shares_dirs = self.cells.iter().all(|other| it.shares_dirs(other));
-        let server = match it.zookeeper_settings() {
+    /// `dir_name` gives the name of a directory beside a mode.
+    fn name(&self, cell: usize, picked: &str, dir_name: impl Fn(&Path) -> String) -> String {
+        let report = &self.cells[cell];
+        let shares_dirs = self.cells.iter().all(|other| report.shares_dirs(other));
+        let server = match report.zookeeper_settings() {
             Some(settings) => format!("ZooKeeper{settings}"),
             None if self.cells.iter().all(|cell| cell.zookeeper_settings().is_none()) => {
-                return if shares_dirs { format!("{}{picked}", it.mode) } else { self.by_mode(cell, picked, call) };
+                return if shares_dirs {
+                    format!("{}{picked}", report.mode)
+                } else {
+                    self.by_mode(cell, picked, dir_name)
+                };
             }
-            None if self.has_the_only_mode(it) => "Corral".to_owned(),
-            None => format!("Corral {}{picked}", it.mode),
+            None if self.has_the_only_mode(report) => "Corral".to_owned(),
+            None => format!("Corral {}{picked}", report.mode),
         };
-        if shares_dirs { server } else { format!("{server} in {}", dirs(it, call)) }
+        if shares_dirs { server } else { format!("{server} in {}", dirs(report, dir_name)) }
     }
 
-    fn by_mode(&self, cell: usize, picked: &str, call: impl Fn(&Path) -> String) -> String {
-        let it @ CellReport { mode, log_dirs, data_dir, .. } = &self.cells[cell];
-        match (self.has_the_only_mode(it), log_dirs.contains(data_dir)) {
-            _ if self.dirs.len() < 2 => format!("{mode}{picked}"),
-            (true, true) => format!("{}{picked}", data_dir.display()),
-            (true, false) => format!("log in {}{picked}, snapshots in {}", logs(it, &call), call(data_dir)),
-            (false, _) => format!("{mode}{picked} in {}", dirs(it, call)),
+    fn by_mode(&self, cell: usize, picked: &str, dir_name: impl Fn(&Path) -> String) -> String {
+        let report @ CellReport { mode, log_dirs, data_dir, .. } = &self.cells[cell];
+        if self.dirs.len() < 2 {
+            format!("{mode}{picked}")
+        } else if !self.has_the_only_mode(report) {
+            format!("{mode}{picked} in {}", dirs(report, dir_name))
+        } else if log_dirs.contains(data_dir) {
+            format!("{}{picked}", data_dir.display())
+        } else {
+            format!("log in {}{picked}, snapshots in {}", logs(report, &dir_name), dir_name(data_dir))
         }
     }
 
     /// True if this is a Corral server, and the others differ from it only in their directories.
-    fn has_the_only_mode(&self, it: &CellReport) -> bool {
-        it.is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == it.mode)
+    fn has_the_only_mode(&self, report: &CellReport) -> bool {
+        report.is_corral && self.cells.iter().all(|cell| !cell.is_corral || cell.mode == report.mode)
     }
 }
 
@@ -88,14 +95,15 @@ fn path(dir: &Path) -> String {
     dir.display().to_string()
 }
 
-fn logs(cell: &CellReport, call: impl Fn(&Path) -> String) -> String {
-    cell.log_dirs.iter().map(|dir| call(dir)).collect::<Vec<String>>().join(", ")
+fn logs(cell: &CellReport, dir_name: impl Fn(&Path) -> String) -> String {
+    cell.log_dirs.iter().map(|dir| dir_name(dir)).collect::<Vec<String>>().join(", ")
 }
 
-fn dirs(cell: &CellReport, call: impl Fn(&Path) -> String) -> String {
-    match cell.log_dirs.contains(&cell.data_dir) {
-        true => logs(cell, call),
-        false => format!("{}, snapshots in {}", logs(cell, &call), call(&cell.data_dir)),
+fn dirs(cell: &CellReport, dir_name: impl Fn(&Path) -> String) -> String {
+    if cell.log_dirs.contains(&cell.data_dir) {
+        logs(cell, dir_name)
+    } else {
+        format!("{}, snapshots in {}", logs(cell, &dir_name), dir_name(&cell.data_dir))
     }
 }
 

@@ -72,7 +72,16 @@ impl CellReport {
 
     /// For an Apache ZooKeeper server, what its mode has besides the name of the server. `None` for other servers.
     pub(crate) fn zookeeper_settings(&self) -> Option<&str> {
-        self.mode.strip_prefix("apache").filter(|_| !self.is_corral)
+        if self.is_corral { None } else { self.mode.strip_prefix("apache") }
+    }
+
+    /// The lower bound for one client's write in µs, if the floor of a directory applies to this cell.
+    fn floor_us(&self, dir_reports: &[DirReport]) -> Option<f64> {
+        let [dir] = self.log_dirs.as_slice() else { return None };
+        let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
+
+        let has_smaller_blocks = block_size(&self.settings).bytes() < dir_report.floor.as_ref()?.bytes;
+        if has_smaller_blocks { None } else { dir_report.expected_us() }
     }
 }
 
@@ -146,21 +155,17 @@ impl Table {
         cells: &[CellReport],
         dir_reports: &[DirReport],
     ) -> Table {
-        let floor = |cell: &CellReport| match cell.log_dirs.as_slice() {
-            [dir] => {
-                let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
-                let has_smaller_blocks = block_size(&cell.settings).bytes() < dir_report.floor.as_ref()?.bytes;
-                if has_smaller_blocks { None } else { dir_report.expected_us() }
-            }
-            _ => None,
-        };
         let is_single = matches!(load, Load::Closed { connections: 1, outstanding: 1 });
-        let row = |(cell, series): &(usize, &Series)| {
-            let (row, floor) = (series.row(*cell, load)?, floor(&cells[*cell]).filter(|_| is_single));
-            Some(Row { to_floor: floor.map(|floor| (row.figures.p50_us / floor * 100.0).round() / 100.0), ..row })
-        };
-        let mut rows: Vec<Row> = results.iter().filter_map(row).collect();
+        let mut rows = Vec::new();
+        for &(cell, series) in results {
+            let Some(mut row) = series.row(cell, load) else { continue };
+            if is_single && let Some(floor_us) = cells[cell].floor_us(dir_reports) {
+                row.to_floor = Some((row.figures.p50_us / floor_us * 100.0).round() / 100.0);
+            }
+            rows.push(row);
+        }
         rows.sort_by(|a, b| a.figures.time_us(load).total_cmp(&b.figures.time_us(load)));
+
         let mut durable = results.iter().filter(|(cell, _)| cells[*cell].why_not_durable.is_none());
         let mut limit = durable.find_map(|(_, series)| series.limit()).cloned();
         if limit.is_none() && scenario.noise == Noise::Snapshots {
@@ -184,9 +189,14 @@ impl Table {
     pub(crate) fn rule(&self, cells: &[CellReport], criterion: Criterion, tables: usize) -> Rule<'_> {
         // A saved report may contain anything.
         let load = self.load.parse().unwrap_or(Load::Open(1.0));
-        let mut first = BTreeMap::new();
-        let disks =
-            cells.iter().enumerate().map(|(at, it)| *first.entry((&it.log_dirs, &it.data_dir)).or_insert(at)).collect();
+
+        let mut first_cell_by_dirs = BTreeMap::new();
+        let mut disks = Vec::with_capacity(cells.len());
+        for (index, cell) in cells.iter().enumerate() {
+            let first_cell = first_cell_by_dirs.entry((&cell.log_dirs, &cell.data_dir)).or_insert(index);
+            disks.push(*first_cell);
+        }
+
         Rule { criterion, load, disks, rows: self.durable(cells).collect(), tables }
     }
 
@@ -197,53 +207,77 @@ impl Table {
         let pool: Vec<&Row> = rule.rows.iter().copied().filter(|row| cells[row.cell].why_excluded.is_none()).collect();
         let (own, peers): (Vec<_>, Vec<_>) = pool.iter().partition(|row| cells[row.cell].is_corral);
         let best = rule.best_beside(own, &peers);
-        let Some((winner, equal)) = best.split_first().filter(|_| self.limit.is_none()) else { return };
-        let those = |rows: &[&Row], holds: &dyn Fn(&Row) -> bool| {
-            rows.iter().filter(|row| holds(row)).map(|row| row.cell).collect()
-        };
-        let ratios = rule.ratios(&measured.rows.iter().collect::<Vec<_>>(), winner);
-        self.rows.iter_mut().zip(ratios).for_each(|(row, ratio)| row.to_winner = Some(ratio));
-        let ratio = |row: &Row| row.to_winner.map_or(f64::INFINITY, |it| it.ratio);
-        self.rows.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
-        (self.winner, self.as_good) = (Some(winner.cell), those(equal, &|_| true));
-        let is_slower = |row: &Row| self.row(row.cell).and_then(|row| row.to_winner).is_some_and(looks_slower);
-        self.longer_tail = those(&pool, &|row| !is_slower(row) && best.iter().all(|it| it.cell != row.cell));
-        let intervals = |row: &Row| row.figures.p99_9_interval_us.zip(winner.figures.p99_9_interval_us);
-        self.lower_p99_9 = those(equal, &|row| intervals(row).is_some_and(|(own, winner)| own.1 * MATERIAL < winner.0));
-        let p99_us = |row: &Row| row.figures.corrected_p99_us.unwrap_or(f64::INFINITY);
-        let tails: Vec<&Row> = pool.iter().copied().filter(|row| row.figures.p99_us.is_some()).collect();
-        if let Some(steadiest) = tails.iter().min_by(|a, b| p99_us(a).total_cmp(&p99_us(b))).filter(|_| tails.len() > 1)
-        {
-            let is_as_good = |row: &Row| {
-                rule.gap_in(Criterion::P99, row, steadiest).is_none_or(|gap| gap.evidence == Evidence::Weak)
-            };
-            self.best_tail = Some(steadiest.cell);
-            self.tail_as_good = those(&tails, &|row| row.cell != steadiest.cell && is_as_good(row));
+        let Some((winner, equal)) = best.split_first() else { return };
+        if self.limit.is_some() {
+            return;
         }
+
+        let ratios = rule.ratios(&measured.rows.iter().collect::<Vec<_>>(), winner);
+        for (row, ratio) in self.rows.iter_mut().zip(ratios) {
+            row.to_winner = Some(ratio);
+        }
+        let ratio = |row: &Row| row.to_winner.map_or(f64::INFINITY, |to_winner| to_winner.ratio);
+        self.rows.sort_by(|a, b| ratio(a).total_cmp(&ratio(b)));
+
+        self.winner = Some(winner.cell);
+        self.as_good = equal.iter().map(|row| row.cell).collect();
+
+        let is_slower = |row: &Row| self.row(row.cell).and_then(|row| row.to_winner).is_some_and(looks_slower);
+        self.longer_tail = cells_where(&pool, |row| !is_slower(row) && best.iter().all(|other| other.cell != row.cell));
+        self.lower_p99_9 = cells_where(equal, |row| has_lower_p99_9(row, winner));
+        self.rank_tails(&rule, &pool);
+    }
+
+    /// Finds the row of `pool` with the lowest corrected p99, and those that are not significantly different from it.
+    fn rank_tails(&mut self, rule: &Rule<'_>, pool: &[&Row]) {
+        let rows: Vec<&Row> = pool.iter().copied().filter(|row| row.figures.p99_us.is_some()).collect();
+        if rows.len() < 2 {
+            return;
+        }
+
+        let p99_us = |row: &Row| row.figures.corrected_p99_us.unwrap_or(f64::INFINITY);
+        let Some(steadiest) = rows.iter().min_by(|a, b| p99_us(a).total_cmp(&p99_us(b))) else { return };
+        self.best_tail = Some(steadiest.cell);
+
+        let is_as_good =
+            |row: &Row| rule.gap_in(Criterion::P99, row, steadiest).is_none_or(|gap| gap.evidence == Evidence::Weak);
+        self.tail_as_good = cells_where(&rows, |row| row.cell != steadiest.cell && is_as_good(row));
     }
 
     pub(crate) fn standing(&self, cell: usize, cells: &[CellReport]) -> Standing {
-        match () {
-            () if Some(cell) == self.winner && self.is_contested(cells) => Standing::Best,
-            () if Some(cell) == self.winner => Standing::Alone,
-            () if self.as_good.contains(&cell) => Standing::AsGood,
-            () if self.longer_tail.contains(&cell) => Standing::StallsMore,
-            () if cells[cell].why_not_durable.is_some() => Standing::NotDurable,
-            () if cells[cell].why_excluded.is_some() => Standing::Excluded,
-            () => Standing::Other,
+        if Some(cell) == self.winner {
+            if self.is_contested(cells) { Standing::Best } else { Standing::Alone }
+        } else if self.as_good.contains(&cell) {
+            Standing::AsGood
+        } else if self.longer_tail.contains(&cell) {
+            Standing::StallsMore
+        } else if cells[cell].why_not_durable.is_some() {
+            Standing::NotDurable
+        } else if cells[cell].why_excluded.is_some() {
+            Standing::Excluded
+        } else {
+            Standing::Other
         }
     }
 
     /// A row's ratio to the winner with its interval; `None` for the winner itself, and without one.
     pub(crate) fn versus_best(&self, row: &Row, dash: char) -> Option<String> {
-        row.to_winner.filter(|_| Some(row.cell) != self.winner).map(|ratio| ratio.with_interval(dash))
+        if Some(row.cell) == self.winner {
+            return None;
+        }
+        row.to_winner.map(|ratio| ratio.with_interval(dash))
     }
 
     /// The load and the scenario, such as `1x1, 100,000 nodes, during snapshots`.
     pub(crate) fn title(&self) -> String {
-        let nodes = (self.nodes > 0).then(|| format!("{} nodes", grouped(self.nodes as f64, 0)));
-        let parts = [Some(self.load.clone()), nodes, noise::in_words(&self.noise).map(str::to_owned)];
-        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+        let mut parts = vec![self.load.clone()];
+        if self.nodes > 0 {
+            parts.push(format!("{} nodes", grouped(self.nodes as f64, 0)));
+        }
+        if let Some(noise) = noise::in_words(&self.noise) {
+            parts.push(noise.to_owned());
+        }
+        parts.join(", ")
     }
 
     /// The rows that can win.
@@ -280,6 +314,17 @@ impl Table {
     }
 }
 
+fn cells_where(rows: &[&Row], predicate: impl Fn(&Row) -> bool) -> Vec<usize> {
+    rows.iter().filter(|row| predicate(row)).map(|row| row.cell).collect()
+}
+
+/// True if the whole confidence interval of the p99.9 of `row` is materially below that of `other`.
+fn has_lower_p99_9(row: &Row, other: &Row) -> bool {
+    let Some((_, own_high)) = row.figures.p99_9_interval_us else { return false };
+    let Some((other_low, _)) = other.figures.p99_9_interval_us else { return false };
+    own_high * MATERIAL < other_low
+}
+
 /// Compares the disks of the logs, the fastest first. Empty if there is only one. Disks differ more than the servers on them,
 /// so this can tell them apart when the servers seem equal.
 pub(crate) fn floors(cells: &[CellReport], dir_reports: &[DirReport]) -> Vec<DiskFloor> {
@@ -294,7 +339,7 @@ pub(crate) fn floors(cells: &[CellReport], dir_reports: &[DirReport]) -> Vec<Dis
 mod tests {
     use super::super::report::tests::cell;
     use super::*;
-    use crate::commands::probe::figures::Floor;
+    use crate::commands::probe::metrics::Floor;
     use crate::host::storage::Storage;
 
     #[test]

@@ -8,7 +8,7 @@
 
 use super::advice::Advice;
 use super::directory::DirReport;
-use super::figures::Row;
+use super::figures::{Figures, Row};
 use super::hosts::{HostReport, slow_disks};
 use super::names::Names;
 use super::ranking::{CellReport, Table};
@@ -176,30 +176,41 @@ impl DisksReport {
     fn validity_warnings(&self) -> Vec<String> {
         let rounds = |row: &Row| row.rounds.p50_us.len() as u64;
         let count = |row: &Row, kind| row.figures.problems.get(&kind).copied().unwrap_or(0);
+
         let mut lines = Vec::new();
         for (kind, what) in WARNINGS {
-            let tables = self.tables.iter().map(|table| {
-                let doubtful = table.rows.iter().map(|row| count(row, kind)).sum::<u64>();
-                (table.load.clone(), doubtful, table.rows.iter().map(rounds).sum::<u64>())
-            });
-            let tables: Vec<_> = tables.filter(|(_, doubtful, all)| doubtful * 10 > *all).collect();
-            if !tables.is_empty() {
-                let loads = once(tables.iter().map(|(load, ..)| load.clone())).join(", ");
-                let [doubtful, all] = [tables.iter().map(|it| it.1).sum::<u64>(), tables.iter().map(|it| it.2).sum()];
+            let mut loads = Vec::new();
+            let mut doubtful = 0;
+            let mut all = 0;
+            for table in &self.tables {
+                let doubtful_in_table: u64 = table.rows.iter().map(|row| count(row, kind)).sum();
+                let all_in_table: u64 = table.rows.iter().map(rounds).sum();
+                if doubtful_in_table * 10 > all_in_table {
+                    loads.push(table.load.as_str());
+                    doubtful += doubtful_in_table;
+                    all += all_in_table;
+                }
+            }
+
+            if !loads.is_empty() {
+                let loads = once(loads).join(", ");
                 lines.push(format!("{what} ({doubtful} of {all} measurements with {loads})"));
             }
         }
+
         for table in &self.tables {
             let has_missed = |row: &&Row| count(row, Kind::MissedRate) * 2 > rounds(row);
             let missed: Vec<String> = table.rows.iter().filter(has_missed).map(|row| self.name(row.cell)).collect();
             if !missed.is_empty() {
                 lines.push(format!("{} was not reached by {}", table.load, missed.join("; ")));
             }
+
             // Failed writes are not in the latencies, so a cell could win with them.
-            for Row { cell, figures, .. } in table.rows.iter().filter(|row| row.figures.errors > 0) {
-                let (errors, load, name) = (figures.errors, &table.load, self.name(*cell));
-                lines
-                    .push(format!("{errors} writes failed under {load} with {name}, and {} succeeded", figures.writes));
+            for row in table.rows.iter().filter(|row| row.figures.errors > 0) {
+                let Figures { errors, writes, .. } = row.figures;
+                let load = &table.load;
+                let name = self.name(row.cell);
+                lines.push(format!("{errors} writes failed under {load} with {name}, and {writes} succeeded"));
             }
         }
         lines
@@ -223,35 +234,46 @@ impl DisksReport {
             let writes = figures.p99_us.is_none().then(|| (WRITES_MIN / figures.writes as f64).max(2.0));
             stalls.chain(writes).fold(1.0, f64::max)
         };
+
         let Parameters { rounds, duration_s, .. } = self.parameters;
         // The loads of a slow cell were extended.
         let seconds =
             |Row { figures, .. }: &Row| duration_s.max(figures.writes as f64 / figures.ops_per_s / rounds as f64);
         let rows = || self.tables.iter().flat_map(|table| &table.rows);
         let duration_s = rows().map(|row| seconds(row) * factor(row)).fold(0.0, f64::max);
+
         let factor = rows().map(factor).fold(1.0, f64::max);
         let needed = (rounds as f64 * factor).ceil();
-        (factor > 1.0).then(|| match needed <= ROUNDS_MANY {
-            true => format!("--rounds {needed}"),
-            false => format!("--duration {}s", duration_s.ceil()),
-        })
+        if factor <= 1.0 {
+            None
+        } else if needed <= ROUNDS_MANY {
+            Some(format!("--rounds {needed}"))
+        } else {
+            Some(format!("--duration {}s", duration_s.ceil()))
+        }
     }
 
     /// The options with which every cell has enough writes for a p99.9. `None` if that is so already, and for a steady run.
     pub(crate) fn options_for_p99_9(&self) -> Option<String> {
-        let figures = self.tables.iter().flat_map(|table| &table.rows).map(|row| &row.figures);
-        let rate = figures.filter(|it| it.p99_9_us.is_none()).map(|it| it.ops_per_s).reduce(f64::min)?;
+        let rows = self.tables.iter().flat_map(|table| &table.rows);
+        let rate =
+            rows.filter(|row| row.figures.p99_9_us.is_none()).map(|row| row.figures.ops_per_s).reduce(f64::min)?;
         if !self.time_series.is_empty() || self.interrupted || rate <= 0.0 {
             return None;
         }
+
         let Parameters { rounds, duration_s, max_duration_s, .. } = self.parameters;
         let rounds_needed = (WRITES_FOR_P99_9 / WRITES_PER_ROUND as f64) as usize;
         let seconds = WRITES_PER_ROUND as f64 / rate * MARGIN;
-        let options = [
-            (rounds < rounds_needed).then(|| format!("--rounds {rounds_needed}")),
-            (seconds > max_duration_s.unwrap_or(duration_s)).then(|| format!("--max-duration {}s", seconds.ceil())),
-        ];
-        options.into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+
+        let mut options = Vec::new();
+        if rounds < rounds_needed {
+            options.push(format!("--rounds {rounds_needed}"));
+        }
+        if seconds > max_duration_s.unwrap_or(duration_s) {
+            options.push(format!("--max-duration {}s", seconds.ceil()));
+        }
+        if options.is_empty() { None } else { Some(options.join(" ")) }
     }
 
     /// The recommended Corral cell and the ZooKeeper cell to compare it with: the fastest one in the same directories, if there
@@ -261,8 +283,12 @@ impl DisksReport {
         let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));
         let peers = rows.map(|row| row.cell).filter(|cell| self.cells[*cell].zookeeper_settings().is_some());
         let peers = peers.filter(|cell| self.why_unreliable(*cell).is_none());
-        let (ours, theirs) = (&self.cells[corral], |cell: &usize| &self.cells[*cell]);
-        let distance = |cell: &usize| (theirs(cell).log_dirs != ours.log_dirs, theirs(cell).data_dir != ours.data_dir);
+
+        let ours = &self.cells[corral];
+        let distance = |cell: &usize| {
+            let theirs = &self.cells[*cell];
+            (theirs.log_dirs != ours.log_dirs, theirs.data_dir != ours.data_dir)
+        };
         Some((corral, peers.min_by_key(distance)?))
     }
 
@@ -295,44 +321,43 @@ impl DisksReport {
 
     /// Finds the conditions that make the figures misleading.
     pub(super) fn with_warnings(mut self) -> DisksReport {
-        let busy = self.cpu_busy_percent.unwrap_or(0.0);
-        let (disturbed, all) = (self.disturbed, self.measurements);
-        let cause = self.why_interrupted.as_ref().map_or(String::new(), |why| format!(" ({why})"));
-        let warnings = [
-            (
-                self.environment.build_profile == "debug",
-                "this is a debug build, so its results are meaningless: use cargo build --release".to_owned(),
-            ),
-            (
-                busy >= BUSY_PERCENT,
-                format!("other programs were using {busy} % of the CPUs when the run began: expect high variance"),
-            ),
-            (
-                disturbed * 10 > all,
-                format!(
-                    "another program used the disks before {disturbed} of {all} measurements: repeat the run \
-                     when the machine is idle, or use more --rounds"
-                ),
-            ),
-            (self.interrupted, format!("interrupted: some rounds are missing{cause}")),
-            (
-                self.has_too_few_rounds() && self.time_series.is_empty(),
-                "too few rounds to detect significant differences: use more --rounds".to_owned(),
-            ),
-        ];
-        let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning);
-        self.warnings =
-            slow_disks(&self.hosts)
-                .into_iter()
-                .chain(self.skipped.clone())
-                .chain(warnings)
-                .chain(self.shared_disks())
-                .chain(self.dir_reports.iter().filter_map(|it| zfs::warning(it.file_system.as_ref()?)))
-                .chain(self.retries.iter().map(|it| {
-                    format!("a measurement of {} failed and was repeated: {}", self.full_name(it.cell), it.why)
-                }))
-                .chain(self.validity_warnings())
-                .collect();
+        let mut warnings = slow_disks(&self.hosts);
+        warnings.extend_from_slice(&self.skipped);
+        if self.environment.build_profile == "debug" {
+            warnings.push("this is a debug build, so its results are meaningless: use cargo build --release".into());
+        }
+
+        if let Some(busy) = self.cpu_busy_percent
+            && busy >= BUSY_PERCENT
+        {
+            warnings.push(format!(
+                "other programs were using {busy} % of the CPUs when the run began: expect high variance"
+            ));
+        }
+        if self.disturbed * 10 > self.measurements {
+            warnings.push(format!(
+                "another program used the disks before {} of {} measurements: repeat the run when the machine is \
+                 idle, or use more --rounds",
+                self.disturbed, self.measurements
+            ));
+        }
+
+        if self.interrupted {
+            let cause = self.why_interrupted.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+            warnings.push(format!("interrupted: some rounds are missing{cause}"));
+        }
+        if self.has_too_few_rounds() && self.time_series.is_empty() {
+            warnings.push("too few rounds to detect significant differences: use more --rounds".to_owned());
+        }
+
+        warnings.extend(self.shared_disks());
+        warnings.extend(self.dir_reports.iter().filter_map(|report| zfs::warning(report.file_system.as_ref()?)));
+        for Failure { cell, why, .. } in &self.retries {
+            warnings.push(format!("a measurement of {} failed and was repeated: {why}", self.full_name(*cell)));
+        }
+        warnings.extend(self.validity_warnings());
+
+        self.warnings = warnings;
         self
     }
 
@@ -354,12 +379,14 @@ impl DisksReport {
             let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
             dir_report.why_volatile.is_none().then(|| dir_report.disk_names())
         };
+
         // A log and its snapshots, or the members of an ensemble, may share a disk.
         let single = || self.cells.iter().filter(|cell| cell.log_dirs.len() == 1);
         let roles = [
             single().map(|cell| &cell.log_dirs[0]).collect::<BTreeSet<_>>(),
             single().map(|cell| &cell.data_dir).collect::<BTreeSet<_>>(),
         ];
+
         let mut lines = BTreeSet::new();
         for dirs in &roles {
             lines.extend(floors::shared_disks(dirs.iter().filter_map(|dir| Some((dir.as_path(), disks(dir)?)))));
@@ -374,11 +401,11 @@ impl DisksReport {
 
     /// The mode of a cell if it needs no setting, although others were measured in the same directory.
     pub(crate) fn sufficient_default(&self, cell: usize) -> Option<&str> {
-        let it = &self.cells[cell];
+        let own = &self.cells[cell];
         let has_others =
-            self.cells.iter().any(|other| other.is_corral && other.log_dirs == it.log_dirs && other.mode != it.mode);
+            self.cells.iter().any(|other| other.is_corral && other.log_dirs == own.log_dirs && other.mode != own.mode);
         // Behind a space, the name has other settings.
-        (it.is_default && has_others && !it.mode.contains(' ')).then_some(it.mode.as_str())
+        (own.is_default && has_others && !own.mode.contains(' ')).then_some(own.mode.as_str())
     }
 
     /// The name of a cell in wide tables.
@@ -401,21 +428,24 @@ impl DisksReport {
     /// # Errors
     /// The end of a sentence that begins with the name of the file.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let tables = self.tables.iter().flat_map(|table| {
-            let rows = table.rows.iter().map(|row| row.cell);
-            let lists = [&table.as_good, &table.longer_tail, &table.lower_p99_9, &table.tail_as_good];
-            rows.chain(table.winner).chain(table.best_tail).chain(lists.into_iter().flatten().copied())
-        });
-        let others = self
-            .failures
-            .iter()
-            .chain(&self.retries)
-            .map(|failure| failure.cell)
-            .chain(self.advice.iter().map(|advice| advice.cell));
-        let others = others.chain(self.time_series.iter().map(|series| series.cell));
-        let others = others.chain(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
-        let strange = tables.chain(others).find(|at| *at >= self.cells.len());
-        strange.map_or(Ok(()), |at| Err(format!("is not a complete report: it has no cell {at}")))
+        let mut indices = Vec::new();
+        for table in &self.tables {
+            indices.extend(table.rows.iter().map(|row| row.cell));
+            indices.extend(table.winner);
+            indices.extend(table.best_tail);
+            for cells in [&table.as_good, &table.longer_tail, &table.lower_p99_9, &table.tail_as_good] {
+                indices.extend_from_slice(cells);
+            }
+        }
+        indices.extend(self.failures.iter().chain(&self.retries).map(|failure| failure.cell));
+        indices.extend(self.advice.iter().map(|advice| advice.cell));
+        indices.extend(self.time_series.iter().map(|series| series.cell));
+        indices.extend(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
+
+        match indices.into_iter().find(|index| *index >= self.cells.len()) {
+            Some(index) => Err(format!("is not a complete report: it has no cell {index}")),
+            None => Ok(()),
+        }
     }
 
     /// True if at least one cell was measured.

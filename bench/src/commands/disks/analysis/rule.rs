@@ -57,9 +57,11 @@ pub(crate) struct Rule<'a> {
 impl<'a> Rule<'a> {
     /// The best of these rows, the fastest first. It is empty only if `pool` is.
     pub(crate) fn best(&self, mut pool: Vec<&'a Row>) -> Vec<&'a Row> {
-        let criteria = || [Criterion::P99, Criterion::Mean].into_iter().filter(|it| *it >= self.criterion);
+        let criteria =
+            || [Criterion::P99, Criterion::Mean].into_iter().filter(|criterion| *criterion >= self.criterion);
         let loses_in =
             |criterion, row, to| self.gap_in(criterion, row, to).is_some_and(|gap| gap.evidence > Evidence::Weak);
+
         let mut losers = Vec::new();
         for criterion in criteria() {
             let (lost, kept): (Vec<_>, Vec<_>) =
@@ -68,13 +70,16 @@ impl<'a> Rule<'a> {
             pool = kept;
         }
         let best = self.equally_fast(pool);
+
         // The threshold is not transitive, so a faster cell may have lost to only some of these. The others have not beaten it.
         let loses = |row, to| criteria().any(|criterion| loses_in(criterion, row, to));
         let mut unbeaten = best.clone();
         for loser in losers {
             let rivals = Vec::from_iter(unbeaten.iter().copied().filter(|row| !loses(loser, *row)));
             for (row, ratio) in rivals.iter().zip(self.ratios(&rivals, loser)) {
-                unbeaten.retain(|it| it.cell != row.cell || !loses_on_speed(ratio));
+                if loses_on_speed(ratio) {
+                    unbeaten.retain(|other| other.cell != row.cell);
+                }
             }
         }
         if unbeaten.is_empty() { best } else { unbeaten }
@@ -88,6 +93,7 @@ impl<'a> Rule<'a> {
         if all.first().is_none_or(is_peer) {
             return all;
         }
+
         all.retain(|row| is_peer(row) && !self.ratio(row, own[0]).is_some_and(loses_on_speed));
         own.append(&mut all);
         own
@@ -105,44 +111,60 @@ impl<'a> Rule<'a> {
 
     /// The best-supported metric in which `row` is materially worse than `other`.
     pub(crate) fn gap(&self, row: &Row, other: &Row) -> Option<Gap> {
-        let gaps = [Criterion::Mean, Criterion::P99].into_iter().filter_map(|it| self.gap_in(it, row, other));
+        let gaps =
+            [Criterion::Mean, Criterion::P99].into_iter().filter_map(|criterion| self.gap_in(criterion, row, other));
         gaps.max_by_key(|gap| (gap.criterion >= self.criterion, gap.evidence))
     }
 
     /// `None` unless `row` is materially worse. The test is McNemar's: it counts the rounds in which only one of the two
     /// cells was above a threshold between their overall values.
     pub(crate) fn gap_in(&self, criterion: Criterion, row: &Row, other: &Row) -> Option<Gap> {
-        let ((worse_us, own), (better_us, others)) = (metric(criterion, row)?, metric(criterion, other)?);
+        let (worse_us, own) = metric(criterion, row)?;
+        let (better_us, others) = metric(criterion, other)?;
         if better_us <= 0.0 || worse_us < better_us * MATERIAL {
             return None;
         }
+
         let threshold = (worse_us * better_us).sqrt();
-        let count = |high: &[f64], low: &[f64]| {
-            high.iter().zip(low).filter(|(a, b)| **a > threshold && **b <= threshold).count()
-        };
-        let (agree, disagree) = (count(own, others), count(others, own));
+        let agree = discordant_rounds(own, others, threshold);
+        let disagree = discordant_rounds(others, own, threshold);
         let cells = self.rows.len().max(2);
         let p_value = sign_test(agree, disagree) * (cells * (cells - 1) / 2) as f64;
-        // A disk that stalls does so in all its cells, so their rounds are pooled. Otherwise its luckiest cell would win.
-        let [own_disk, other_disk] = [row, other].map(|it| self.disks[it.cell]);
-        let cells_on = |disk| {
-            let mut rows = Vec::from_iter(self.rows.iter().filter(|it| self.disks[it.cell] == disk));
-            rows.sort_by_key(|it| it.cell);
-            rows.into_iter().filter_map(|it| metric(criterion, it))
-        };
 
-        let is_repeated = p_value <= REPEATED
-            || own_disk != other_disk && {
-                let pairs = cells_on(own_disk).zip(cells_on(other_disk));
-                let pooled = pairs.fold((0, 0), |sum, ((_, a), (_, b))| (sum.0 + count(a, b), sum.1 + count(b, a)));
-                sign_test(pooled.0, pooled.1) <= REPEATED
-            };
-        let evidence = match () {
-            () if p_value * (2 * self.tables) as f64 <= TAIL_ERROR => Evidence::Significant,
-            () if is_repeated || agree == own.len().min(others.len()) => Evidence::Repeated,
-            () => Evidence::Weak,
+        let is_repeated = p_value <= REPEATED || self.is_repeated_on_disks(criterion, row, other, threshold);
+        let evidence = if p_value * (2 * self.tables) as f64 <= TAIL_ERROR {
+            Evidence::Significant
+        } else if is_repeated || agree == own.len().min(others.len()) {
+            Evidence::Repeated
+        } else {
+            Evidence::Weak
         };
         Some(Gap { criterion, worse_us, better_us, evidence })
+    }
+
+    /// True if the disk of `row` repeatedly exceeds `threshold` in rounds in which the disk of `other` does not.
+    ///
+    /// A disk that stalls does so in all its cells, so their rounds are pooled. Otherwise its luckiest cell would win.
+    fn is_repeated_on_disks(&self, criterion: Criterion, row: &Row, other: &Row, threshold: f64) -> bool {
+        let own_disk = self.disks[row.cell];
+        let other_disk = self.disks[other.cell];
+        if own_disk == other_disk {
+            return false;
+        }
+
+        let rounds_of_cells_on = |disk| {
+            let mut rows: Vec<_> = self.rows.iter().filter(|row| self.disks[row.cell] == disk).collect();
+            rows.sort_by_key(|row| row.cell);
+            rows.into_iter().filter_map(|row| metric(criterion, row)).map(|(_, rounds)| rounds)
+        };
+
+        let mut agree = 0;
+        let mut disagree = 0;
+        for (own, others) in rounds_of_cells_on(own_disk).zip(rounds_of_cells_on(other_disk)) {
+            agree += discordant_rounds(own, others, threshold);
+            disagree += discordant_rounds(others, own, threshold);
+        }
+        sign_test(agree, disagree) <= REPEATED
     }
 
     /// How many times as long `row` takes as `to`.
@@ -196,16 +218,23 @@ fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f6
     })
 }
 
+/// The number of rounds in which `high` is above `threshold` and `low` is not.
+fn discordant_rounds(high: &[f64], low: &[f64], threshold: f64) -> usize {
+    high.iter().zip(low).filter(|(high, low)| **high > threshold && **low <= threshold).count()
+}
+
 /// The probability that a fair coin disagrees at most so often.
 fn sign_test(agree: usize, disagree: usize) -> f64 {
     let all = agree + disagree;
+
     // Logarithms keep thousands of rounds from underflowing.
-    let first = 0.5_f64.log2() * all as f64;
-    let terms = (1..=disagree).scan(first, |term, nth| {
-        *term += ((all + 1 - nth) as f64 / nth as f64).log2();
-        Some(*term)
-    });
-    [first].into_iter().chain(terms).map(f64::exp2).sum()
+    let mut log_term = 0.5_f64.log2() * all as f64;
+    let mut probability = log_term.exp2();
+    for nth in 1..=disagree {
+        log_term += ((all + 1 - nth) as f64 / nth as f64).log2();
+        probability += log_term.exp2();
+    }
+    probability
 }
 
 #[cfg(test)]

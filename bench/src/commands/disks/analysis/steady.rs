@@ -77,9 +77,10 @@ impl TimeSeries {
     /// The course of a load.
     pub(crate) fn of(cell: usize, scenario: Scenario, load: Load, outcome: &Outcome) -> TimeSeries {
         let Outcome { report, record, .. } = outcome;
-        let measured = report.intervals.iter().filter(|it| it.at_s >= 0.0 && it.ops_per_s.is_some());
+        let measured = report.intervals.iter().filter(|interval| interval.at_s >= 0.0 && interval.ops_per_s.is_some());
         let intervals: Vec<IntervalSample> = measured.cloned().collect();
         let phases = phases(&intervals, report.seconds, record);
+
         TimeSeries {
             cell,
             nodes: scenario.nodes,
@@ -101,49 +102,71 @@ impl TimeSeries {
     pub(crate) fn table(&self, name: &str) -> String {
         let mut table = Table::new();
         table.row(name, ["from", "until", "p50 us", "p99 us", "max us", "writes/s", "GiB before", "origin"]);
+
         let us = |us: Option<f64>| us.map_or("-".to_owned(), |us| grouped(us, 0));
-        for it in &self.phases {
-            let [p50, p99, max] = [it.p50_us, it.p99_us, it.max_us].map(us);
-            let written = it.written_gib.map_or("-".to_owned(), |gib| format!("{gib:.1}"));
-            let origin = it.origin.map_or(String::new(), |origin| origin.to_string());
-            let (from, until) = (clock(it.from_s), clock(it.until_s));
-            table.row("", [&from, &until, &p50, &p99, &max, &grouped(it.ops_per_s, 0), &written, &origin]);
+        for phase in &self.phases {
+            let cells = [
+                clock(phase.from_s),
+                clock(phase.until_s),
+                us(phase.p50_us),
+                us(phase.p99_us),
+                us(phase.max_us),
+                grouped(phase.ops_per_s, 0),
+                phase.written_gib.map_or("-".to_owned(), |gib| format!("{gib:.1}")),
+                phase.origin.map_or(String::new(), |origin| origin.to_string()),
+            ];
+            table.row("", cells);
         }
         table.to_string()
     }
 }
 
-/// Cuts a run of `seconds` into parts with about the same figures throughout.
+/// The p99 of each interval. `None` if one of them had too few writes for a p99.
+fn p99s_us(intervals: &[IntervalSample]) -> Option<Vec<f64>> {
+    intervals.iter().map(|interval| interval.p99_us).collect()
+}
+
+/// The indices of the intervals at which the throughput or the p99 changes its level.
+fn phase_boundaries(intervals: &[IntervalSample], rates: &[f64]) -> Vec<usize> {
+    let mut boundaries = change_points(rates, SLOWER);
+    let Some(tails) = p99s_us(intervals) else { return boundaries };
+
+    let mut tail_changes = change_points(&tails, TAIL_LONGER);
+    tail_changes.retain(|change| boundaries.iter().all(|boundary| boundary.abs_diff(*change) >= SIDE_MIN));
+    boundaries.extend(tail_changes);
+    boundaries.sort_unstable();
+    boundaries
+}
+
+/// Cuts a run of `seconds` into parts with about the same metrics throughout.
 fn phases(intervals: &[IntervalSample], seconds: f64, record: &Record) -> Vec<Phase> {
-    let rates: Vec<f64> = intervals.iter().filter_map(|it| it.ops_per_s).collect();
-    let mut cuts = change_points(&rates, SLOWER);
-    // Intervals with few writes have no p99.
-    if let Some(tails) = intervals.iter().map(|it| it.p99_us).collect::<Option<Vec<f64>>>() {
-        let is_new = |at: &usize| cuts.iter().all(|cut| cut.abs_diff(*at) >= SIDE_MIN);
-        let more: Vec<usize> = change_points(&tails, TAIL_LONGER).into_iter().filter(is_new).collect();
-        cuts.extend(more);
-        cuts.sort_unstable();
-    }
-    let begins = [0].into_iter().chain(cuts.iter().copied());
-    let ends = cuts.iter().copied().chain([intervals.len()]);
+    let rates: Vec<f64> = intervals.iter().filter_map(|interval| interval.ops_per_s).collect();
+    let boundaries = phase_boundaries(intervals, &rates);
+    let begins = [0].into_iter().chain(boundaries.iter().copied());
+    let ends = boundaries.iter().copied().chain([intervals.len()]);
+
     let mut phases: Vec<Phase> = Vec::new();
     for (begin, end) in begins.zip(ends).filter(|(begin, end)| begin < end) {
         let part = &intervals[begin..end];
-        let all = |pick: fn(&IntervalSample) -> Option<f64>| part.iter().filter_map(pick).collect::<Vec<f64>>();
-        let middle = |values: Vec<f64>| (!values.is_empty()).then(|| tenths(median(values)));
-        let (from_s, until_s) = (part[0].at_s, intervals.get(end).map_or(seconds, |next| next.at_s));
+        let from_s = part[0].at_s;
+        let until_s = intervals.get(end).map_or(seconds, |next| next.at_s);
         let ops_per_s = tenths(rates[begin..end].iter().sum::<f64>() / part.len() as f64);
-        let slower = phases.last().map(|before| (before, before.ops_per_s / ops_per_s.max(0.1)));
-        let origin = slower
-            .filter(|(_, ratio)| *ratio >= SLOWER)
-            .map(|(before, ratio)| record.why_slower((before.from_s, before.until_s), (from_s, until_s), ratio));
+
+        let mut origin = None;
+        if let Some(before) = phases.last() {
+            let slowdown = before.ops_per_s / ops_per_s.max(0.1);
+            if slowdown >= SLOWER {
+                origin = Some(record.why_slower((before.from_s, before.until_s), (from_s, until_s), slowdown));
+            }
+        }
+
         phases.push(Phase {
             from_s: tenths(from_s),
             until_s: tenths(until_s),
             ops_per_s,
-            p50_us: middle(all(|it| it.p50_us)),
-            p99_us: middle(all(|it| it.p99_us)),
-            max_us: all(|it| it.max_us).into_iter().reduce(f64::max),
+            p50_us: median_of(part, |interval| interval.p50_us),
+            p99_us: median_of(part, |interval| interval.p99_us),
+            max_us: part.iter().filter_map(|interval| interval.max_us).reduce(f64::max),
             written_gib: record
                 .between(0.0, from_s.max(1e-3))
                 .map(|counts| tenths(counts.written_kib / (1 << 20) as f64)),
@@ -153,18 +176,26 @@ fn phases(intervals: &[IntervalSample], seconds: f64, record: &Record) -> Vec<Ph
     phases
 }
 
+fn median_of(intervals: &[IntervalSample], metric: fn(&IntervalSample) -> Option<f64>) -> Option<f64> {
+    let values: Vec<f64> = intervals.iter().filter_map(metric).collect();
+    if values.is_empty() { None } else { Some(tenths(median(values))) }
+}
+
 /// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
 fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
     let Some(last) = phases.last() else { return "nothing was measured".to_owned() };
     let rates = IntervalSample::throughput(intervals, last.until_s);
+
     // The bounds of a phase are rounded.
     let part = |phase: &Phase| {
-        let [from, until] = [phase.from_s, phase.until_s].map(|s| rates.partition_point(|it| tenths(it.at_s) < s));
+        let from = rates.partition_point(|rate| tenths(rate.at_s) < phase.from_s);
+        let until = rates.partition_point(|rate| tenths(rate.at_s) < phase.until_s);
         &rates[from..until.max(from)]
     };
     let collapses: usize = phases.iter().map(|phase| collapses(part(phase))).sum();
     let how_often = if collapses == 1 { "once".to_owned() } else { format!("{collapses} times") };
     let collapsed = format!("the throughput fell below half {how_often}");
+
     let change = gradual_change(phases, intervals).or_else(|| level_shift(phases, last));
     let text = match (change, collapses) {
         (None, 0) => format!("steady for {}", format_run_duration(last.until_s)),
@@ -173,77 +204,137 @@ fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
         (Some(change), 0 | 1) => change,
         (Some(change), _) => format!("{change}; {collapsed}"),
     };
+
     let Some(Throughput { at_s, ops_per_s, .. }) = slowest(&rates) else { return text };
     format!("{text}; the worst interval, at {}, had {} writes/s", clock(at_s), grouped(ops_per_s, 0))
 }
 
+/// The levels of a metric in the first and the last tenth of a run.
+struct Drift {
+    first: f64,
+    last: f64,
+    /// The higher level divided by the lower one.
+    ratio: f64,
+}
+
+impl Drift {
+    /// Finds a drift of `values` by at least `ratio_min` that the levels of the phases do not explain.
+    fn find(values: &[f64], phase_levels: &[f64], ratio_min: f64) -> Option<Drift> {
+        let (first, last) = drift(values, ratio_min)?;
+        let ratio = first.max(last) / first.min(last).max(0.1);
+
+        let highest = phase_levels.iter().copied().reduce(f64::max)?;
+        let lowest = phase_levels.iter().copied().reduce(f64::min)?;
+        let between_phases = highest / lowest.max(0.1);
+
+        let is_gradual = between_phases < ratio_min || ratio > between_phases * GRADUAL;
+        is_gradual.then_some(Drift { first, last, ratio })
+    }
+}
+
 /// A drift between the first and the last tenth of the run, unless its phases explain it.
 fn gradual_change(phases: &[Phase], intervals: &[IntervalSample]) -> Option<String> {
-    let gradual = |values: Vec<f64>, levels: Vec<f64>, least: f64| {
-        let (first, last) = drift(&values, least)?;
-        let ratio = first.max(last) / first.min(last).max(0.1);
-        let between_phases = levels.iter().copied().reduce(f64::max)? / levels.into_iter().reduce(f64::min)?.max(0.1);
-        (between_phases < least || ratio > between_phases * GRADUAL).then_some((first, last, times(ratio)))
-    };
-    let rates = intervals.iter().filter_map(|it| it.ops_per_s).collect();
-    if let Some((first, last, ratio)) = gradual(rates, phases.iter().map(|it| it.ops_per_s).collect(), SLOWER) {
-        let direction = if last < first { "slower" } else { "faster" };
-        let [first, last] = [first, last].map(|rate| grouped(rate, 0));
-        return Some(format!("gradually {ratio} times {direction}: from {first} to {last} writes/s"));
+    let rates: Vec<f64> = intervals.iter().filter_map(|interval| interval.ops_per_s).collect();
+    let phase_rates: Vec<f64> = phases.iter().map(|phase| phase.ops_per_s).collect();
+    if let Some(drift) = Drift::find(&rates, &phase_rates, SLOWER) {
+        let direction = if drift.last < drift.first { "slower" } else { "faster" };
+        let first = grouped(drift.first, 0);
+        let last = grouped(drift.last, 0);
+        return Some(format!("gradually {} times {direction}: from {first} to {last} writes/s", times(drift.ratio)));
     }
-    // A level shift of the throughput is the larger news.
-    let [_] = phases else { return None };
-    let tails = intervals.iter().map(|it| it.p99_us).collect::<Option<_>>()?;
-    let (first, last, ratio) = gradual(tails, vec![1.0], TAIL_LONGER).filter(|(first, last, _)| last > first)?;
-    let [first, last] = [first, last].map(|us| grouped(us, 0));
-    Some(format!("the p99 gradually became {ratio} times as high: from {first} to {last} us"))
+
+    // A level shift of the throughput matters more than a drift of the p99.
+    if phases.len() != 1 {
+        return None;
+    }
+
+    let drift = Drift::find(&p99s_us(intervals)?, &[1.0], TAIL_LONGER).filter(|drift| drift.last > drift.first)?;
+    let first = grouped(drift.first, 0);
+    let last = grouped(drift.last, 0);
+    Some(format!("the p99 gradually became {} times as high: from {first} to {last} us", times(drift.ratio)))
+}
+
+/// A phase that was worse than an earlier one by `ratio`.
+struct Degradation<'a> {
+    before: &'a Phase,
+    after: &'a Phase,
+    ratio: f64,
+}
+
+impl<'a> Degradation<'a> {
+    /// The pair of phases with the highest `ratio`, if that reaches `ratio_min`.
+    fn worst(phases: &'a [Phase], ratio: fn(&Phase, &Phase) -> f64, ratio_min: f64) -> Option<Self> {
+        let mut candidates = Vec::new();
+        for (index, after) in phases.iter().enumerate() {
+            for before in &phases[..index] {
+                // A good time is not the usual one if the disk was as bad for longer before.
+                let as_bad_s: f64 = phases
+                    .iter()
+                    .take_while(|earlier| earlier.from_s < before.from_s)
+                    .filter(|earlier| ratio(earlier, after) < ratio_min)
+                    .map(|earlier| earlier.until_s - earlier.from_s)
+                    .sum();
+                if as_bad_s <= before.until_s - before.from_s {
+                    candidates.push(Degradation { before, after, ratio: ratio(before, after) });
+                }
+            }
+        }
+
+        let worst = candidates.into_iter().max_by(|a, b| a.ratio.total_cmp(&b.ratio))?;
+        (worst.ratio >= ratio_min).then_some(worst)
+    }
 }
 
 /// The largest difference between phases, of which `last` is the last.
 fn level_shift(phases: &[Phase], last: &Phase) -> Option<String> {
-    let pairs =
-        || (1..phases.len()).flat_map(|later| phases[..later].iter().map(move |before| (before, &phases[later])));
-    let worst = |ratio: &dyn Fn(&Phase, &Phase) -> f64, least: f64| {
-        // A good time is not the usual one if the disk was as bad for longer before.
-        let is_usual = |before: &Phase, after: &Phase| {
-            let earlier = phases.iter().take_while(|it| it.from_s < before.from_s);
-            let as_bad = earlier.filter(|it| ratio(it, after) < least);
-            as_bad.map(|it| it.until_s - it.from_s).sum::<f64>() <= before.until_s - before.from_s
-        };
-        let all = pairs().filter(|(before, after)| is_usual(before, after));
-        let all = all.map(|(before, after)| (ratio(before, after), before, after));
-        all.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(ratio, ..)| *ratio >= least)
+    throughput_drop(phases, last).or_else(|| p99_increase(phases)).or_else(|| speedup(phases, last))
+}
+
+fn throughput_drop(phases: &[Phase], last: &Phase) -> Option<String> {
+    let slowdown = |before: &Phase, after: &Phase| before.ops_per_s / after.ops_per_s.max(0.1);
+    let Degradation { before, after, ratio } = Degradation::worst(phases, slowdown, SLOWER)?;
+
+    let has_recovered = last.ops_per_s * SLOWER >= before.ops_per_s;
+    let end = if has_recovered { format!(", until {}", format_run_duration(after.until_s)) } else { String::new() };
+    let origin = match after.origin {
+        None | Some(Origin::Unknown) => String::new(),
+        Some(origin) => format!(" (origin: {origin})"),
     };
-    let after = |phase: &Phase| {
-        let written = phase.written_gib.filter(|gib| *gib >= 1.0).map(|gib| format!(" and {gib:.0} GiB"));
-        format!("after {}{}", format_run_duration(phase.from_s), written.unwrap_or_default())
-    };
-    let slower = worst(&|before, after| before.ops_per_s / after.ops_per_s.max(0.1), SLOWER);
-    if let Some((ratio, before, slow)) = slower {
-        let [rate, usual] = [slow, before].map(|phase| grouped(phase.ops_per_s, 0));
-        let is_over = last.ops_per_s * SLOWER >= before.ops_per_s;
-        let end = if is_over { format!(", until {}", format_run_duration(slow.until_s)) } else { String::new() };
-        let origin = slow.origin.filter(|origin| *origin != Origin::Unknown);
-        let origin = origin.map_or(String::new(), |origin| format!(" (origin: {origin})"));
-        let (after, ratio) = (after(slow), times(ratio));
-        return Some(format!("{after} {ratio} times slower{end}: {rate} instead of {usual} writes/s{origin}"));
-    }
-    let longer = worst(
-        &|before, after| after.p99_us.unwrap_or(0.0) / before.p99_us.unwrap_or(f64::INFINITY).max(0.1),
-        TAIL_LONGER,
-    );
-    if let Some((ratio, before, slow)) = longer {
-        let [p99, usual] = [slow, before].map(|phase| grouped(phase.p99_us.unwrap_or(0.0), 0));
-        let (after, ratio) = (after(slow), times(ratio));
-        return Some(format!("{after} the p99 was {ratio} times as high: {p99} instead of {usual} us"));
-    }
+
+    let rate = grouped(after.ops_per_s, 0);
+    let usual = grouped(before.ops_per_s, 0);
+    Some(format!("{} {} times slower{end}: {rate} instead of {usual} writes/s{origin}", onset(after), times(ratio)))
+}
+
+fn p99_increase(phases: &[Phase]) -> Option<String> {
+    let increase =
+        |before: &Phase, after: &Phase| after.p99_us.unwrap_or(0.0) / before.p99_us.unwrap_or(f64::INFINITY).max(0.1);
+    let Degradation { before, after, ratio } = Degradation::worst(phases, increase, TAIL_LONGER)?;
+
+    let p99 = grouped(after.p99_us.unwrap_or(0.0), 0);
+    let usual = grouped(before.p99_us.unwrap_or(0.0), 0);
+    Some(format!("{} the p99 was {} times as high: {p99} instead of {usual} us", onset(after), times(ratio)))
+}
+
+fn speedup(phases: &[Phase], last: &Phase) -> Option<String> {
     let first = &phases[0];
-    match last.ops_per_s / first.ops_per_s.max(0.1) {
-        ratio if ratio >= SLOWER => Some(format!("{} {} times faster than at the start", after(last), times(ratio))),
-        _ if phases.iter().any(|it| it.ops_per_s >= first.ops_per_s * SLOWER) => {
-            Some(format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s)))
-        }
-        _ => None,
+    let ratio = last.ops_per_s / first.ops_per_s.max(0.1);
+
+    if ratio >= SLOWER {
+        Some(format!("{} {} times faster than at the start", onset(last), times(ratio)))
+    } else if phases.iter().any(|phase| phase.ops_per_s >= first.ops_per_s * SLOWER) {
+        Some(format!("as fast after {} as at the start, and faster in between", format_run_duration(last.until_s)))
+    } else {
+        None
+    }
+}
+
+/// When a phase began, such as `after 12 min and 40 GiB`.
+fn onset(phase: &Phase) -> String {
+    let time = format_run_duration(phase.from_s);
+    match phase.written_gib {
+        Some(gib) if gib >= 1.0 => format!("after {time} and {gib:.0} GiB"),
+        _ => format!("after {time}"),
     }
 }
 

@@ -49,6 +49,7 @@ impl EnsembleOptions {
         if !TIMEOUTS.contains(&self.ssh_timeout) {
             return Err("--ssh-timeout must be from 1s to 1h".into());
         }
+
         for cell in cells {
             let jars = match &cell.server {
                 Server::Corral => None,
@@ -87,7 +88,11 @@ impl FromStr for Destination {
 
     /// Parses `[USER@]HOST[=IP]`.
     fn from_str(text: &str) -> Result<Destination, String> {
-        let (name, address) = text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address.trim())));
+        let (name, address) = match text.split_once('=') {
+            Some((name, address)) => (name, Some(address.trim())),
+            None => (text, None),
+        };
+
         let name = name.trim();
         let is_plain = |c: char| c.is_alphanumeric() || "._-+:/%[]".contains(c);
         if !name.split('@').all(|part| !part.is_empty() && !part.starts_with('-') && part.chars().all(is_plain)) {
@@ -95,6 +100,7 @@ impl FromStr for Destination {
                 "{name:?} is not [USER@]HOST; define an alias in ssh's configuration for an unusual name"
             ));
         }
+
         let parse = |address: &str| {
             let specific = address.parse::<IpAddr>().ok().filter(|ip| !ip.to_canonical().is_unspecified());
             specific.ok_or_else(|| format!("{address:?} is not an IP address of {name}"))

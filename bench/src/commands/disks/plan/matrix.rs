@@ -33,6 +33,7 @@ pub(crate) fn expand(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, Stri
     if arguments.get(1).is_none_or(|command| command != "disks") {
         return Ok(arguments);
     }
+
     let file =
         arguments.iter().enumerate().find_map(|(at, argument)| match argument.to_str()?.strip_prefix("--matrix")? {
             "" => arguments.get(at + 1).cloned(),
@@ -75,10 +76,13 @@ fn add(table: &Table, prefix: &str, arguments: &mut Vec<String>) -> Result<(), S
             Value::Array(values) => values.as_slice(),
             single => std::slice::from_ref(single),
         };
+
         let option = name_of(&key)?;
         match (action_of(&key), values) {
-            (Some(ArgAction::SetTrue), [Value::Boolean(is)]) => {
-                arguments.extend(is.then_some(option));
+            (Some(ArgAction::SetTrue), [Value::Boolean(is_set)]) => {
+                if *is_set {
+                    arguments.push(option);
+                }
                 continue;
             }
             (Some(ArgAction::SetTrue), _) => return Err(format!("{key}: expected true or false")),
@@ -86,12 +90,13 @@ fn add(table: &Table, prefix: &str, arguments: &mut Vec<String>) -> Result<(), S
             (Some(ArgAction::Set), [_, _, ..]) => return Err(format!("{key}: only one value is allowed")),
             _ => {}
         }
+
         for value in values {
             let value = match value {
                 Value::String(text) => text.clone(),
                 Value::Integer(number) => number.to_string(),
                 Value::Float(number) => number.to_string(),
-                Value::Boolean(is) => is.to_string(),
+                Value::Boolean(flag) => flag.to_string(),
                 _ => return Err(format!("{key}: expected a string, a number, a boolean, or a list of these")),
             };
             let argument = format!("{option}={value}");

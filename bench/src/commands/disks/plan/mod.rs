@@ -85,6 +85,7 @@ impl Cell {
             Server::Ensemble(_) => "ensemble of 3".to_owned(),
             Server::Apache(_) => "apache".to_owned(),
         };
+
         let others = self.settings.iter().filter(|(key, _)| !["log.io", "log.sync"].contains(&key.as_str()));
         others.fold(name, |name, (key, value)| format!("{name} {key}={value}"))
     }
@@ -147,6 +148,7 @@ impl Axes {
             (_, same, []) | (_, [], same) => same.iter().map(|dir| cell_in(dir, dir)).collect(),
             (_, logs, datas) => logs.iter().flat_map(|log| datas.iter().map(|data| cell_in(log, data))).collect(),
         };
+
         for (key, values) in self.settings.iter().filter(|(key, _)| server.has(key)) {
             let with = |cell: &Cell, value: &String| {
                 let mut cell = cell.clone();
@@ -161,12 +163,13 @@ impl Axes {
 
 /// Drops values that occurred before.
 pub(crate) fn once<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec<T> {
-    values.into_iter().fold(Vec::new(), |mut once, value| {
-        if !once.contains(&value) {
-            once.push(value);
+    let mut unique = Vec::new();
+    for value in values {
+        if !unique.contains(&value) {
+            unique.push(value);
         }
-        once
-    })
+    }
+    unique
 }
 
 /// The conditions in which cells are measured. Cells in different scenarios are not compared.

@@ -242,6 +242,29 @@ impl DisksOptions {
     /// # Errors
     /// One line: an option with which no server could run.
     pub(crate) fn plan(&self) -> Result<Plan, String> {
+        self.check()?;
+        let cells = self.axes()?.cells();
+        self.ensemble.check(&cells)?;
+        let scenarios = self.scenarios()?;
+        let loads = once(self.loads());
+
+        let count = cells.len() * scenarios.len() * loads.len();
+        if count > MEASUREMENTS_MAX {
+            return Err(format!("{count} combinations are too many; at most {MEASUREMENTS_MAX} are allowed"));
+        }
+        for cell in &cells {
+            config::load(None, &cell.settings(), &host_defaults()).map_err(|error| error.to_string())?;
+        }
+
+        let mut samplings = vec![self.resolved().sampling(); loads.len()];
+        if self.duration.is_none() && !loads[0].compares_throughput() {
+            samplings[0] = samplings[0].for_main_load(cells.len() * scenarios.len());
+        }
+        Ok(Plan { cells, scenarios, loads, samplings, is_steady: self.steady.is_some() })
+    }
+
+    /// Checks the durations, the workload and the tree.
+    fn check(&self) -> Result<(), String> {
         let Sampling { min, max } = self.sampling();
         if min.is_zero() {
             let option = if self.duration.is_some() { "--duration" } else { "--max-duration" };
@@ -250,6 +273,7 @@ impl DisksOptions {
         if max < min {
             return Err("--max-duration must not be shorter than --duration".into());
         }
+
         if !matches!(self.workload, Mix::Set | Mix::Multi | Mix::Production) {
             return Err(format!(
                 "--workload {} is not available here: use set, multi or production",
@@ -262,10 +286,29 @@ impl DisksOptions {
         if self.tree == Layout::Deep && !self.nodes.iter().all(|nodes| (1..=KEYS_MAX).contains(nodes)) {
             return Err(format!("--nodes must be from 1 to {KEYS_MAX} on the deep tree"));
         }
-        let first = if let Some(Steady::Dir(dir)) = &self.steady { Some(dir) } else { None };
-        let dirs: Vec<PathBuf> = first.into_iter().chain(&self.dirs).cloned().collect();
+        Ok(())
+    }
+
+    /// The directories, settings and peers to combine.
+    fn axes(&self) -> Result<Axes, String> {
+        let mut dirs = self.dirs.clone();
+        if let Some(Steady::Dir(dir)) = &self.steady {
+            dirs.insert(0, dir.clone());
+        }
+
         // Whoever names several directories asks which one is better, and not how to write there.
         let compares_modes = dirs.len() < 2 && self.steady.is_none() && self.ensemble.hosts.is_empty();
+        let settings = self.setting_axes(compares_modes)?;
+
+        let mut log_dirs = [dirs, self.log_dir.clone()].concat();
+        if log_dirs.is_empty() && self.data_dir.is_empty() {
+            log_dirs.push(".".into());
+        }
+        Ok(Axes { log_dirs, data_dirs: self.data_dir.clone(), settings, peers: self.peers.clone() })
+    }
+
+    /// Each server setting with the values to compare.
+    fn setting_axes(&self, compares_modes: bool) -> Result<Vec<(String, Vec<String>)>, String> {
         let modes = |given: &[String], all: &[&str]| -> Vec<String> {
             match given {
                 [] if compares_modes => all.iter().map(|mode| (*mode).to_owned()).collect(),
@@ -277,6 +320,7 @@ impl DisksOptions {
             ("log.io".to_owned(), modes(&self.log_io, &LOG_IO)),
             ("log.sync".to_owned(), modes(&self.log_sync, &LOG_SYNC)),
         ];
+
         for setting in &self.settings {
             let (key, values) = setting.split_once('=').expect("the parser has looked");
             let key = key.trim();
@@ -290,36 +334,26 @@ impl DisksOptions {
             if let Some(option) = option {
                 return Err(format!("set {key} with {option}"));
             }
+
             let values = values.split(',').map(|value| value.trim().to_owned());
             match settings.iter_mut().find(|(known, _)| known == key) {
                 Some((_, more)) => more.extend(values),
                 None => settings.push((key.to_owned(), values.collect())),
             }
         }
-        let log_dirs = [dirs, self.log_dir.clone()].concat();
-        let is_here = log_dirs.is_empty() && self.data_dir.is_empty();
-        let log_dirs = if is_here { vec![".".into()] } else { log_dirs };
-        let cells = Axes { log_dirs, data_dirs: self.data_dir.clone(), settings, peers: self.peers.clone() }.cells();
-        self.ensemble.check(&cells)?;
-        let scenario = |nodes: &usize, noise: &Noise| Scenario { nodes: *nodes, noise: *noise };
-        let scenarios =
-            once(self.nodes.iter().flat_map(|nodes| self.noise.iter().map(move |noise| scenario(nodes, noise))));
+        Ok(settings)
+    }
+
+    fn scenarios(&self) -> Result<Vec<Scenario>, String> {
+        let mut scenarios = Vec::new();
+        for &nodes in &self.nodes {
+            scenarios.extend(self.noise.iter().map(|&noise| Scenario { nodes, noise }));
+        }
+
         if scenarios.contains(&Scenario { nodes: 0, noise: Noise::Snapshots }) {
             return Err("--noise snapshots needs a populated tree: add --nodes 100000".into());
         }
-        let loads = once(self.loads());
-        let count = cells.len() * scenarios.len() * loads.len();
-        if count > MEASUREMENTS_MAX {
-            return Err(format!("{count} combinations are too many; at most {MEASUREMENTS_MAX} are allowed"));
-        }
-        for cell in &cells {
-            config::load(None, &cell.settings(), &host_defaults()).map_err(|error| error.to_string())?;
-        }
-        let mut samplings = vec![self.resolved().sampling(); loads.len()];
-        if self.duration.is_none() && !loads[0].compares_throughput() {
-            samplings[0] = samplings[0].for_main_load(cells.len() * scenarios.len());
-        }
-        Ok(Plan { cells, scenarios, loads, samplings, is_steady: self.steady.is_some() })
+        Ok(once(scenarios))
     }
 
     fn loads(&self) -> Vec<Load> {
@@ -330,15 +364,21 @@ impl DisksOptions {
                 loads => loads.to_vec(),
             };
         }
-        let (connections, outstanding) = (self.connections.unwrap_or(16), self.outstanding.unwrap_or(64));
+
+        let connections = self.connections.unwrap_or(16);
+        let outstanding = self.outstanding.unwrap_or(64);
         vec![Load::Closed { connections: 1, outstanding: 1 }, Load::Closed { connections, outstanding }]
     }
 }
 
 /// The default loads on a host with this number of cores.
 fn default_loads(cores: usize) -> Vec<Load> {
-    let connections = (cores * CONNECTIONS_PER_CORE).min(CONNECTIONS_MAX);
-    LOADS.into_iter().chain((cores >= MANY_CORES).then_some(Load::Closed { connections, outstanding: 64 })).collect()
+    let mut loads = LOADS.to_vec();
+    if cores >= MANY_CORES {
+        let connections = (cores * CONNECTIONS_PER_CORE).min(CONNECTIONS_MAX);
+        loads.push(Load::Closed { connections, outstanding: 64 });
+    }
+    loads
 }
 
 #[cfg(test)]

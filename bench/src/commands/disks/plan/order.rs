@@ -24,9 +24,11 @@ pub(crate) struct Pass {
 /// All passes of a run. If it takes long to prepare a server, each round is a single pass.
 pub(crate) fn passes(rounds: usize, loads: usize, takes_long: bool) -> Vec<Pass> {
     let early = if loads > 1 && !takes_long { rounds.min(EARLY) } else { 0 };
-    let pass = |loads: Range<usize>| move |round| Pass { round, loads: loads.clone() };
-    let first = (0..early).map(pass(0..1)).chain((0..early).map(pass(1..loads)));
-    first.chain((early..rounds).map(pass(0..loads))).collect()
+
+    let main_load = (0..early).map(|round| Pass { round, loads: 0..1 });
+    let other_loads = (0..early).map(|round| Pass { round, loads: 1..loads });
+    let whole_rounds = (early..rounds).map(|round| Pass { round, loads: 0..loads });
+    main_load.chain(other_loads).chain(whole_rounds).collect()
 }
 
 #[cfg(test)]

@@ -47,6 +47,7 @@ impl Sampling {
         if elapsed.is_zero() {
             return Some(self.min);
         }
+
         if writes < WRITES_PER_ROUND && elapsed < self.max {
             let factor = (WRITES_PER_ROUND - writes) as f64 / writes.max(1) as f64 * MARGIN;
             let needed = Duration::try_from_secs_f64(elapsed.as_secs_f64() * factor).unwrap_or(Duration::MAX);
@@ -54,6 +55,7 @@ impl Sampling {
             let extension = needed.min(elapsed.saturating_mul(4)).max(self.min / 4);
             return Some(extension.min(self.max - elapsed));
         }
+
         (writes < WRITES_MIN && elapsed < self.min.saturating_mul(OVERRUN_FACTOR_MAX)).then_some(self.min)
     }
 }

@@ -8,27 +8,35 @@
 use super::process::Process;
 use std::ffi::OsString;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// Heap for an empty tree, in MiB.
 const HEAP_MIB: usize = 1024;
 
-/// Configuration files of logging libraries, each with the system property that names it.
-const LOGGING: [(&str, &str, &str); 2] = [
-    (
-        "logback.xml",
-        "logback.configurationFile=",
-        "<configuration><appender name='out' class='ch.qos.logback.core.ConsoleAppender'><encoder><pattern>%msg%n</pattern>\
-         </encoder></appender><root level='WARN'><appender-ref ref='out'/></root></configuration>",
-    ),
-    (
-        "log4j.properties",
-        "log4j.configuration=file:",
-        "log4j.rootLogger=WARN, out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
-         log4j.appender.out.layout=org.apache.log4j.SimpleLayout\n",
-    ),
+/// The configuration file of a logging library.
+struct LoggingConfig {
+    file_name: &'static str,
+    /// The system property that names the file, up to its path.
+    property: &'static str,
+    text: &'static str,
+}
+
+const LOGGING: [LoggingConfig; 2] = [
+    LoggingConfig {
+        file_name: "logback.xml",
+        property: "logback.configurationFile=",
+        text: "<configuration><appender name='out' class='ch.qos.logback.core.ConsoleAppender'><encoder>\
+               <pattern>%msg%n</pattern></encoder></appender><root level='WARN'><appender-ref ref='out'/></root>\
+               </configuration>",
+    },
+    LoggingConfig {
+        file_name: "log4j.properties",
+        property: "log4j.configuration=file:",
+        text: "log4j.rootLogger=WARN, out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
+               log4j.appender.out.layout=org.apache.log4j.SimpleLayout\n",
+    },
 ];
 
 /// Starts the server of a release. `jars` is the directory of its jars, or one with the folder `lib`. `nodes` is the
@@ -44,11 +52,13 @@ pub(crate) fn start(
     nodes: usize,
 ) -> Result<Process, String> {
     check(jars)?;
-    let folders = [jars.to_owned(), jars.join("lib")];
-    let cannot = |path: &PathBuf, error| format!("cannot write {}: {error}", path.display());
+
     let write = |name: &str, text: &str| {
         let path = data.join(name);
-        fs::write(&path, text).map_err(|error| cannot(&path, error)).map(|()| path)
+        match fs::write(&path, text) {
+            Ok(()) => Ok(path),
+            Err(error) => Err(format!("cannot write {}: {error}", path.display())),
+        }
     };
     let config = format!(
         "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\ndataLogDir={}\nmaxClientCnxns=0\nadmin.enableServer=false\n{}\n",
@@ -57,16 +67,21 @@ pub(crate) fn start(
         settings.join("\n")
     );
     let config = write("zoo.cfg", &config)?;
+
     let mut command: Vec<OsString> = vec!["java".into()];
     // A node of 100 bytes takes about half a KiB.
     let heap = HEAP_MIB + nodes / 1024;
-    command.extend([format!("-Xms{heap}m"), format!("-Xmx{heap}m")].map(OsString::from));
+    command.push(format!("-Xms{heap}m").into());
+    command.push(format!("-Xmx{heap}m").into());
+
     command.push("-Dorg.apache.logging.log4j.level=WARN".into());
     command.push("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn".into());
-    for (name, property, text) in LOGGING {
-        command.push(format!("-D{property}{}", write(name, text)?.display()).into());
+    for LoggingConfig { file_name, property, text } in LOGGING {
+        let path = write(file_name, text)?;
+        command.push(format!("-D{property}{}", path.display()).into());
     }
-    let class_path = folders.map(|folder| folder.join("*").display().to_string()).join(":");
+
+    let class_path = format!("{}:{}", jars.join("*").display(), jars.join("lib/*").display());
     command.extend(["-cp".into(), class_path.into(), MAIN_CLASS.into(), config.into()]);
     Process::attached(command, log, data.join("said"))
 }
@@ -94,10 +109,10 @@ pub(crate) fn check_java() -> Result<(), String> {
 /// # Errors
 /// One line.
 pub(crate) fn check(jars: &Path) -> Result<(), String> {
-    match [jars, &jars.join("lib")].into_iter().any(has_server) {
-        true => Ok(()),
-        false => Err(format!("no zookeeper-*.jar in {} or in its folder lib", jars.display())),
+    if has_server(jars) || has_server(&jars.join("lib")) {
+        return Ok(());
     }
+    Err(format!("no zookeeper-*.jar in {} or in its folder lib", jars.display()))
 }
 
 fn has_server(folder: &Path) -> bool {

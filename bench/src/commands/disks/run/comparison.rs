@@ -80,19 +80,23 @@ impl<'a> Comparison<'a> {
         seed: u64,
         stop: &'a AtomicBool,
     ) -> Comparison<'a> {
-        let entry = |(cell, scenario): (usize, &Scenario)| Entry {
-            cell,
-            scenario: *scenario,
-            series: plan.loads.iter().map(|_| Series::default()).collect(),
-            samples: vec![Vec::new(); plan.loads.len()],
-            pending: Vec::new(),
-            failed: testbed.why_unusable(&plan.cells[cell]),
-            kept: None,
-        };
-        let entries =
-            (0..plan.cells.len()).flat_map(|cell| plan.scenarios.iter().map(move |scenario| (cell, scenario)));
+        let mut entries = Vec::new();
+        for cell in 0..plan.cells.len() {
+            for &scenario in &plan.scenarios {
+                entries.push(Entry {
+                    cell,
+                    scenario,
+                    series: plan.loads.iter().map(|_| Series::default()).collect(),
+                    samples: vec![Vec::new(); plan.loads.len()],
+                    pending: Vec::new(),
+                    failed: testbed.why_unusable(&plan.cells[cell]),
+                    kept: None,
+                });
+            }
+        }
+
         Comparison {
-            entries: entries.map(entry).collect(),
+            entries,
             cells: testbed.describe(&plan.cells),
             options,
             plan,
@@ -126,67 +130,124 @@ impl<'a> Comparison<'a> {
 
     /// Runs all passes, unless it is stopped. It calls `checkpoint` after each.
     pub(crate) fn run(&mut self, mut live: Option<&mut Live>, checkpoint: impl Fn(&Self), measure: &mut Measure<'_>) {
-        let (passes, rounds) = (self.passes(), self.options.rounds);
+        let passes = self.passes();
+        let rounds = self.options.rounds;
         // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
         // random order (stratified sampling), so that segment rollovers are sampled without bias.
         let strata = shuffled(&(0..rounds).collect::<Vec<_>>(), 1, self.seed).remove(0);
+
         for (pass, order) in passes.iter().zip(shuffled(&self.entries(), passes.len(), self.seed)) {
             if self.stop.load(Relaxed) {
                 break;
             }
+
             let segment_used = (strata[pass.round] as f64 + 0.5) / rounds as f64;
             let round = Round { seed: self.seed.wrapping_add(pass.round as u64), segment_used };
             let is_main = pass.loads.start == 0;
             if is_main {
-                live.iter().for_each(|live| live.measures("the floor"));
-                let times = if self.plan.is_steady { FLOORS_STEADY } else { 1 };
-                (0..times).for_each(|time| self.testbed.measure_floors(round.seed.wrapping_add(time), self.stop));
+                self.measure_floors(round, live.as_deref());
             }
+
             for at in order {
                 self.measure_entry(at, pass, round, live.as_deref(), measure);
                 if self.plan.is_steady {
                     self.end_pass(pass);
                     checkpoint(self);
                 }
-                live.iter_mut().filter(|_| is_main && self.rounds == 0).for_each(|live| self.show(live));
+                if is_main
+                    && self.rounds == 0
+                    && let Some(live) = &mut live
+                {
+                    self.show(live);
+                }
             }
+
             if !self.plan.is_steady && !self.stop.load(Relaxed) {
                 self.end_pass(pass);
                 checkpoint(self);
-                live.iter_mut().filter(|_| is_main).for_each(|live| self.show(live));
+                if is_main && let Some(live) = &mut live {
+                    self.show(live);
+                }
             }
         }
-        self.entries.iter_mut().for_each(|entry| entry.kept = None);
+
+        for entry in &mut self.entries {
+            entry.kept = None;
+        }
+    }
+
+    fn measure_floors(&mut self, round: Round, live: Option<&Live>) {
+        if let Some(live) = live {
+            live.measures("the floor");
+        }
+
+        let repeats = if self.plan.is_steady { FLOORS_STEADY } else { 1 };
+        for repeat in 0..repeats {
+            self.testbed.measure_floors(round.seed.wrapping_add(repeat), self.stop);
+        }
     }
 
     /// Measures one entry under the loads of `pass`.
     fn measure_entry(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
-        let Entry { cell: index, scenario, failed, kept, pending, .. } = &mut self.entries[at];
-        let (testbed, cell) = (&self.testbed, &self.plan.cells[*index]);
-        live.inspect(|live| live.measures(&names(&self.cells, &testbed.dir_reports()).short(*index)));
-        let (loads, samplings) = (&self.plan.loads[pass.loads.clone()], &self.plan.samplings[pass.loads.clone()]);
-        let subject = Subject { testbed, cell, index: *index, scenario: *scenario, loads, samplings };
-        *failed = failed.take().or_else(|| testbed.why_unusable(cell));
-        if failed.is_none() && !self.stop.load(Relaxed) {
-            let mut attempt = || {
-                let why =
-                    measure(subject, round, kept, live.map_or_else(Progress::hidden, Live::filling), pending).err()?;
-                // What a steady run has measured until then is its only result.
-                pending.retain(|_| self.plan.is_steady);
-                // An interrupt looks like a failure.
-                (!self.stop.load(Relaxed)).then(|| testbed.why_unusable(cell).unwrap_or(why))
-            };
-            *failed = attempt();
-            if failed.is_some()
-                && !self.plan.is_steady
-                && testbed.why_unusable(cell).is_none()
-                && attempt().is_none()
-                && !self.stop.load(Relaxed)
-            {
-                self.retries.extend(failed.take().map(|why| Failure::new(*index, *scenario, why)));
-            }
+        let entry = &mut self.entries[at];
+        if let Some(live) = live {
+            live.measures(&names(&self.cells, &self.testbed.dir_reports()).short(entry.cell));
         }
-        live.inspect(|live| live.visited());
+
+        if entry.failed.is_none() {
+            entry.failed = self.testbed.why_unusable(&self.plan.cells[entry.cell]);
+        }
+        if entry.failed.is_none() && !self.stop.load(Relaxed) {
+            self.measure_with_retry(at, pass, round, live, measure);
+        }
+
+        if let Some(live) = live {
+            live.visited();
+        }
+    }
+
+    /// Measures an entry, and records a failure either as a retry or as the end of the entry.
+    fn measure_with_retry(
+        &mut self,
+        at: usize,
+        pass: &Pass,
+        round: Round,
+        live: Option<&Live>,
+        measure: &mut Measure<'_>,
+    ) {
+        let entry = &mut self.entries[at];
+        let testbed = &self.testbed;
+        let cell = &self.plan.cells[entry.cell];
+        let subject = Subject {
+            testbed,
+            cell,
+            index: entry.cell,
+            scenario: entry.scenario,
+            loads: &self.plan.loads[pass.loads.clone()],
+            samplings: &self.plan.samplings[pass.loads.clone()],
+        };
+
+        let mut attempt = || {
+            let progress = live.map_or_else(Progress::hidden, Live::filling);
+            let Err(why) = measure(subject, round, &mut entry.kept, progress, &mut entry.pending) else {
+                return Ok(());
+            };
+
+            // What a steady run has measured until then is its only result.
+            if !self.plan.is_steady {
+                entry.pending.clear();
+            }
+            // An interrupt looks like a failure.
+            if self.stop.load(Relaxed) { Ok(()) } else { Err(testbed.why_unusable(cell).unwrap_or(why)) }
+        };
+        let Err(why) = attempt() else { return };
+
+        let can_retry = !self.plan.is_steady && testbed.why_unusable(cell).is_none();
+        if can_retry && attempt().is_ok() && !self.stop.load(Relaxed) {
+            self.retries.push(Failure::new(entry.cell, entry.scenario, why));
+        } else {
+            entry.failed = Some(why);
+        }
     }
 
     /// Adds the results of a complete pass, or those so far of a steady one.
@@ -208,7 +269,9 @@ impl<'a> Comparison<'a> {
         let scenario = self.plan.scenarios[0];
         let result = |entry: &Entry| {
             let mut series = entry.series[0].clone();
-            entry.pending.iter().take(1).for_each(|it| series.add(it.round.clone()));
+            if let Some(measurement) = entry.pending.first() {
+                series.add(measurement.round.clone());
+            }
             (entry.cell, series)
         };
         let results: Vec<_> = self
@@ -218,9 +281,11 @@ impl<'a> Comparison<'a> {
             .map(result)
             .collect();
         let results: Vec<_> = results.iter().map(|(cell, series)| (*cell, series)).collect();
+
         let dir_reports = self.testbed.dir_reports();
         let mut table = Table::new(scenario, self.plan.loads[0], &results, &self.cells, &dir_reports);
         table.rank(&self.cells, self.options.rank_by, self.plan.scenarios.len() * self.plan.loads.len());
+
         let names = names(&self.cells, &dir_reports);
         live.show(&table, &self.cells, |cell| names.short(cell), self.rounds > 0);
     }
@@ -234,23 +299,24 @@ impl<'a> Comparison<'a> {
 
         for Entry { cell, scenario, samples, .. } in entries {
             for (load, samples) in plan.loads.iter().zip(samples) {
-                hosts
-                    .iter_mut()
-                    .enumerate()
-                    .for_each(|(at, host)| host.add_member(at, *cell, *scenario, *load, samples));
+                for (index, host) in hosts.iter_mut().enumerate() {
+                    host.add_member(index, *cell, *scenario, *load, samples);
+                }
             }
         }
-        let table = |(scenario, at): (Scenario, usize)| {
-            let results = entries.iter().filter(|entry| entry.scenario == scenario);
-            let results: Vec<_> = results.map(|entry| (entry.cell, &entry.series[at])).collect();
-            Table::new(scenario, plan.loads[at], &results, cells, &dir_reports)
-        };
-        let tables = plan.scenarios.iter().flat_map(|scenario| (0..plan.loads.len()).map(|at| (*scenario, at)));
-        let tables: Vec<Table> = tables.map(table).collect();
+
+        let mut tables = Vec::new();
+        for &scenario in &plan.scenarios {
+            for (index, &load) in plan.loads.iter().enumerate() {
+                let in_scenario = entries.iter().filter(|entry| entry.scenario == scenario);
+                let results: Vec<_> = in_scenario.map(|entry| (entry.cell, &entry.series[index])).collect();
+                tables.push(Table::new(scenario, load, &results, cells, &dir_reports));
+            }
+        }
+
         let Sampling { min, max } = options.sampling();
         DisksReport {
             benchmark: "disks".to_owned(),
-
             schema: SCHEMA,
             command: command_line::repeat(Some(seed)),
             time_series: self.time_series.clone(),
@@ -261,7 +327,6 @@ impl<'a> Comparison<'a> {
             failures,
             environment,
             hosts,
-
             parameters: Parameters {
                 rounds: self.rounds,
                 duration_s: min.as_secs_f64(),

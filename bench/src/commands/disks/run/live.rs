@@ -41,12 +41,16 @@ impl Live {
         let is_terminal = io::stderr().is_terminal();
         let has_table = is_terminal && !is_steady;
         let target = if has_table { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+
         // Before the first measurement, nobody knows how long the others take.
         let left = |state: &ProgressState, out: &mut dyn fmt::Write| {
-            let _ = if state.pos() == 0 { Ok(()) } else { write!(out, "{:#} left", HumanDuration(state.eta())) };
+            if state.pos() > 0 {
+                let _ = write!(out, "{:#} left", HumanDuration(state.eta()));
+            }
         };
         let style = ProgressStyle::with_template("{pos:>4} of {len} [{bar:24}] {left}  {wide_msg}");
         let style = style.expect("a valid template").with_key("left", left).progress_chars("=> ");
+
         let screen = MultiProgress::with_draw_target(target);
         let bar = screen.add(ProgressBar::new(visits as u64).with_style(style));
         Live { screen, bar, lines: Vec::new(), is_terminal, is_steady, began: Instant::now(), last_printed: None }
@@ -54,9 +58,10 @@ impl Live {
 
     /// Names what is measured now.
     pub(crate) fn measures(&self, what: &str) {
-        match self.is_steady {
-            true => print_stderr(&format!("measuring {what}")),
-            false => self.bar.set_message(what.to_owned()),
+        if self.is_steady {
+            print_stderr(&format!("measuring {what}"));
+        } else {
+            self.bar.set_message(what.to_owned());
         }
     }
 
@@ -78,15 +83,20 @@ impl Live {
         name: impl Fn(usize) -> String,
         is_complete: bool,
     ) {
-        let verdict = interim_result(table, cells, &name).filter(|_| is_complete && !self.is_steady);
+        let verdict = if is_complete && !self.is_steady { interim_result(table, cells, &name) } else { None };
+
         if self.is_terminal {
-            // A narrow window cuts the end of a line.
-            let end = verdict.map(|verdict| [String::new(), verdict, "Ctrl-C ends the run with a report".to_owned()]);
-            self.draw(lines(table, cells, &name).into_iter().chain(end.into_iter().flatten()).collect());
+            let mut texts = lines(table, cells, &name);
+            if let Some(verdict) = verdict {
+                // A narrow window cuts the end of a line.
+                texts.extend([String::new(), verdict, "Ctrl-C ends the run with a report".to_owned()]);
+            }
+            self.draw(texts);
         } else if let Some(verdict) = verdict
             && self.last_printed.is_none_or(|last_printed| last_printed.elapsed() >= LINE_EVERY)
         {
-            let (seconds, load) = (self.began.elapsed().as_secs(), table.title());
+            let seconds = self.began.elapsed().as_secs();
+            let load = table.title();
             print_stderr(&format!("after {seconds} s, {load}: {verdict}"));
             self.last_printed = Some(Instant::now());
         }
@@ -97,27 +107,38 @@ impl Live {
             let style = ProgressStyle::with_template("{wide_msg}").expect("a valid template");
             self.lines.push(self.screen.add(ProgressBar::no_length().with_style(style)));
         }
+
         let texts = texts.into_iter().chain(std::iter::repeat(String::new()));
-        self.lines.iter().zip(texts).for_each(|(line, text)| line.set_message(text));
+        for (line, text) in self.lines.iter().zip(texts) {
+            line.set_message(text);
+        }
     }
 
     /// Removes everything from the terminal.
     pub(crate) fn end(self) {
-        self.lines.iter().rev().chain([&self.bar]).for_each(ProgressBar::finish_and_clear);
+        for line in self.lines.iter().rev() {
+            line.finish_and_clear();
+        }
+        self.bar.finish_and_clear();
     }
 }
 
 /// The best cell so far; `None` if there is none.
 fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Option<String> {
     let winner = table.row(table.winner?)?;
-    let value = match table.compares_throughput() {
-        true => format!("{} writes/s", grouped(winner.figures.ops_per_s, 0)),
-        false => format!("{} us", grouped(winner.figures.p50_us, 1)),
+    let value = if table.compares_throughput() {
+        format!("{} writes/s", grouped(winner.figures.ops_per_s, 0))
+    } else {
+        format!("{} us", grouped(winner.figures.p50_us, 1))
     };
-    Some(match (name(winner.cell), table.as_good.len()) {
-        (name, _) if !table.is_contested(cells) => format!("{name}: {value}"),
-        (name, 0) => format!("{name} is ahead with {value}"),
-        (name, equal) => format!("{name} is ahead with {value}; {} may be as good", counted(equal, "other", "others")),
+
+    let name = name(winner.cell);
+    if !table.is_contested(cells) {
+        return Some(format!("{name}: {value}"));
+    }
+    Some(match table.as_good.len() {
+        0 => format!("{name} is ahead with {value}"),
+        equal => format!("{name} is ahead with {value}; {} may be as good", counted(equal, "other", "others")),
     })
 }
 
@@ -126,17 +147,21 @@ fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) ->
     let mut text = corral_table::Table::new().align_left(&[0, 4]);
     text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
     for row in table.rows.iter().take(ROWS_MAX) {
-        let it = &row.figures;
+        let (mark, _) = table.standing(row.cell, cells).legend();
         let columns = [
-            grouped(it.p50_us, 1),
-            cell(it.p99_us, 0),
-            grouped(it.ops_per_s, 0),
+            grouped(row.figures.p50_us, 1),
+            cell(row.figures.p99_us, 0),
+            grouped(row.figures.ops_per_s, 0),
             table.versus_best(row, '-').unwrap_or_default(),
         ];
-        text.row(&format!("{} {}", table.standing(row.cell, cells).legend().0, name(row.cell)), columns);
+        text.row(&format!("{mark} {}", name(row.cell)), columns);
     }
-    let more = (table.rows.len() > ROWS_MAX).then(|| format!("  and {} more", table.rows.len() - ROWS_MAX));
-    text.to_string().lines().map(str::to_owned).chain(more).collect()
+
+    let mut lines: Vec<String> = text.to_string().lines().map(str::to_owned).collect();
+    if table.rows.len() > ROWS_MAX {
+        lines.push(format!("  and {} more", table.rows.len() - ROWS_MAX));
+    }
+    lines
 }
 
 #[cfg(test)]

@@ -37,17 +37,20 @@ pub(super) struct Seat {
 
 impl Seat {
     fn settings(&self) -> Vec<String> {
+        let mut settings = Vec::new();
+        if self.members.len() > 1 {
+            for (index, client) in self.members.iter().enumerate() {
+                let quorum_address = SocketAddr::new(client.ip(), client.port() + 1);
+                let election_port = client.port() + 2;
+                settings.push(format!("server.{}={quorum_address}:{election_port}", index + 1));
+            }
+        }
+
         let own = self.members[self.index];
-        let line = |(id, client): (usize, &SocketAddr)| {
-            format!("server.{id}={}:{}", SocketAddr::new(client.ip(), client.port() + 1), client.port() + 2)
-        };
-        let members = (1..).zip(&self.members).filter(|_| self.members.len() > 1).map(line);
-        let listener = [
-            format!("clientPortAddress={}", own.ip()),
-            format!("clientPort={}", own.port()),
-            format!("4lw.commands.whitelist={FOUR_LETTER_WORDS}"),
-        ];
-        members.chain(listener).collect()
+        settings.push(format!("clientPortAddress={}", own.ip()));
+        settings.push(format!("clientPort={}", own.port()));
+        settings.push(format!("4lw.commands.whitelist={FOUR_LETTER_WORDS}"));
+        settings
     }
 }
 
@@ -74,14 +77,20 @@ impl Member {
             let count = if matches!(cell.server, Server::Apache(_)) { ZOOKEEPER_SNAP_COUNT } else { SNAP_COUNT };
             settings.push(format!("snapCount={count}"));
         }
-        settings.extend(seat.iter().flat_map(|seat| seat.settings()));
-        let (log, data) = (ScratchDir::make(&cell.log_dir, "")?, ScratchDir::make(&cell.data_dir, "")?);
-        let (log_dir, data_dir) = (log.path().join("log"), data.path().join("data"));
+        if let Some(seat) = seat {
+            settings.extend(seat.settings());
+        }
+
+        let log = ScratchDir::make(&cell.log_dir, "")?;
+        let data = ScratchDir::make(&cell.data_dir, "")?;
+        let log_dir = log.path().join("log");
+        let data_dir = data.path().join("data");
         if let Some(seat) = seat.filter(|seat| seat.members.len() > 1) {
             let id = (seat.index + 1).to_string();
             let made = fs::create_dir(&data_dir).and_then(|()| fs::write(data_dir.join("myid"), id));
             made.map_err(|error| format!("cannot write to {}: {error}", data_dir.display()))?;
         }
+
         let (process, address) = match (&cell.server, seat) {
             (Server::Apache(jars), Some(seat)) => {
                 let mut process = apache::start(jars, log.path(), data.path(), &settings, scenario.nodes)?;
@@ -93,7 +102,9 @@ impl Member {
                 Process::serve(&data_dir, &settings, data.path().join("said"))?
             }
         };
-        let is_unsynced = |it: &String| ["log.sync=none", "forceSync=no", "forceSync=false"].contains(&it.as_str());
+
+        let is_unsynced =
+            |setting: &String| ["log.sync=none", "forceSync=no", "forceSync=false"].contains(&setting.as_str());
         let syncs_log = !settings.iter().any(is_unsynced);
         let watched = Watched { syncs_log, ..Watched::new(process.pid(), &log_dir, &data_dir) };
         Ok(Member { process, address, watched, _dirs: [log, data] })

@@ -54,17 +54,20 @@ impl Neighbour {
             }
             Noise::Filler => {
                 volume::check_unused(dir, "--noise filler")?;
-                let (file, at_rest) = (file()?, RESERVE + SWING);
+                let file = file()?;
+
+                let at_rest = RESERVE + SWING;
                 let free = free_bytes(dir).map_err(explain)?;
                 let free = free.ok_or_else(|| format!("cannot determine the free space of {}", dir.display()))?;
-                let room = free.checked_sub(at_rest).ok_or_else(|| {
+                let initial_bytes = free.checked_sub(at_rest).ok_or_else(|| {
                     format!(
                         "{} has less than {} GiB free, the minimum for --noise filler",
                         dir.display(),
                         at_rest >> 30
                     )
                 })?;
-                Neighbour::repeat(filler(file, dir.to_owned(), room).map_err(explain)?).map(Some)
+
+                Neighbour::repeat(filler(file, dir.to_owned(), initial_bytes).map_err(explain)?).map(Some)
             }
         }
     }
@@ -78,6 +81,7 @@ impl Neighbour {
                 let _ = step();
             }
         };
+
         let thread = thread::Builder::new().name("noise".to_owned()).spawn(work);
         let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
         Ok(Neighbour { stop, thread: Some(thread) })
@@ -87,7 +91,9 @@ impl Neighbour {
 impl Drop for Neighbour {
     fn drop(&mut self) {
         self.stop.store(true, Relaxed);
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -98,18 +104,20 @@ fn writer(file: File) -> impl FnMut() -> io::Result<()> {
     let mut offsets = (0..FILE_BYTES).step_by(WRITE_BYTES).cycle();
     move || {
         let offset = offsets.next().expect("the offsets repeat");
-        file.write_all_at(&data, offset).and_then(|()| file.sync_data())
+        file.write_all_at(&data, offset)?;
+        file.sync_data()
     }
 }
 
-/// Takes `room` bytes at once. Then each step takes [`STEP`] more, or frees [`SWING`] if the disk is full. Both are synced,
+/// Takes `initial_bytes` at once. Then each step takes [`STEP`] more, or frees [`SWING`] if the disk is full. Both are synced,
 /// so they pass through the journal that the server's log also needs.
-fn filler(file: File, dir: PathBuf, room: u64) -> io::Result<impl FnMut() -> io::Result<()>> {
+fn filler(file: File, dir: PathBuf, initial_bytes: u64) -> io::Result<impl FnMut() -> io::Result<()>> {
     let take = |file: &File, from, bytes| fallocate(file, FallocateFlags::empty(), from, bytes);
-    if room > 0 {
-        take(&file, 0, room)?;
+    if initial_bytes > 0 {
+        take(&file, 0, initial_bytes)?;
     }
-    let mut taken = room;
+
+    let mut taken = initial_bytes;
     Ok(move || {
         if free_bytes(&dir)?.unwrap_or(0) >= RESERVE + STEP {
             take(&file, taken, STEP)?;

@@ -41,8 +41,10 @@ pub(crate) struct ServeOptions {
 pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     let embedded = EmbeddedOptions { dir: options.dir.clone().unwrap_or_default(), settings: options.settings.clone() };
     let server = placement::near_log(&embedded.dir, &options.settings, || Embedded::start(&embedded))?;
+
     let mut out = io::stdout();
     writeln!(out, "{}", server.address()).and_then(|()| out.flush()).map_err(|error| error.to_string())?;
+
     // The content of standard input does not matter, only its end.
     let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
     server.stop()
@@ -62,6 +64,7 @@ pub(crate) struct AttachedOptions {
 /// Turns this process into another program that is killed when the parent ends.
 pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| error.to_string())?;
+
     // If the parent ended before this call, no signal will come. The kernel has then closed standard input.
     let stdin = io::stdin();
     let mut input = [PollFd::new(&stdin, PollFlags::empty())];
@@ -69,12 +72,16 @@ pub(crate) fn attached(options: &AttachedOptions) -> Result<(), String> {
     if input[0].revents().contains(PollFlags::HUP) {
         return Err("the parent process has exited".to_owned());
     }
+
     let program = &options.command[0];
     let exec = || {
         let error = Command::new(program).args(&options.command[1..]).exec();
         Err(format!("cannot start {}: {error}", program.display()))
     };
-    options.log_dir.as_ref().map_or_else(exec, |dir| placement::near_log(dir, &[], exec))
+    match &options.log_dir {
+        Some(dir) => placement::near_log(dir, &[], exec),
+        None => exec(),
+    }
 }
 
 /// Time limit for the end of a server. After it, the server is killed.
@@ -102,6 +109,7 @@ impl Process {
         let mut arguments: Vec<OsString> = vec!["serve".into(), "--dir".into(), dir.into()];
         arguments.extend(settings.iter().flat_map(|setting| ["-o".into(), setting.into()]));
         let mut process = Process::start(&arguments, Stdio::piped(), output_path, true)?;
+
         let mut line = String::new();
         let out = process.child.stdout.take().expect("piped");
         // The child prints one short line, or nothing if it did not start.
@@ -156,6 +164,7 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(2));
         }
+
         // The data of another program is deleted anyway, so it need not end cleanly.
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -18,7 +18,6 @@ use corral_net::srvr::Srvr;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -51,22 +50,22 @@ impl Servers {
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.
     pub(super) fn start(cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
-        let seats = |count: u8| {
-            let network = free_network()?;
-            let members: Vec<SocketAddr> = (1..=count).map(|id| (network(id), CLIENT_PORT).into()).collect();
-            Ok::<_, String>((0..members.len()).map(move |index| Seat { members: members.clone(), index }))
-        };
-        let members: Result<Vec<Member>, String> = match &cell.server {
-            Server::Corral => Member::start(cell, scenario, None).map(|member| vec![member]),
-            Server::Apache(_) => seats(1)?.map(|seat| Member::start(cell, scenario, Some(&seat))).collect(),
+        let mut members = Vec::new();
+        match &cell.server {
+            Server::Corral => members.push(Member::start(cell, scenario, None)?),
+            Server::Apache(_) => {
+                let seats = local_seats(1)?;
+                members.push(Member::start(cell, scenario, seats.first())?);
+            }
             // The members take the directories in turn.
             Server::Ensemble(dirs) => {
-                let cell_in = |dir: &PathBuf| Cell { log_dir: dir.clone(), data_dir: dir.clone(), ..cell.clone() };
-                let start = |(seat, dir)| Member::start(&cell_in(dir), scenario, Some(&seat));
-                seats(MEMBERS)?.zip(dirs.iter().cycle()).map(start).collect()
+                for (seat, dir) in local_seats(MEMBERS)?.iter().zip(dirs.iter().cycle()) {
+                    let own_cell = Cell { log_dir: dir.clone(), data_dir: dir.clone(), ..cell.clone() };
+                    members.push(Member::start(&own_cell, scenario, Some(seat))?);
+                }
             }
-        };
-        let members = members?;
+        }
+
         let hosts = members.iter().map(|member| member.address).collect();
         Servers { members: Members::Local(members), hosts }.serving(cell)
     }
@@ -79,14 +78,19 @@ impl Servers {
 
     /// Waits until all serve with the settings of `cell`. The leader becomes the first of the hosts.
     fn serving(mut self, cell: &Cell) -> Result<Servers, String> {
-        if cell.server != Server::Corral || self.hosts.len() > 1 {
-            self.wait_for(if self.hosts.len() > 1 { "leader" } else { "standalone" })?;
+        let is_ensemble = self.hosts.len() > 1;
+        if is_ensemble {
+            self.wait_for("leader")?;
+        } else if cell.server != Server::Corral {
+            self.wait_for("standalone")?;
         }
-        let refused = self.hosts.iter().find_map(|host| {
-            let why = refused_setting(*host, cell)?;
-            Some(if self.hosts.len() > 1 { format!("{}: {why}", host.ip()) } else { why })
-        });
-        refused.map_or(Ok(self), Err)
+
+        for host in &self.hosts {
+            if let Some(why) = refused_setting(*host, cell) {
+                return Err(if is_ensemble { format!("{}: {why}", host.ip()) } else { why });
+            }
+        }
+        Ok(self)
     }
 
     /// The process ids of those on this machine.
@@ -108,11 +112,13 @@ impl Servers {
         let until = Instant::now() + START_TIMEOUT;
         loop {
             let modes: Vec<Option<String>> = self.hosts.iter().map(|host| mode_of(*host)).collect();
-            let first = modes.iter().position(|found| found.as_deref() == Some(mode));
-            if let Some(first) = first.filter(|_| modes.iter().all(Option::is_some)) {
+            if modes.iter().all(Option::is_some)
+                && let Some(first) = modes.iter().position(|found| found.as_deref() == Some(mode))
+            {
                 self.hosts.swap(0, first);
                 return Ok(());
             }
+
             match &mut self.members {
                 Members::Local(members) => members.iter_mut().try_for_each(Member::check)?,
                 Members::Remote(ensemble) => ensemble.check()?,
@@ -140,10 +146,15 @@ impl Servers {
         body: impl FnOnce() -> Result<T, String>,
     ) -> Result<T, String> {
         match &self.members {
-            Members::Local(_) => Neighbour::start(noise, &cell.log_dir).and_then(|_neighbour| body()),
+            Members::Local(_) => {
+                let _neighbour = Neighbour::start(noise, &cell.log_dir)?;
+                body()
+            }
             Members::Remote(ensemble) => {
-                let result = ensemble.disturb(noise).and_then(|()| body())?;
-                ensemble.disturb(Noise::None).map(|()| result)
+                ensemble.disturb(noise)?;
+                let result = body()?;
+                ensemble.disturb(Noise::None)?;
+                Ok(result)
             }
         }
     }
@@ -192,6 +203,7 @@ fn refused_setting(host: SocketAddr, cell: &Cell) -> Option<String> {
             !value.eq_ignore_ascii_case(without) && in_force.lines().any(|line| line == format!("{key}={without}"))
         })
     };
+
     let (key, value) = cell.settings.iter().find(|(key, value)| is_refused(key, value))?;
     Some(format!(
         "this host refuses {key}={value}; start corral-server with this setting and see its log for the reason"
@@ -203,13 +215,24 @@ fn mode_of(host: SocketAddr) -> Option<String> {
     Srvr::query(host, Duration::from_secs(2)).ok()?.mode().map(str::to_owned)
 }
 
+/// The seats of `count` servers on a free loopback network.
+fn local_seats(count: u8) -> Result<Vec<Seat>, String> {
+    let network = free_network()?;
+    let members: Vec<SocketAddr> = (1..=count).map(|id| (network(id), CLIENT_PORT).into()).collect();
+    Ok((0..members.len()).map(|index| Seat { members: members.clone(), index }).collect())
+}
+
 /// Finds a loopback network that no other server uses, so that all can use the same ports. Returns the address of each
 /// member.
 fn free_network() -> Result<impl Fn(u8) -> Ipv4Addr, String> {
     let mut random = SmallRng::from_os_rng();
-    let mut networks =
-        std::iter::repeat_with(|| (random.random_range(1..=254), random.random_range(1..=254))).take(100);
-    let is_free = |(a, b): &(u8, u8)| TcpListener::bind((Ipv4Addr::new(127, *a, *b, 1), CLIENT_PORT)).is_ok();
-    let (a, b) = networks.find(is_free).ok_or("no free address in 127.0.0.0/8")?;
-    Ok(move |member| Ipv4Addr::new(127, a, b, member))
+    for _ in 0..100 {
+        let second: u8 = random.random_range(1..=254);
+        let third: u8 = random.random_range(1..=254);
+        let address_of = move |member| Ipv4Addr::new(127, second, third, member);
+        if TcpListener::bind((address_of(1), CLIENT_PORT)).is_ok() {
+            return Ok(address_of);
+        }
+    }
+    Err("no free address in 127.0.0.0/8".to_owned())
 }

@@ -40,7 +40,8 @@ impl TargetDir {
     /// Inspects `dir`. Measures nothing yet.
     fn new(dir: &Path, floor_block: BlockSize) -> TargetDir {
         let storage = Storage::inspect(dir);
-        let (dir, durability) = (dir.to_owned(), storage.durability.clone());
+        let dir = dir.to_owned();
+        let durability = storage.durability.clone();
         TargetDir {
             stack: storage.stack.clone(),
             dir_report: DirReport::new(&dir, storage),
@@ -70,8 +71,8 @@ impl TargetDir {
     }
 
     /// Checks that this number of bytes is free.
-    fn needs(&mut self, room: u64) {
-        self.dir_report.why_unusable = check(&self.dir, room).err();
+    fn require_free_space(&mut self, bytes: u64) {
+        self.dir_report.why_unusable = check(&self.dir, bytes).err();
     }
 
     /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk above it, which
@@ -83,11 +84,15 @@ impl TargetDir {
 
     /// Measures one round of the floor.
     fn measure_floor(&mut self, seed: u64, stop: &AtomicBool) {
-        if self.dir_report.why_unusable.is_none() && self.dir_report.why_no_floor.is_none() {
-            let why_replaced = self.why_replaced();
-            self.dir_report.why_no_floor = why_replaced.or_else(|| self.rounds.add(&self.dir, seed, stop).err());
-            (self.dir_report.floor, self.dir_report.echo_p50_us) = self.rounds.floor().unzip();
+        if self.dir_report.why_unusable.is_some() || self.dir_report.why_no_floor.is_some() {
+            return;
         }
+
+        self.dir_report.why_no_floor = match self.why_replaced() {
+            Some(why) => Some(why),
+            None => self.rounds.add(&self.dir, seed, stop).err(),
+        };
+        (self.dir_report.floor, self.dir_report.echo_p50_us) = self.rounds.floor().unzip();
     }
 }
 
@@ -113,7 +118,9 @@ impl TargetDirs {
         let mut target_dirs: Vec<TargetDir> =
             once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block)).collect();
         if is_steady {
-            target_dirs.iter_mut().for_each(|target_dir| target_dir.needs(LONG_RUN_FREE_BYTES_MIN));
+            for target_dir in &mut target_dirs {
+                target_dir.require_free_space(LONG_RUN_FREE_BYTES_MIN);
+            }
         }
         TargetDirs { target_dirs, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
     }
@@ -130,8 +137,11 @@ impl TargetDirs {
 
     /// Measures one round of the floor of each log directory.
     pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
-        let logs = self.target_dirs.iter_mut().filter(|target_dir| self.log_dirs.contains(&target_dir.dir));
-        logs.for_each(|target_dir| target_dir.measure_floor(seed, stop));
+        for target_dir in &mut self.target_dirs {
+            if self.log_dirs.contains(&target_dir.dir) {
+                target_dir.measure_floor(seed, stop);
+            }
+        }
     }
 
     /// Why no server of `cell` can run.
@@ -152,23 +162,28 @@ impl TargetDirs {
     pub(super) fn describe(&self, cell: &Cell) -> CellReport {
         let (config, _) = config::load(None, &cell.settings(), &Defaults { cores: 1 })
             .expect("the options have checked the settings");
-        let (io, sync) = (config.log.io.only(), config.log.sync.only());
+        let io = config.log.io.only();
+        let sync = config.log.sync.only();
         let is_auto = io.is_none() || sync.is_none();
+
         let is_usable = self.of(cell).all(|target_dir| target_dir.dir_report.why_unusable.is_none());
         let log_target =
-            self.target_dirs.iter().find(|target_dir| target_dir.dir == cell.log_dir).filter(|_| is_usable);
+            if is_usable { self.target_dirs.iter().find(|target_dir| target_dir.dir == cell.log_dir) } else { None };
         let chosen = |io, sync| log_target?.log_mode(&config.log, io, sync);
+
         let picked = if is_auto && !matches!(cell.server, Server::Apache(_)) { chosen(io, sync) } else { None };
         let names = |mode: WriteMode| (mode.io, mode.sync);
         let is_default = cell.server == Server::Corral
             && chosen(None, None).is_some_and(|default| chosen(io, sync).map(names) == Some(names(default)));
         let risks = self.risks(cell, chosen(io, sync).as_ref());
+
         // Apache's server writes, and then calls fdatasync.
         let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
         let is_log = |target_dir: &&TargetDir| cell.log_dirs().contains(&target_dir.dir);
         let mut logs = self.of(cell).filter(is_log);
         let why_lost = logs.find_map(|target_dir| target_dir.durability.why_lost(sync));
         let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
+
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
         let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
         CellReport { is_default, risks, ..report }
@@ -197,15 +212,15 @@ impl TargetDirs {
         if matches!(cell.server, Server::Apache(_)) || config.log.sync != Choice::Auto {
             return cell;
         }
+
         let logs = self.target_dirs.iter().filter(|target_dir| cell.log_dirs().contains(&target_dir.dir));
         let modes = logs.map(|target_dir| {
             target_dir.log_mode(&config.log, config.log.io.only(), None).map(|mode| (mode.io, mode.sync))
         });
         // The members of an ensemble choose by themselves if their disks differ.
         if let [Some((io, sync))] = once(modes)[..] {
-            cell.settings.extend(
-                [("log.io", io.to_string()), ("log.sync", sync.to_string())].map(|(key, value)| (key.into(), value)),
-            );
+            cell.settings.push(("log.io".to_owned(), io.to_string()));
+            cell.settings.push(("log.sync".to_owned(), sync.to_string()));
         }
         cell
     }

@@ -28,13 +28,14 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
     print(&format!(
         "{own} is listening for `corral-bench probe --to` from other hosts. Press Ctrl-C when they are done\n"
     ))?;
+
     let facts = NetworkInfo::inspect();
     loop {
         match listener.accept() {
-            Ok((stream, from)) => print_stderr(&match visit(&stream, &facts) {
-                Ok(count) => format!("{from} has measured {count} round trips"),
-                Err(why) => format!("{from} {why}"),
-            }),
+            Ok((stream, from)) => match serve_connection(&stream, &facts) {
+                Ok(count) => print_stderr(&format!("{from} has measured {count} round trips")),
+                Err(why) => print_stderr(&format!("{from} {why}")),
+            },
             Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
             Err(error) => return Err(failed(error)),
         }
@@ -42,17 +43,22 @@ pub(crate) fn listen(address: &str) -> Result<(), String> {
 }
 
 /// Answers one host. Returns the number of its messages.
-fn visit(stream: &TcpStream, facts: &NetworkInfo) -> Result<u64, String> {
-    let limits = stream.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| stream.set_write_timeout(Some(SILENCE_MAX)));
-    limits.and_then(|()| stream.set_nodelay(true)).map_err(|error| format!("cannot be answered: {error}"))?;
-    let (mut from, mut to) = (BufReader::with_capacity(MESSAGE_MAX, stream), stream);
-    let understood = read_handshake(&mut from);
+fn serve_connection(stream: &TcpStream, facts: &NetworkInfo) -> Result<u64, String> {
+    let failed = |error| format!("cannot be answered: {error}");
+    stream.set_read_timeout(Some(SILENCE_MAX)).map_err(failed)?;
+    stream.set_write_timeout(Some(SILENCE_MAX)).map_err(failed)?;
+    stream.set_nodelay(true).map_err(failed)?;
+
+    let mut reader = BufReader::with_capacity(MESSAGE_MAX, stream);
+    let mut writer = stream;
+    let handshake = read_handshake(&mut reader);
     // The other side learns from it which version this one has.
-    send_handshake(&mut to)?;
-    understood?;
-    send_facts(&mut to, facts)?;
+    send_handshake(&mut writer)?;
+    handshake?;
+    send_facts(&mut writer, facts)?;
+
     let begin = Instant::now();
-    answer(&mut from, &mut to, || begin.elapsed() < SESSION_MAX)
+    answer(&mut reader, &mut writer, || begin.elapsed() < SESSION_MAX)
 }
 
 #[cfg(test)]
@@ -66,7 +72,7 @@ mod tests {
         let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         stranger.write_all(b"corral-probe\0\x09").unwrap();
         let (stream, _) = listener.accept().unwrap();
-        let why = visit(&stream, &NetworkInfo::default()).unwrap_err();
+        let why = serve_connection(&stream, &NetworkInfo::default()).unwrap_err();
         assert!(why.starts_with("has version 9 "), "{why}");
         drop(stream);
         let mut received = Vec::new();

@@ -93,9 +93,9 @@ impl NetworkReport {
         for Row { bytes, per_s, p50_us, p99_us, max_us, .. } in &self.round_trips {
             let how = per_s.map_or("back to back".to_owned(), |per_s| format!("{per_s} per second"));
             let what = format!("{}, {how}", size_name(*bytes));
-            let [p50, max] = [p50_us, max_us].map(|us| grouped(*us, 1));
-            table.row(&what, [p50, cell(*p99_us, 1), max]);
+            table.row(&what, [grouped(*p50_us, 1), cell(*p99_us, 1), grouped(*max_us, 1)]);
         }
+
         let mut out = table.to_string();
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         let p50 = |is_paced: bool| {
@@ -108,6 +108,7 @@ impl NetworkReport {
                 "\nafter a pause, a round trip takes {more:.0} us more: CPUs or network cards enter sleep states"
             ));
         }
+
         line("");
         for Side { name, findings, .. } in &self.hosts {
             if findings.is_empty() {

@@ -36,7 +36,11 @@ impl Decision {
             let ns = all.value_at_quantile(0.99);
             return Decision::P99 { ns, fits: ns < limit };
         }
-        let slow = all.iter_recorded().filter(|it| it.value_iterated_to() >= limit).map(|it| it.count_at_value());
+
+        let slow = all
+            .iter_recorded()
+            .filter(|bucket| bucket.value_iterated_to() >= limit)
+            .map(|bucket| bucket.count_at_value());
         let slow = slow.sum::<u64>() as f64;
         let share = slow / all.len().max(1) as f64;
         if (slow > ABOVE_MIN && share > 0.01) || share >= 0.5 {

@@ -64,28 +64,33 @@ pub(super) fn run(
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let _guard = VolumeGuard::start([dir], &stop)?;
     let output = Output::open(json)?;
+
     let needs = program.needs();
     let limit = match (user_limit, needs.limit) {
         (Some(limit), _) => Some((limit, "--p99".to_owned())),
         (None, published) => published
             .map(|(limit, source)| (limit, format!("the recommended maximum for the p99 sync latency ({source})"))),
     };
+
     let mut writer = Writer::create(needs.pattern, Files::make(dir, 1, &stop)?, &stop)?;
     let quota = QuotaMeter::start();
     let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
+
     let measured = Measured {
         dir: &dir.display().to_string(),
         device: FileSystem::of(dir).map(|system| system.device),
         latencies: &latencies,
         commit: writer.description.clone(),
-        why_invalid: stop
-            .load(Relaxed)
-            .then(|| "the measurement was interrupted".to_owned())
-            .or_else(|| quota.exhausted()),
+        why_invalid: if stop.load(Relaxed) {
+            Some("the measurement was interrupted".to_owned())
+        } else {
+            quota.exhausted()
+        },
         why_volatile: Storage::inspect(dir).durability.volatile.map(|why| why.to_string()),
         limit,
     };
     drop(writer);
+
     let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
     output.write(&report.table(), &report)?;
     Ok(match report.fits {
@@ -104,17 +109,23 @@ fn measure(
 ) -> Result<Histogram<u64>, String> {
     let bar =
         progress(usual.as_secs() as usize).with_message("seconds").with_finish(indicatif::ProgressFinish::AndClear);
-    let (mut latencies, mut elapsed, mut is_extended) = (histogram(), Duration::ZERO, false);
+    let mut latencies = histogram();
+    let mut elapsed = Duration::ZERO;
+    let mut is_extended = false;
+
     loop {
         let step = writer.commit_for(STEP, stop)?;
         if stop.load(Relaxed) {
-            return Some(latencies)
-                .filter(|it| !it.is_empty())
-                .ok_or("interrupted before anything was measured".to_owned());
+            if latencies.is_empty() {
+                return Err("interrupted before anything was measured".to_owned());
+            }
+            return Ok(latencies);
         }
+
         elapsed += Duration::from_nanos((step.mean() * step.len() as f64) as u64);
         latencies += step;
         bar.set_position(elapsed.as_secs());
+
         // The sum of the latencies is rounded.
         if elapsed + STEP / 2 < usual {
             continue;
@@ -122,8 +133,11 @@ fn measure(
         if elapsed >= longest || limit.is_none_or(|limit| Decision::of(&latencies, limit).fits().is_some()) {
             return Ok(latencies);
         }
-        if !std::mem::replace(&mut is_extended, true) {
-            let (commits, seconds) = (latencies.len(), longest.as_secs());
+
+        if !is_extended {
+            is_extended = true;
+            let commits = latencies.len();
+            let seconds = longest.as_secs();
             let text = format!("{commits} commits are too few to check the limit: measuring for up to {seconds} s");
             bar.suspend(|| print_stderr(&text));
             bar.set_length(seconds);

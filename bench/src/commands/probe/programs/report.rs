@@ -91,19 +91,27 @@ impl ProgramReport {
         let Needs { name, .. } = *needs;
         let Measured { dir: path, device, latencies, commit, why_volatile, why_invalid, limit } = measured;
         let dir = device.map_or(path.to_owned(), |device| format!("{path} (on {device})"));
+
         let us = |ns: u64| tenths(ns as f64 / 1e3);
-        let (changes, mean_us, max_us) = (latencies.len(), latencies.mean() / 1e3, us(latencies.max()));
+        let changes = latencies.len();
+        let mean_us = latencies.mean() / 1e3;
+        let max_us = us(latencies.max());
         let p99_us = |of: &Histogram<u64>| (changes >= P99_COMMITS).then(|| us(of.value_at_quantile(0.99)));
-        let (commits_per_s, disk_class) = (tenths(1e6 / mean_us.max(1e-3)), disk_class(mean_us));
+        let commits_per_s = tenths(1e6 / mean_us.max(1e-3));
+        let disk_class = disk_class(mean_us);
         let rate = grouped(commits_per_s, usize::from(commits_per_s < 10.0));
+
         let limit_us = limit.as_ref().map(|(limit, _)| limit.as_micros() as f64);
         let decision = limit.as_ref().map(|(limit, _)| Decision::of(latencies, *limit));
         let fits = if why_volatile.is_some() {
             Some(false)
+        } else if why_invalid.is_some() {
+            None
         } else {
-            decision.and_then(Decision::fits).filter(|_| why_invalid.is_none())
+            decision.and_then(Decision::fits)
         };
-        let is = format!("{dir} is {} for {name}", if fits == Some(true) { "fast enough" } else { "too slow" });
+
+        let result = format!("{dir} is {} for {name}", if fits == Some(true) { "fast enough" } else { "too slow" });
         let limit_ms = limit_us.map(ms).unwrap_or_default();
         let verdict = match (why_volatile, decision) {
             (Some(why), _) => format!("{dir} is not suitable for {name}: {why}, so a power loss deletes its log"),
@@ -112,17 +120,17 @@ impl ProgramReport {
                 format!("{dir} gives one client of {name} {rate} commits per second, which is {disk_class}")
             }
             (None, Some(Decision::P99 { ns, .. })) => {
-                format!("{is}: the p99 latency of a durable write is {}, and the limit is {limit_ms}", ms(us(ns)))
+                format!("{result}: the p99 latency of a durable write is {}, and the limit is {limit_ms}", ms(us(ns)))
             }
             (None, Some(Decision::AllBelow)) => {
                 format!(
-                    "{is}: the slowest of {changes} durable writes took {}, and the limit is {limit_ms}",
+                    "{result}: the slowest of {changes} durable writes took {}, and the limit is {limit_ms}",
                     ms(max_us)
                 )
             }
             (None, Some(Decision::TooMany(share))) => {
                 format!(
-                    "{is}: {:.1} % of durable writes reach the limit of {limit_ms}, and a p99 allows 1 %",
+                    "{result}: {:.1} % of durable writes reach the limit of {limit_ms}, and a p99 allows 1 %",
                     share * 100.0
                 )
             }
@@ -131,6 +139,7 @@ impl ProgramReport {
                  {name} gets {rate} commits per second"
             ),
         };
+
         let no_limit = || format!("{name} publishes no p99 limit for disks; use --p99 for a pass or a fail");
         ProgramReport {
             benchmark: "probe-for".to_owned(),
@@ -159,14 +168,17 @@ impl ProgramReport {
     /// The report for people. The last line is the verdict.
     pub(super) fn table(&self) -> String {
         let ProgramReport { program, writes, writes_in, commit, changes, limit_is, verdict, .. } = self;
-        let [p50, max] = [self.p50_us, self.max_us].map(ms);
+        let p50 = ms(self.p50_us);
+        let max = ms(self.max_us);
         let p99 = match self.p99_us.zip(self.corrected_p99_us) {
             Some((raw, corrected)) => {
                 format!("{} with stalls counted by their duration, {} without", ms(corrected), ms(raw))
             }
             None => format!("unknown: it needs {P99_COMMITS} commits"),
         };
-        let (limit, rate) = (self.limit_us.map_or("none".to_owned(), ms), grouped(self.commits_per_s, 1));
+        let limit = self.limit_us.map_or("none".to_owned(), ms);
+        let rate = grouped(self.commits_per_s, 1);
+
         let risks: String = self.environment.data_risks().iter().map(|risk| format!("WARNING    {risk}\n")).collect();
         format!(
             "{risks}log        {program} {writes}\n           {writes_in}\n\

@@ -112,8 +112,12 @@ pub(crate) fn run(timeout: Duration) -> Result<(), String> {
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     print(&format!("\n{GREETING}\n"))?;
     let channel = Channel::open(read_lines(io::stdin())?, io::stdout(), timeout, stop.clone())?;
+
     let mut agent = Agent::default();
-    while let Some(request) = channel.receive(|| stop.load(Relaxed)).filter(|_| !stop.load(Relaxed)) {
+    while let Some(request) = channel.receive(|| stop.load(Relaxed)) {
+        if stop.load(Relaxed) {
+            break;
+        }
         let request = request.map_err(|error| format!("invalid request: {error}"))?;
         channel.send(&agent.handle(request, &stop));
     }
@@ -135,7 +139,10 @@ impl Agent {
                 self.listeners = ports.iter().map(|port| listen((address, *port).into())).collect::<Result<_, _>>()?;
                 reply(address)
             }
-            Request::Reach { targets, timeout } => reach(&targets, timeout).and_then(reply),
+            Request::Reach { targets, timeout } => {
+                reach(&targets, timeout)?;
+                reply(())
+            }
             Request::Unlisten => {
                 let arrived = |listener: TcpListener| listener.incoming().map_while(Result::ok).count();
                 reply(self.listeners.drain(..).map(arrived).sum::<usize>())
@@ -145,26 +152,42 @@ impl Agent {
                 reply(self.target_dirs.dir_reports())
             }
             Request::Start { slot, cell, scenario, seat } => {
-                self.target_dirs.why_replaced(&cell).map_or(Ok(()), Err)?;
+                if let Some(why) = self.target_dirs.why_replaced(&cell) {
+                    return Err(why);
+                }
+
                 let member = Member::start(&self.target_dirs.with_mode(&cell), scenario, Some(&seat))?;
                 self.running.insert(slot, Running { watch: None, neighbour: None, cell, member });
                 reply(())
             }
             Request::Member { slot, action } => self.running.get_mut(&slot).ok_or("no server is running")?.act(action),
-            Request::Stop { slot } => reply(self.running.remove(&slot).map(|mut it| it.member.stop()).transpose()?),
+            Request::Stop { slot } => {
+                if let Some(mut running) = self.running.remove(&slot) {
+                    running.member.stop()?;
+                }
+                reply(())
+            }
         }
     }
 
     fn inspect(&mut self, cells: &[Cell], is_steady: bool) -> Result<HostInfo, String> {
         self.target_dirs = TargetDirs::new(cells, is_steady);
         let dir_reports = self.target_dirs.dir_reports();
-        dir_reports.iter().find_map(|it| it.why_unusable.clone()).map_or(Ok(()), Err)?;
-        let mut jars =
-            cells.iter().filter_map(|it| if let Server::Apache(jars) = &it.server { Some(jars) } else { None });
-        if jars.clone().next().is_some() {
-            jars.try_for_each(|jars| apache::check(jars))?;
+        if let Some(why) = dir_reports.iter().find_map(|report| report.why_unusable.clone()) {
+            return Err(why);
+        }
+
+        let mut needs_java = false;
+        for cell in cells {
+            if let Server::Apache(jars) = &cell.server {
+                apache::check(jars)?;
+                needs_java = true;
+            }
+        }
+        if needs_java {
             apache::check_java()?;
         }
+
         let cells = cells.iter().map(|cell| self.target_dirs.describe(cell)).collect();
         Ok(HostInfo { machine: self.target_dirs.machine(), dir_reports, cells })
     }
@@ -182,12 +205,17 @@ impl Running {
                 reply(())
             }
             Action::Watch => {
-                let (watched, began) = (slice::from_ref(&self.member.watched), Instant::now());
-                self.watch = Some((Watch::start(watched, move || began.elapsed().as_secs_f64()), QuotaMeter::start()));
+                let began = Instant::now();
+                let watch = Watch::start(slice::from_ref(&self.member.watched), move || began.elapsed().as_secs_f64());
+                self.watch = Some((watch, QuotaMeter::start()));
                 reply(())
             }
             Action::Record => {
-                reply(self.watch.take().map(|(watch, quota)| (watch.end(), quota.exhausted())).unwrap_or_default())
+                let recorded = match self.watch.take() {
+                    Some((watch, quota)) => (watch.end(), quota.exhausted()),
+                    None => Default::default(),
+                };
+                reply(recorded)
             }
         }
     }
@@ -213,9 +241,10 @@ fn listen(address: SocketAddr) -> Result<TcpListener, String> {
 
 /// Connects to each of these ports of named hosts, and sends nothing.
 pub(super) fn reach(targets: &[(String, SocketAddr)], timeout: Duration) -> Result<(), String> {
-    targets.iter().try_for_each(|(name, address)| {
-        TcpStream::connect_timeout(address, timeout).map(drop).map_err(|error| {
+    for (name, address) in targets {
+        TcpStream::connect_timeout(address, timeout).map_err(|error| {
             format!("cannot reach {name} at {address}: {error}; open the port, or use --port or --ensemble HOST=IP")
-        })
-    })
+        })?;
+    }
+    Ok(())
 }

@@ -59,6 +59,7 @@ impl Channel {
                 }
             }
         })?;
+
         let (received, incoming) = mpsc::channel();
         let loss = Arc::new(OnceLock::new());
         let detected = loss.clone();
@@ -74,6 +75,7 @@ impl Channel {
             let _ = detected.set(loss);
             stop.store(true, Relaxed);
         })?;
+
         Ok(Channel { outgoing, incoming, loss })
     }
 

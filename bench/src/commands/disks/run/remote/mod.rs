@@ -70,6 +70,7 @@ impl Hosts {
         if options.hosts.is_empty() {
             return Ok(None);
         }
+
         // ZooKeeper's ensembles keep running between rounds, and Corral's take turns.
         let kept =
             plan.cells.iter().filter(|cell| matches!(cell.server, Server::Apache(_))).count() * plan.scenarios.len();
@@ -78,12 +79,14 @@ impl Hosts {
         if ports.len() < count {
             return Err(format!("the servers need {count} consecutive ports: choose a lower --port"));
         }
+
         // One after the other, because ssh may prompt for a passphrase.
         let links = options.hosts.iter().map(|host| Link::open(&host.name, options, stop)).collect::<Result<_, _>>()?;
-        let (used_slots, facts) = Default::default();
-        let mut hosts = Hosts { links, addresses: Vec::new(), ports, used_slots, facts };
+        let mut hosts =
+            Hosts { links, addresses: Vec::new(), ports, used_slots: RefCell::default(), facts: RefCell::default() };
+
         let listen = |at: usize| Request::Listen { address: options.hosts[at].address, ports: hosts.ports.clone() };
-        hosts.addresses = hosts.ask(listen)?;
+        hosts.addresses = hosts.broadcast(listen)?;
         hosts.check_network(options.ssh_timeout.min(REACH_TIMEOUT))?;
         Ok(Some(Rc::new(hosts)))
     }
@@ -94,10 +97,11 @@ impl Hosts {
     /// # Errors
     /// One line that names the host.
     pub(crate) fn prepare(&self, plan: &Plan) -> Result<(Plan, Vec<String>), String> {
-        let missing = self.ask(|_| Request::MissingFeatures { cells: plan.cells.clone() })?;
+        let missing = self.broadcast(|_| Request::MissingFeatures { cells: plan.cells.clone() })?;
         let by_host: Vec<_> = self.links.iter().map(|link| link.name.as_str()).zip(missing).collect();
         let (plan, skipped) = skip_unavailable_on(plan, &by_host);
-        self.facts.replace(self.ask(|_| Request::Inspect { cells: plan.cells.clone(), is_steady: plan.is_steady })?);
+        self.facts
+            .replace(self.broadcast(|_| Request::Inspect { cells: plan.cells.clone(), is_steady: plan.is_steady })?);
 
         let addresses = self.addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
         let first = self.ports[0];
@@ -108,36 +112,57 @@ impl Hosts {
 
     /// Checks that the driver reaches every client port, and each host the other ports of its peers.
     fn check_network(&self, timeout: Duration) -> Result<(), String> {
-        let all = 0..self.links.len();
-        let targets = |from: Option<usize>| {
-            let ports =
-                || self.ports.chunks(PORTS_PER_SLOT).flat_map(|it| if from.is_none() { &it[..1] } else { &it[1..] });
-            let target = |to: usize, port: u16| (self.links[to].name.clone(), (self.addresses[to], port).into());
-            let others = all.clone().filter(|to| Some(*to) != from);
-            others.flat_map(|to| ports().map(move |port| target(to, *port))).collect::<Vec<(String, SocketAddr)>>()
-        };
-        let (from_driver, misrouted) = (targets(None), |at: usize| {
-            let (name, address) = (&self.links[at].name, self.addresses[at]);
-            format!(
-                "{address} does not lead to {name} from every machine; name another address as in --ensemble HOST=IP"
-            )
-        });
-        if let Some(at) = all.clone().find(|at| self.addresses[..*at].contains(&self.addresses[*at])) {
-            return Err(misrouted(at));
+        for (host, address) in self.addresses.iter().enumerate() {
+            if self.addresses[..host].contains(address) {
+                return Err(self.misrouted(host));
+            }
         }
-        reach(&from_driver, timeout).map_err(|why| format!("this machine {why}"))?;
-        self.ask::<()>(|at| Request::Reach { targets: targets(Some(at)), timeout })?;
+
+        reach(&self.targets(None), timeout).map_err(|why| format!("this machine {why}"))?;
+        self.broadcast::<()>(|host| Request::Reach { targets: self.targets(Some(host)), timeout })?;
+
         // A private address can belong to another machine in another network, and that one must not get the load.
-        let expected = self.ports.len() / PORTS_PER_SLOT * (1 + (PORTS_PER_SLOT - 1) * (all.len() - 1));
-        let arrived: Vec<usize> = self.ask(|_| Request::Unlisten)?;
-        arrived.iter().position(|count| *count < expected).map_or(Ok(()), |at| Err(misrouted(at)))
+        let expected = self.ports.len() / PORTS_PER_SLOT * (1 + (PORTS_PER_SLOT - 1) * (self.links.len() - 1));
+        let arrived: Vec<usize> = self.broadcast(|_| Request::Unlisten)?;
+        match arrived.iter().position(|count| *count < expected) {
+            Some(host) => Err(self.misrouted(host)),
+            None => Ok(()),
+        }
+    }
+
+    /// The addresses that the host `from` must reach, each with the name of its host. `None` stands for the driver.
+    fn targets(&self, from: Option<usize>) -> Vec<(String, SocketAddr)> {
+        let mut targets = Vec::new();
+        for (host, link) in self.links.iter().enumerate() {
+            if Some(host) == from {
+                continue;
+            }
+            for slot in self.ports.chunks(PORTS_PER_SLOT) {
+                let (client_port, peer_ports) = slot.split_at(1);
+                let ports = if from.is_none() { client_port } else { peer_ports };
+                for &port in ports {
+                    targets.push((link.name.clone(), SocketAddr::new(self.addresses[host], port)));
+                }
+            }
+        }
+        targets
+    }
+
+    fn misrouted(&self, host: usize) -> String {
+        let name = &self.links[host].name;
+        let address = self.addresses[host];
+        format!("{address} does not lead to {name} from every machine; name another address as in --ensemble HOST=IP")
     }
 
     /// Sends a request to every host, so that they work in parallel, and returns their replies or the first error.
-    fn ask<T: DeserializeOwned>(&self, request: impl Fn(usize) -> Request) -> Result<Vec<T>, String> {
-        self.links.iter().enumerate().for_each(|(at, link)| link.send(&request(at)));
+    fn broadcast<T: DeserializeOwned>(&self, request: impl Fn(usize) -> Request) -> Result<Vec<T>, String> {
+        for (host, link) in self.links.iter().enumerate() {
+            link.send(&request(host));
+        }
+
         // Every reply is fetched, also after an error.
-        self.links.iter().map(Link::reply).collect::<Vec<_>>().into_iter().collect()
+        let replies: Vec<Result<T, String>> = self.links.iter().map(Link::reply).collect();
+        replies.into_iter().collect()
     }
 
     /// One line if the connection to a host is lost.
@@ -148,22 +173,26 @@ impl Hosts {
     /// Measures one round of the floors on all hosts at once.
     pub(crate) fn measure_floors(&self, seed: u64) {
         // The request fails only if a connection is lost, which ends the run.
-        let measured: Vec<Vec<DirReport>> = self.ask(|_| Request::Floors { seed }).unwrap_or_default();
-        self.facts.borrow_mut().iter_mut().zip(measured).for_each(|(facts, it)| facts.dir_reports = it);
+        let measured: Vec<Vec<DirReport>> = self.broadcast(|_| Request::Floors { seed }).unwrap_or_default();
+        for (facts, dir_reports) in self.facts.borrow_mut().iter_mut().zip(measured) {
+            facts.dir_reports = dir_reports;
+        }
     }
 
     /// The cell with this index, as the hosts run it. It is durable or a default only if it is so on every host.
     pub(crate) fn describe(&self, cell: usize) -> CellReport {
         let facts = self.facts.borrow();
         let each = || facts.iter().map(|facts| &facts.cells[cell]);
-        let lost =
-            |(it, link): (&CellReport, &Link)| Some(format!("{} on {}", it.why_not_durable.as_ref()?, link.name));
-        let picked = once(each().filter_map(|it| it.picked.as_deref()));
+        let lost = |(report, link): (&CellReport, &Link)| {
+            Some(format!("{} on {}", report.why_not_durable.as_ref()?, link.name))
+        };
+        let picked = once(each().filter_map(|report| report.picked.as_deref()));
+
         CellReport {
             picked: (!picked.is_empty()).then(|| picked.join(", ")),
-            is_default: each().all(|it| it.is_default),
+            is_default: each().all(|report| report.is_default),
             why_not_durable: each().zip(&self.links).find_map(lost),
-            risks: once(each().flat_map(|it| it.risks.clone())),
+            risks: once(each().flat_map(|report| report.risks.clone())),
             ..facts[0].cells[cell].clone()
         }
     }
@@ -201,10 +230,12 @@ impl Ensemble {
         let is_free = |(slot, _): &(usize, &[u16])| !hosts.used_slots.borrow().contains(slot);
         let (slot, ports) = hosts.ports.chunks(PORTS_PER_SLOT).enumerate().find(is_free).ok_or("no port is free")?;
         hosts.used_slots.borrow_mut().insert(slot);
+
         let clients: Vec<SocketAddr> = hosts.addresses.iter().map(|address| (*address, ports[0]).into()).collect();
         // Among empty members the highest id wins. The first host has it and starts first, so all cells have the same leader.
         let members: Vec<SocketAddr> = clients.iter().rev().copied().collect();
         let ensemble = Ensemble { hosts: hosts.clone(), slot, clients };
+
         for (link, index) in hosts.links.iter().zip((0..members.len()).rev()) {
             link.send(&Request::Start {
                 slot,
@@ -217,30 +248,30 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    fn ask<T: DeserializeOwned>(&self, action: &Action) -> Result<Vec<T>, String> {
-        self.hosts.ask(|_| Request::Member { slot: self.slot, action: action.clone() })
+    fn broadcast<T: DeserializeOwned>(&self, action: &Action) -> Result<Vec<T>, String> {
+        self.hosts.broadcast(|_| Request::Member { slot: self.slot, action: action.clone() })
     }
 
     /// Fails if a member has exited.
     pub(crate) fn check(&self) -> Result<(), String> {
-        self.ask::<()>(&Action::Check).map(drop)
+        self.broadcast::<()>(&Action::Check).map(drop)
     }
 
     /// The last line that one of the members printed, if any.
     pub(crate) fn last_line(&self) -> Option<String> {
-        let lines: Vec<Option<String>> = self.ask(&Action::LastLine).ok()?;
+        let lines: Vec<Option<String>> = self.broadcast(&Action::LastLine).ok()?;
         let named = |(line, link): (Option<String>, &Link)| Some(format!("{}: {}", link.name, printable(&line?)));
         lines.into_iter().zip(&self.hosts.links).find_map(named)
     }
 
     /// Waits until the disks of all members are idle. Returns false if they did not become idle.
     pub(crate) fn settle(&self) -> Result<bool, String> {
-        Ok(!self.ask(&Action::Settle)?.contains(&false))
+        Ok(!self.broadcast(&Action::Settle)?.contains(&false))
     }
 
     /// Replaces the background activity on every log disk.
     pub(crate) fn disturb(&self, noise: Noise) -> Result<(), String> {
-        self.ask::<()>(&Action::Disturb(noise)).map(drop)
+        self.broadcast::<()>(&Action::Disturb(noise)).map(drop)
     }
 
     /// Runs a load while the hosts sample their counters, and attributes its stalls. Also returns a sample for each host.
@@ -249,29 +280,33 @@ impl Ensemble {
         load: impl FnOnce() -> Result<Outcome, String>,
     ) -> Result<(Outcome, Vec<MemberSample>), String> {
         // A host's clock starts just before its reply, so it is off by half a round trip. The wall clocks need not agree.
-        let watch = |link: &Link| {
+        let mut starts = Vec::new();
+        for link in &self.hosts.links {
             link.send(&Request::Member { slot: self.slot, action: Action::Watch });
-            link.reply::<()>().map(|()| Timestamp::now())
-        };
-        let starts = self.hosts.links.iter().map(watch).collect::<Result<Vec<Timestamp>, String>>()?;
+            link.reply::<()>()?;
+            starts.push(Timestamp::now());
+        }
+
         let mut outcome = load()?;
+
         // What the clients have measured survives the loss of a host, which ends the run.
-        let Ok(replies) = self.ask::<(Record, Option<String>)>(&Action::Record) else {
+        let Ok(replies) = self.broadcast::<(Record, Option<String>)>(&Action::Record) else {
             return Ok((outcome, Vec::new()));
         };
         let (records, quotas): (Vec<_>, Vec<_>) = replies.into_iter().unzip();
         for (link, quota) in self.hosts.links.iter().zip(quotas) {
             outcome.report.was_throttled(quota.map(|why| printable(&format!("on host {}, {why}", link.name))));
         }
-        let member = |(host, (record, start)): (usize, (Record, Timestamp))| {
+
+        let mut members = Vec::new();
+        for (host, (record, start)) in records.into_iter().zip(starts).enumerate() {
             let record = record.delayed(start.duration_since(outcome.began).as_secs_f64());
             let origins = outcome.unattributed_stalls.iter().map(|stall| stall.origin_in(&record).0).collect();
             let address = self.clients[host].to_string();
             let server = outcome.report.servers.iter().find(|server| server.address == address);
-            (MemberSample::new(host, server, origins), record)
-        };
-        let mut members: Vec<(MemberSample, Record)> =
-            records.into_iter().zip(starts).enumerate().map(member).collect();
+            members.push((MemberSample::new(host, server, origins), record));
+        }
+
         members.sort_by_key(|(sample, _)| !sample.is_leader);
         let (samples, records): (Vec<MemberSample>, Vec<Record>) = members.into_iter().unzip();
         outcome.attribute_stalls(records.into_iter().collect());
@@ -283,10 +318,11 @@ impl Ensemble {
     /// # Errors
     /// The last line of a server whose exit code was not 0.
     pub(crate) fn stop(&mut self) -> Result<(), String> {
-        match self.hosts.used_slots.borrow_mut().remove(&self.slot) {
-            true => self.hosts.ask::<IgnoredAny>(|_| Request::Stop { slot: self.slot }).map(drop),
-            false => Ok(()),
+        let was_running = self.hosts.used_slots.borrow_mut().remove(&self.slot);
+        if was_running {
+            self.hosts.broadcast::<IgnoredAny>(|_| Request::Stop { slot: self.slot })?;
         }
+        Ok(())
     }
 }
 

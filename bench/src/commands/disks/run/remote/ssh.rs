@@ -69,10 +69,12 @@ impl Ssh {
         command.args(["-o", "RemoteCommand=none", "--", host, BOOTSTRAP]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = command.spawn().map_err(|error| format!("cannot start ssh: {error}"))?;
+
         let (is_reading, messages_end) = mpsc::channel();
         let mut ssh = Ssh { child, message: Arc::default(), messages_end };
         let lines = read_lines(ssh.child.stderr.take().expect("piped"))?;
-        let (host, message) = (host.to_owned(), ssh.message.clone());
+        let host = host.to_owned();
+        let message = ssh.message.clone();
         spawn(move || {
             for line in lines.iter().filter(|line| !line.is_empty()) {
                 let line = printable(&String::from_utf8_lossy(&line));
@@ -103,8 +105,12 @@ impl Ssh {
     ) -> Result<String, String> {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            match lines.recv_timeout(POLL_INTERVAL) {
-                _ if stop.load(Relaxed) => return Err("interrupted".to_owned()),
+            let received = lines.recv_timeout(POLL_INTERVAL);
+            if stop.load(Relaxed) {
+                return Err("interrupted".to_owned());
+            }
+
+            match received {
                 Ok(line) if line.starts_with(prefix.as_bytes()) => {
                     return Ok(printable(&String::from_utf8_lossy(&line[prefix.len()..])));
                 }
@@ -118,7 +124,9 @@ impl Ssh {
 
 impl Drop for Ssh {
     fn drop(&mut self) {
-        let _ = self.child.kill().and_then(|()| self.child.wait());
+        if self.child.kill().is_ok() {
+            let _ = self.child.wait();
+        }
     }
 }
 
@@ -141,17 +149,21 @@ impl Link {
     /// Logs in, copies this program and starts it. A later loss of the connection sets `stop`.
     pub(super) fn open(name: &str, options: &EnsembleOptions, stop: &Arc<AtomicBool>) -> Result<Link, String> {
         let program = fs::read(own_program()).map_err(|error| format!("cannot read this program: {error}"))?;
-        let (timeout, setup_timeout) = (options.ssh_timeout, options.ssh_timeout * SETUP_TIMEOUTS);
+        let timeout = options.ssh_timeout;
+        let setup_timeout = timeout * SETUP_TIMEOUTS;
+
         let mut ssh = Ssh::start(name, options)?;
         let lines = read_lines(ssh.child.stdout.take().expect("piped"))?;
         let platform = ssh.wait_for(PLATFORM, &lines, setup_timeout, stop);
         let platform = platform.map_err(|why| format!("cannot log in to {name}: {why}"))?;
+
         let cannot_run = |why: String| format!("cannot run a copy of this program on {name}: {why}");
         let uname = rustix::system::uname();
         let own = format!("{} {}", uname.sysname().to_string_lossy(), uname.machine().to_string_lossy());
         if platform != own {
             return Err(cannot_run(format!("it is {platform}, so run the benchmark from such a machine, not {own}")));
         }
+
         let header = format!("{} {} {}\n", program.len(), setup_timeout.as_secs(), timeout.as_secs_f64());
         let mut input = ssh.child.stdin.take().expect("piped");
         let (copied, copy) = mpsc::channel();
@@ -160,18 +172,30 @@ impl Link {
             let _ = input.write_all(header.as_bytes()).and_then(|()| input.write_all(&program));
             let _ = copied.send(input);
         })?;
+
         // Nothing follows the program before the greeting, because `head` may read ahead.
         ssh.wait_for(GREETING, &lines, setup_timeout, stop).map_err(cannot_run)?;
         let input = copy.recv_timeout(timeout).map_err(|_| cannot_run("the copy is incomplete".to_owned()))?;
         ssh.message.lock().clear();
+
         let channel = Channel::open(lines, input, timeout, stop.clone())?;
-        let (loss, is_abandoned) = (channel.loss(), Cell::new(false));
-        Ok(Link { name: name.to_owned(), ssh, channel: Some(channel), loss, is_abandoned, timeout, stop: stop.clone() })
+        let loss = channel.loss();
+        Ok(Link {
+            name: name.to_owned(),
+            ssh,
+            channel: Some(channel),
+            loss,
+            is_abandoned: Cell::new(false),
+            timeout,
+            stop: stop.clone(),
+        })
     }
 
     /// Sends a request. Its reply must be fetched with [`Link::reply`].
     pub(super) fn send(&self, request: &Request) {
-        self.channel.iter().for_each(|channel| channel.send(request));
+        if let Some(channel) = &self.channel {
+            channel.send(request);
+        }
     }
 
     /// Waits for the reply to the oldest request. An error is one line that names the host.
@@ -181,8 +205,12 @@ impl Link {
         let mut stopped_at = None;
         let gives_up =
             || self.stop.load(Relaxed) && stopped_at.get_or_insert_with(Instant::now).elapsed() > self.timeout;
-        let channel = self.channel.as_ref().filter(|_| !self.is_abandoned.get());
-        match channel.and_then(|channel| channel.receive::<Result<T, String>>(gives_up)) {
+        let received = match &self.channel {
+            Some(channel) if !self.is_abandoned.get() => channel.receive::<Result<T, String>>(gives_up),
+            _ => None,
+        };
+
+        match received {
             Some(Ok(reply)) => reply.map_err(|why| format!("{name}: {}", printable(&why))),
             Some(Err(error)) => Err(format!("{name}: invalid reply: {error}")),
             None => {

@@ -41,10 +41,14 @@ impl Repeats {
         self.cpu_us += sample.cpu_us;
     }
 
-    /// The figures; `None` if there are no repeats.
-    pub(crate) fn figures(&self) -> Option<Figures> {
+    /// The metrics; `None` if there are no repeats.
+    pub(crate) fn metrics(&self) -> Option<Metrics> {
         let commits = self.latencies.count;
-        (commits > 0).then(|| Figures {
+        if commits == 0 {
+            return None;
+        }
+
+        Some(Metrics {
             commits,
             p50_us: self.latencies.p50_us(),
             mean_us: Some(self.latencies.mean_us()),
@@ -75,10 +79,10 @@ impl Repeats {
     }
 }
 
-/// The figures of one cell over all repeats.
+/// The metrics of one cell over all repeats.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names say it")]
-pub(crate) struct Figures {
+pub(crate) struct Metrics {
     pub commits: u64,
     pub p50_us: f64,
     /// Earlier versions have none.
@@ -94,13 +98,13 @@ pub(crate) struct Figures {
     pub cpu_us_per_commit: f64,
 }
 
-/// A cell and its figures.
+/// A cell and its metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Measured {
     /// The cell.
     pub cell: Cell,
-    /// Its figures.
-    pub figures: Figures,
+    /// Its metrics.
+    pub metrics: Metrics,
 }
 
 /// The lowest latency of a durable commit in a directory.
@@ -126,13 +130,13 @@ pub(crate) struct Floor {
 }
 
 /// The cells for the final: the mode that a server picks here, and the fastest durable ones of the survey. One of a few
-/// figures is low by luck, so the survey does not decide more than this.
+/// results is low by luck, so the survey does not decide more than this.
 pub(crate) fn finalists(survey: &[Measured], auto: (LogIo, LogSync)) -> Vec<Cell> {
     let fits = |cell: &Cell| cell.is_durable() && (cell.bytes, cell.depth) == (FLOOR_BYTES, 1);
     let mut fit: Vec<&Measured> = survey.iter().filter(|measured| fits(&measured.cell)).collect();
     fit.sort_by(|a, b| {
         let is_other = |measured: &Measured| measured.cell != one_at_a_time(auto, FLOOR_BYTES);
-        is_other(a).cmp(&is_other(b)).then(a.figures.p50_us.total_cmp(&b.figures.p50_us))
+        is_other(a).cmp(&is_other(b)).then(a.metrics.p50_us.total_cmp(&b.metrics.p50_us))
     });
     fit.iter().take(FINALISTS).map(|measured| measured.cell).collect()
 }
@@ -148,14 +152,14 @@ pub(crate) fn best<'a>(cells: &[(Cell, &'a Repeats)]) -> Option<(Cell, Vec<(Cell
     Some((cells[best].0, cells.iter().map(|(cell, _)| *cell).zip(ratios).collect()))
 }
 
-/// The figures of one cell.
-pub(crate) fn find(measured: &[Measured], cell: Cell) -> Option<&Figures> {
-    measured.iter().find(|measured| measured.cell == cell).map(|measured| &measured.figures)
+/// The metrics of one cell.
+pub(crate) fn find(measured: &[Measured], cell: Cell) -> Option<&Metrics> {
+    measured.iter().find(|measured| measured.cell == cell).map(|measured| &measured.metrics)
 }
 
-/// The figures of a direct write without a sync: the part of the floor that is not the flush. (A buffered
+/// The metrics of a direct write without a sync: the part of the floor that is not the flush. (A buffered
 /// write would not reach the disk.)
-pub(crate) fn write_only(measured: &[Measured], bytes: usize) -> Option<&Figures> {
+pub(crate) fn write_only(measured: &[Measured], bytes: usize) -> Option<&Metrics> {
     find(measured, one_at_a_time((LogIo::UringDirect, LogSync::None), bytes))
 }
 
@@ -165,8 +169,8 @@ pub(crate) mod tests {
     use corral_measure::probe::plan::State;
     use corral_measure::statistics::histogram::histogram;
 
-    pub(crate) fn figures(p50_us: f64, cpu_us_per_commit: f64) -> Figures {
-        Figures {
+    pub(crate) fn metrics(p50_us: f64, cpu_us_per_commit: f64) -> Metrics {
+        Metrics {
             commits: 3000,
             p50_us,
             mean_us: Some(p50_us * 1.05),
@@ -182,7 +186,7 @@ pub(crate) mod tests {
 
     pub(crate) fn measured(io: LogIo, sync: LogSync, state: State, p50_us: f64, cpu_us: f64) -> Measured {
         let cell = Cell { io, sync, state, bytes: FLOOR_BYTES, depth: 1 };
-        Measured { cell, figures: figures(p50_us, cpu_us) }
+        Measured { cell, metrics: metrics(p50_us, cpu_us) }
     }
 
     /// Repeats with these p50s, of `count` commits each.
@@ -198,12 +202,12 @@ pub(crate) mod tests {
 
     #[test]
     fn one_disturbed_repeat_does_not_change_the_median() {
-        let figures = repeats(&[100, 9000, 90], 100).figures().unwrap();
-        assert_eq!((figures.commits, figures.p50_us.round(), figures.max_us.round()), (300, 100.0, 9003.0));
-        assert_eq!((figures.p50_us_low.round(), figures.p50_us_high.round()), (90.0, 9003.0));
-        assert_eq!((figures.commits_per_s, figures.cpu_us_per_commit), (1000.0, 30.0));
-        assert_eq!((figures.p90_us.is_some(), figures.p99_us), (true, None), "three commits above the p99 are too few");
-        assert_eq!(Repeats::none().figures(), None);
+        let metrics = repeats(&[100, 9000, 90], 100).metrics().unwrap();
+        assert_eq!((metrics.commits, metrics.p50_us.round(), metrics.max_us.round()), (300, 100.0, 9003.0));
+        assert_eq!((metrics.p50_us_low.round(), metrics.p50_us_high.round()), (90.0, 9003.0));
+        assert_eq!((metrics.commits_per_s, metrics.cpu_us_per_commit), (1000.0, 30.0));
+        assert_eq!((metrics.p90_us.is_some(), metrics.p99_us), (true, None), "three commits above the p99 are too few");
+        assert_eq!(Repeats::none().metrics(), None);
     }
 
     #[test]
