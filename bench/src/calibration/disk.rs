@@ -61,29 +61,30 @@ impl Disk {
 
     /// Begins a load after an idle period of unknown length.
     pub(super) fn resume(&mut self) {
-        self.next_stall = self.busy
-            + match self.spec.0 {
-                Model::Freezes => self.random.random_range(0.0..0.75),
-                Model::RareStalls => 8.0 * self.random.sample::<f64, _>(Exp1),
-                _ => f64::INFINITY,
-            };
+        let (model, _) = self.spec;
+        let until_stall = match model {
+            Model::Freezes => self.random.random_range(0.0..0.75),
+            Model::RareStalls => 8.0 * self.random.sample::<f64, _>(Exp1),
+            _ => f64::INFINITY,
+        };
+        self.next_stall = self.busy + until_stall;
     }
 
     /// The latency of the next commit, on a host that is slower by this factor.
     pub(super) fn commit(&mut self, noise: f64) -> f64 {
         let (model, base) = self.spec;
         let jitter = self.random.random_range(0.9..1.1);
-        let mut latency = base
-            * noise
-            * match model {
-                Model::Constant => 1.0,
-                Model::LogNormal => log_normal(&mut self.random, 0.5),
-                Model::Bimodal if self.random.random_bool(0.1) => 10.0 * jitter,
-                Model::Declines => (1.0 + self.busy / 20.0).min(3.0) * jitter,
-                Model::Throttled if self.busy > 15.0 => 8.0 * jitter,
-                Model::VerySlow => 50.0 * jitter,
-                _ => jitter,
-            };
+        let factor = match model {
+            Model::Constant => 1.0,
+            Model::LogNormal => log_normal(&mut self.random, 0.5),
+            Model::Bimodal if self.random.random_bool(0.1) => 10.0 * jitter,
+            Model::Declines => (1.0 + self.busy / 20.0).min(3.0) * jitter,
+            Model::Throttled if self.busy > 15.0 => 8.0 * jitter,
+            Model::VerySlow => 50.0 * jitter,
+            _ => jitter,
+        };
+        let mut latency = base * noise * factor;
+
         if self.busy + latency > self.next_stall {
             let (stall, gap) =
                 if model == Model::Freezes { (0.25, 0.75) } else { (0.5, 8.0 * self.random.sample::<f64, _>(Exp1)) };
@@ -104,13 +105,20 @@ pub(super) fn log_normal(random: &mut SmallRng, deviation: f64) -> f64 {
 pub(super) fn truth(spec: Spec) -> [f64; 3] {
     let mut disk = Disk { busy: 600.0, ..Disk::new(spec, 1) };
     disk.resume();
-    let commits: Vec<f64> = std::iter::from_fn(|| (disk.busy < 700.0).then(|| disk.commit(1.0))).collect();
+    let mut commits = Vec::new();
+    while disk.busy < 700.0 {
+        commits.push(disk.commit(1.0));
+    }
+
     let at = |mut values: Vec<f64>, quantile: f64| {
         let rank = (values.len() as f64 * quantile) as usize;
         *values.select_nth_unstable_by(rank, f64::total_cmp).1
     };
     let median = at(commits.clone(), 0.5);
-    let (mut end, mut arrival, mut waits) = (0.0, 0.0, Vec::new());
+
+    let mut end = 0.0;
+    let mut arrival = 0.0;
+    let mut waits = Vec::new();
     for latency in commits {
         end += latency;
         while arrival < end {
@@ -119,6 +127,7 @@ pub(super) fn truth(spec: Spec) -> [f64; 3] {
             arrival += 0.005 * disk.random.sample::<f64, _>(Exp1);
         }
     }
+
     let mean = waits.iter().sum::<f64>() / waits.len() as f64;
     [at(waits, 0.99), mean, median]
 }

@@ -35,25 +35,41 @@ fn scenarios() -> impl Iterator<Item = (Model, bool, Range<u64>)> {
     all.zip(0..).map(|((model, is_noisy), nth)| (model, is_noisy, nth << 20..(nth << 20) + seed_count()))
 }
 
+#[derive(Default)]
+struct Counts {
+    errors: u32,
+    trials: u32,
+}
+
+impl Counts {
+    fn percent(&self) -> f64 {
+        f64::from(self.errors) * 100.0 / f64::from(self.trials)
+    }
+}
+
 /// The errors and the trials of each scenario.
 #[derive(Default)]
-struct Errors(BTreeMap<String, (u32, u32)>);
+struct Errors(BTreeMap<String, Counts>);
 
 impl Errors {
     fn count(&mut self, scenario: &str, is_noisy: bool, is_wrong: bool) {
         let counts = self.0.entry(format!("{scenario}{}", if is_noisy { ", noisy" } else { "" })).or_default();
-        *counts = (counts.0 + u32::from(is_wrong), counts.1 + 1);
+        counts.errors += u32::from(is_wrong);
+        counts.trials += 1;
     }
 
     /// Prints the error rates, and returns the one to which the target applies, in percent.
     fn rate(&self, what: &str) -> f64 {
-        let percent = |(errors, trials): (u32, u32)| f64::from(errors) * 100.0 / f64::from(trials);
-        let total = self.0.values().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
-        let mut rates: Vec<(f64, &String)> = self.0.iter().map(|(name, counts)| (percent(*counts), name)).collect();
+        let total = Counts {
+            errors: self.0.values().map(|counts| counts.errors).sum(),
+            trials: self.0.values().map(|counts| counts.trials).sum(),
+        };
+        let mut rates: Vec<(f64, &String)> = self.0.iter().map(|(name, counts)| (counts.percent(), name)).collect();
         rates.sort_by(|a, b| b.0.total_cmp(&a.0));
+
         let worst: Vec<String> = rates.iter().take(3).map(|(rate, name)| format!("{rate:.1} % ({name})")).collect();
-        println!("{what}: {:.2} % of {}; the worst scenarios: {}", percent(total), total.1, worst.join(", "));
-        if seed_count() >= FULL_SEEDS { rates[0].0 } else { percent(total) }
+        println!("{what}: {:.2} % of {}; the worst scenarios: {}", total.percent(), total.trials, worst.join(", "));
+        if seed_count() >= FULL_SEEDS { rates[0].0 } else { total.percent() }
     }
 }
 
@@ -71,8 +87,10 @@ fn false_differences(arguments: &str, cells: usize) -> Errors {
     let mut errors = Errors::default();
     for (model, is_noisy, seeds) in scenarios() {
         let mut simulation = Simulation::new(arguments, &vec![(model, BASE); cells], is_noisy);
-        seeds
-            .for_each(|seed| errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&simulation.run(seed))));
+        for seed in seeds {
+            let report = simulation.run(seed);
+            errors.count(&format!("{model:?}"), is_noisy, claims_a_difference(&report));
+        }
     }
     errors
 }
@@ -108,12 +126,15 @@ fn a_much_worse_disk_is_not_recommended_without_a_caveat() {
                 let (worse, simulation) = &mut variants[at];
                 // The parity of a seed decides how a disk fails, so it must not select the variant.
                 let report = simulation.run(seed * 2 + seed / 2 % 2);
-                let is_advised =
-                    report.advice.as_ref().is_some_and(|it| it.cell == *worse || !it.alternatives.is_empty());
+                let is_advised = report
+                    .advice
+                    .as_ref()
+                    .is_some_and(|advice| advice.cell == *worse || !advice.alternatives.is_empty());
                 errors.count(&format!("{first:?} and {second:?}"), is_noisy, is_advised && !has_caveat(&report));
             }
         }
     }
+
     assert!(errors.rate("a disk that is twice as bad is recommended without a caveat") <= 1.0);
 }
 
@@ -134,7 +155,8 @@ fn the_best_of_three_different_disks_is_recommended() {
         for seed in seeds {
             let best = (seed % 3) as usize;
             let report = simulations[best].run(seed);
-            let is_right = report.advice.as_ref().is_some_and(|it| it.cell == best && it.alternatives.is_empty());
+            let is_right =
+                report.advice.as_ref().is_some_and(|advice| advice.cell == best && advice.alternatives.is_empty());
             let scenario = format!("{model:?}");
             missed.count(&scenario, is_noisy, !is_right);
             misled.count(&scenario, is_noisy, !is_right && report.advice.is_some() && !has_caveat(&report));
@@ -147,7 +169,8 @@ fn the_best_of_three_different_disks_is_recommended() {
 
 #[test]
 fn a_difference_of_30_percent_is_found() {
-    let (mut missed, mut intervals) = (Errors::default(), Errors::default());
+    let mut missed = Errors::default();
+    let mut intervals = Errors::default();
     for (model, is_noisy, seeds) in scenarios() {
         let mut simulation = Simulation::new("/a /b", &[(model, BASE), (model, BASE * 1.3)], is_noisy);
         for report in seeds.map(|seed| simulation.run(seed)) {
@@ -158,9 +181,12 @@ fn a_difference_of_30_percent_is_found() {
             if report.failures.is_empty() {
                 missed.count(&format!("{model:?}"), is_noisy, interval.is_none_or(|(low, _)| low <= 1.0));
             }
-            interval.inspect(|interval| intervals.count(&format!("{model:?}"), is_noisy, misses(*interval, 1.3)));
+            if let Some(interval) = interval {
+                intervals.count(&format!("{model:?}"), is_noisy, misses(interval, 1.3));
+            }
         }
     }
+
     let missed = missed.rate("a difference of 30 % in the median is missed");
     assert!(intervals.rate("the interval of a ratio misses the true value") <= 10.0 && missed <= 10.0);
 }
@@ -173,25 +199,30 @@ fn misses((low, high): (f64, f64), truth: f64) -> bool {
 #[test]
 fn the_intervals_of_percentiles_contain_the_true_value() {
     let mut errors = Errors::default();
-    for ((model, is_noisy, seeds), load) in scenarios().flat_map(|it| [(it.clone(), "1x1"), (it, "500/s")]) {
+    for ((model, is_noisy, seeds), load) in
+        scenarios().flat_map(|scenario| [(scenario.clone(), "1x1"), (scenario, "500/s")])
+    {
         let mut simulation = Simulation::new(&format!("{ONE_DISK} --load {load}"), &[(model, BASE)], is_noisy);
         simulation.population = Some(histogram());
         let rows: Vec<_> = seeds.flat_map(|seed| simulation.run(seed).tables.remove(0).rows).collect();
         for (nth, quantile) in [0.5, 0.99, 0.999].into_iter().enumerate() {
             let truth_us = simulation.population.as_ref().unwrap().value_at_quantile(quantile) as f64 / 1e3;
             let figures = rows.iter().map(|row| &row.figures);
-            for interval in figures.filter_map(|it| [it.p50_interval_us, it.p99_interval_us, it.p99_9_interval_us][nth])
-            {
+            for interval in figures.filter_map(|metrics| {
+                [metrics.p50_interval_us, metrics.p99_interval_us, metrics.p99_9_interval_us][nth]
+            }) {
                 errors.count(&format!("{model:?}, {load}, {quantile}"), is_noisy, misses(interval, truth_us));
             }
         }
     }
+
     assert!(errors.rate("the interval of a percentile misses the true value") <= 10.0);
 }
 
 #[test]
 fn the_gate_does_not_pass_three_times_its_threshold() {
-    let (mut errors, mut unchanged) = (Errors::default(), Errors::default());
+    let mut errors = Errors::default();
+    let mut unchanged = Errors::default();
     for (model, is_noisy, seeds) in scenarios() {
         let mut simulations = [1.0, 1.0, 1.3, 4.0]
             .map(|factor| Simulation::new(&format!("{ONE_DISK} --load 1x1"), &[(model, BASE * factor)], is_noisy));
@@ -212,6 +243,7 @@ fn the_gate_does_not_pass_three_times_its_threshold() {
             }
         }
     }
+
     // A gate that never passes would meet the target, too.
     let unchanged = unchanged.rate("the gate fails or cannot decide without a regression");
     assert!(errors.rate("the gate passes a regression of three times its threshold") <= 1.0 && unchanged <= 75.0);

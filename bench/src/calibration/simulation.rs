@@ -49,36 +49,47 @@ impl Simulation {
         let mut random = SmallRng::seed_from_u64(!seed);
         let mut disks: Vec<Disk> = self.specs.iter().map(|spec| Disk::new(*spec, random.random())).collect();
         let mut visits_left: Vec<i32> = disks.iter().map(|_| random.random_range(4..10)).collect();
-        let (noise_seed, stop, mut latencies) = (random.random::<u64>(), AtomicBool::new(false), Recorder::default());
+        let noise_seed: u64 = random.random();
+        let stop = AtomicBool::new(false);
+        let mut latencies = Recorder::default();
+
         let mut comparison =
             Comparison::new(&self.options, &self.plan, Testbed::Local(TargetDirs::default()), seed, &stop);
         comparison.run(None, |_| (), &mut |subject, round, _, _, results| {
-            let (disk, left) = (&mut disks[subject.index], &mut visits_left[subject.index]);
+            let disk = &mut disks[subject.index];
+            let left = &mut visits_left[subject.index];
             *left -= 1;
             if self.specs[subject.index].0 == Model::Fails && (*left == 0 || *left < 0 && seed % 2 == 1) {
                 return Err("the server was killed".to_owned());
             }
+
             let shared = log_normal(&mut SmallRng::seed_from_u64(noise_seed ^ round.seed), SHARED_NOISE);
             for (load, sampling) in subject.loads.iter().zip(subject.samplings) {
                 let noise = if self.is_noisy { shared * log_normal(&mut random, OWN_NOISE) } else { 1.0 };
-                let (mut elapsed, mut replies) = (Duration::ZERO, 0);
-
+                let mut elapsed = Duration::ZERO;
+                let mut replies = 0;
                 while let Some(duration) = sampling.next(replies, elapsed) {
                     replies += generate(*load, disk, noise, duration.as_secs_f64(), &mut latencies);
                     elapsed += duration;
                 }
+
                 let latencies = latencies.take();
-                if let Some(all) =
-                    self.population.as_mut().filter(|_| subject.index == 0 && *load == self.plan.loads[0])
+                if subject.index == 0
+                    && *load == self.plan.loads[0]
+                    && let Some(population) = &mut self.population
                 {
                     let total: u64 = latencies.iter().map(|(_, count)| count).sum();
-                    latencies.iter().for_each(|(ns, count)| all.saturating_record_n(*ns, (count << 32) / total));
+                    for (ns, count) in &latencies {
+                        population.saturating_record_n(*ns, (count << 32) / total);
+                    }
                 }
+
                 let round = Round::new(&latencies, replies, elapsed.as_secs_f64());
                 results.push(Measurement { round, ..Measurement::default() });
             }
             Ok(())
         });
+
         comparison.report(Machine::default(), Vec::new()).concluded()
     }
 }
@@ -110,7 +121,10 @@ impl Recorder {
 /// Runs a load against a server with group commit. Returns the number of replies within `seconds`.
 fn generate(load: Load, disk: &mut Disk, noise: f64, seconds: f64, latencies: &mut Recorder) -> u64 {
     disk.resume();
-    let (mut now, mut due, mut replies) = (0.0_f64, 0.0, 0);
+
+    let mut now = 0.0_f64;
+    let mut due = 0.0;
+    let mut replies = 0;
     while due < seconds {
         let start = now.max(due);
         now = start + disk.commit(noise);
@@ -120,7 +134,9 @@ fn generate(load: Load, disk: &mut Disk, noise: f64, seconds: f64, latencies: &m
                 Load::Open(rate) => (1, due + 1.0 / rate),
             };
             latencies.record(now - due, count);
-            replies += if now < seconds { count } else { 0 };
+            if now < seconds {
+                replies += count;
+            }
             due = next;
         }
     }
@@ -172,7 +188,8 @@ fn the_luckiest_mode_of_a_disk_with_rare_stalls_has_a_caveat() {
     let mut simulation = Simulation::new("--log-dir /a --log-dir /b --load 1x1 --duration 400ms", &specs, true);
     let stalled = (0..5)
         .map(|seed| simulation.run(seed))
-        .filter(|it| it.tables[0].rows.iter().any(|row| row.figures.max_us > 250e3));
-    let are_warned: Vec<bool> = stalled.map(|it| super::has_caveat(&it) || it.advice.unwrap().cell >= 6).collect();
+        .filter(|report| report.tables[0].rows.iter().any(|row| row.figures.max_us > 250e3));
+    let are_warned: Vec<bool> =
+        stalled.map(|report| super::has_caveat(&report) || report.advice.unwrap().cell >= 6).collect();
     assert!(are_warned.len() >= 3 && !are_warned.contains(&false), "{are_warned:?}");
 }

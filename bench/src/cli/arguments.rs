@@ -25,13 +25,16 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
+
     let wrong = || format!("\"{text}\" is not a duration such as 500ms, 10s or 1m30s");
-    let (mut total, mut rest) = (0.0, text);
+    let mut total = 0.0;
+    let mut rest = text;
     while !rest.is_empty() {
-        let number = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
-        let (number, tail) = rest.split_at(number);
-        let unit = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit);
+        let number_len = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
+        let (number, tail) = rest.split_at(number_len);
+        let unit_len = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
+        let (unit, tail) = tail.split_at(unit_len);
+
         let seconds = match unit {
             "us" => 1e-6,
             "ms" => 1e-3,
@@ -43,6 +46,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         total += number.parse::<f64>().map_err(|_| wrong())? * seconds;
         rest = tail;
     }
+
     // The limit is a year. A longer time is a typo, and could overflow the run's nanoseconds.
     if text.is_empty() || total > 366.0 * 86_400.0 {
         return Err(wrong());
@@ -65,20 +69,20 @@ pub(crate) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (inside, port) = rest.split_once(']').ok_or_else(wrong)?;
-            (
-                &text[..inside.len() + 2],
-                if port.is_empty() { None } else { Some(port.strip_prefix(':').ok_or_else(wrong)?) },
-            )
+            let port = if port.is_empty() { None } else { Some(port.strip_prefix(':').ok_or_else(wrong)?) };
+            (&text[..inside.len() + 2], port)
         }
         None => match text.split_once(':') {
             Some((host, port)) => (host, Some(port)),
             None => (text, None),
         },
     };
+
     if host.is_empty() || host.contains(|c: char| c.is_whitespace() || c == '/') {
         return Err(wrong());
     }
-    port.map(|port| port.parse().map_err(|_| wrong())).transpose().map(|port| (host, port))
+    let port = port.map(str::parse).transpose().map_err(|_| wrong())?;
+    Ok((host, port))
 }
 
 fn no_host(text: &str) -> String {

@@ -9,22 +9,29 @@ const SECRET_OPTIONS: [&str; 2] = ["--auth", "--coordinate-auth"];
 
 /// The command line of this process. `seed` is the one that the run used, if it used one.
 pub(crate) fn repeat(seed: Option<u64>) -> String {
-    line(std::env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned()), seed)
+    line(std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()), seed)
 }
 
 fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
     let mut line = vec!["corral-bench".to_owned()];
-    let (mut is_secret, mut has_seed) = (false, false);
+    let mut is_secret = false;
+    let mut has_seed = false;
+
     for argument in arguments {
         has_seed |= argument == "--seed" || argument.starts_with("--seed=");
-        line.push(match argument.split_once('=') {
-            _ if is_secret => "USER:PASSWORD".to_owned(),
-            Some((option, _)) if SECRET_OPTIONS.contains(&option) => format!("{option}=USER:PASSWORD"),
-            _ => quoted(&argument),
-        });
+        if is_secret {
+            line.push("USER:PASSWORD".to_owned());
+        } else if let Some((option, _)) = argument.split_once('=')
+            && SECRET_OPTIONS.contains(&option)
+        {
+            line.push(format!("{option}=USER:PASSWORD"));
+        } else {
+            line.push(quoted(&argument));
+        }
         is_secret = SECRET_OPTIONS.contains(&argument.as_str());
     }
-    if let Some(seed) = seed.filter(|_| !has_seed) {
+
+    if !has_seed && let Some(seed) = seed {
         line.push(format!("--seed {seed}"));
     }
     line.join(" ")

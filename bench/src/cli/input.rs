@@ -29,10 +29,14 @@ pub(crate) fn read_as<T>(file: &Path, parse: impl FnOnce(&[u8]) -> Result<T, Str
 
 /// Parses JSON of any kind. The error continues a sentence that begins with the name of the file.
 pub(crate) fn parse_json(bytes: &[u8]) -> Result<Value, String> {
-    serde_json::from_str(&text::decode(bytes)).map_err(|error| match error.is_eof() {
-        true if bytes.is_empty() => "is empty: its run has not finished".to_owned(),
-        true => format!("is truncated: it ends at line {}", error.line()),
-        false => format!("is not a JSON report: {error}"),
+    serde_json::from_str(&text::decode(bytes)).map_err(|error| {
+        if !error.is_eof() {
+            format!("is not a JSON report: {error}")
+        } else if bytes.is_empty() {
+            "is empty: its run has not finished".to_owned()
+        } else {
+            format!("is truncated: it ends at line {}", error.line())
+        }
     })
 }
 

@@ -20,18 +20,19 @@ pub(crate) enum SecondInterrupt {
 
 /// Registers handlers for SIGINT, SIGTERM and, except under nohup, SIGHUP. Returns the flag that they set.
 pub(crate) fn listen(second: SecondInterrupt) -> Result<Arc<AtomicBool>, String> {
+    let mut signals = vec![SIGINT, SIGTERM];
+    if !ignores_hangup() {
+        signals.push(SIGHUP);
+    }
+
     let stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM].into_iter().chain((!ignores_hangup()).then_some(SIGHUP)) {
-        let registered = match second {
-            SecondInterrupt::HasNoEffect => Ok(()),
-            SecondInterrupt::EndsTheProcess => {
-                signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone()).map(drop)
-            }
-        };
-        registered
-            .and_then(|()| signal_hook::flag::register_usize(signal, RECEIVED.clone(), signal as usize))
-            .and_then(|_| signal_hook::flag::register(signal, stop.clone()))
-            .map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let failed = |error| format!("cannot install signal handlers: {error}");
+    for signal in signals {
+        if second == SecondInterrupt::EndsTheProcess {
+            signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone()).map_err(failed)?;
+        }
+        signal_hook::flag::register_usize(signal, RECEIVED.clone(), signal as usize).map_err(failed)?;
+        signal_hook::flag::register(signal, stop.clone()).map_err(failed)?;
     }
     Ok(stop)
 }

@@ -56,7 +56,9 @@ impl Output {
             // The file is overwritten in place, so that a kill never finds it empty.
             let mut json = serde_json::to_vec(&report()).expect("a report is JSON");
             json.resize(json.len().max(old.len().min(PADDING_MAX) as usize), b' ');
-            let _ = file.write_all_at(&json, 0).and_then(|()| file.set_len(json.len() as u64));
+            if file.write_all_at(&json, 0).is_ok() {
+                let _ = file.set_len(json.len() as u64);
+            }
         }
     }
 
@@ -71,7 +73,8 @@ impl Output {
             }
             Json::File(name, file) => {
                 let written = overwrite(&file, json().as_bytes()).map_err(|error| cannot_write(&name, &error));
-                written.and(print(table))
+                let printed = print(table);
+                written.and(printed)
             }
         }
     }
@@ -86,22 +89,25 @@ pub(crate) trait Draw {
 
 /// The file of a page.
 #[derive(Debug)]
-pub(crate) struct PageFile(PathBuf, File);
+pub(crate) struct PageFile {
+    name: PathBuf,
+    file: File,
+}
 
 impl PageFile {
     /// Creates or opens the file. It keeps its contents until the page is written.
     pub(crate) fn open(name: &Path) -> Result<PageFile, String> {
-        Ok(PageFile(name.to_owned(), create(name)?))
+        Ok(PageFile { name: name.to_owned(), file: create(name)? })
     }
 
     /// Writes the page of a report.
     pub(crate) fn write(&self, report: &impl Draw) -> Result<(), String> {
-        overwrite(&self.1, report.draw().as_bytes()).map_err(|error| cannot_write(&self.0, &error))
+        overwrite(&self.file, report.draw().as_bytes()).map_err(|error| cannot_write(&self.name, &error))
     }
 
     /// The name of the file.
     pub(crate) fn name(&self) -> &Path {
-        &self.0
+        &self.name
     }
 }
 

@@ -87,7 +87,7 @@ impl CaptureOptions {
     /// # Errors
     /// One line: why they cannot be used.
     pub(crate) fn certificates(&self) -> Result<Certificates, String> {
-        let path = self.client.client_configuration.as_deref().filter(|_| self.secure_clients);
+        let path = if self.secure_clients { self.client.client_configuration.as_deref() } else { None };
         Ok(Certificates {
             to_servers: self.client.security()?.tls,
             to_clients: path.map(certificates::of_proxy).transpose()?,
@@ -107,10 +107,12 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     // The clients log in themselves.
     let security = ClientSecurity { tls: certificates.to_servers.clone(), login: None };
     let servers = find(&options.to, &security, None)?;
+
     raise_file_limit();
     let cannot_listen = |error| format!("cannot listen on {}: {error}", options.listen);
     let listener = listen(options.listen, false, -1).map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
+
     let log = Log::create(&options.file, (options.max_size as u64) << 20)?;
     let mut key = options.hash_paths.then_some([0; 32]);
     if let Some(key) = &mut key {
@@ -125,10 +127,12 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
         kept: 0,
         replies: replies::Replies::default(),
     };
+
     let failed = |error| format!("cannot wait for connections: {error}");
     let mut proxy = Proxy::new(listener, certificates.to_clients, servers, book).map_err(failed)?;
     output::print(&format!("{address} forwards to {}\n", options.to.join(", ")))?;
     let ran = proxy.run(&stop, options.duration);
+
     let Book { log, sessions, unreadable, .. } = proxy.book;
     let written = log.finish()?;
     let file = options.file.display();

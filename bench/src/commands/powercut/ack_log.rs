@@ -80,16 +80,21 @@ impl Runs {
     fn in_file(file: &File, path: &Path) -> Result<Runs, String> {
         let failed = |error| format!("cannot read {}: {error}", path.display());
         let slots = (file.metadata().map_err(failed)?.len() / SLOT).min(RUNS_MAX);
+
         let mut runs = Vec::new();
         for offset in (0..slots).map(|slot| slot * SLOT) {
             let mut pages = [[0; EXTENDED_LEN]; 2];
             for (page, at) in pages.iter_mut().zip([offset, offset + PAGE]) {
                 file.read_exact_at(page, at).map_err(failed)?;
             }
+
             // A slot has no valid page if the witness failed while it was appending it.
             let newest = pages.iter().filter_map(decode).max_by_key(|(number, _)| *number);
-            runs.extend(newest.map(|(number, record)| Slot { offset, number, record }));
+            if let Some((number, record)) = newest {
+                runs.push(Slot { offset, number, record });
+            }
         }
+
         if runs.is_empty() {
             let name = path.display();
             return Err(format!("{name} is not a notes file of `corral-bench powercut`; specify another file"));
@@ -118,11 +123,14 @@ impl Runs {
     }
 }
 
-fn encode(number: u64, Record { recorded: RunRecord { run, writes }, location, is_cancelled }: Record) -> Vec<u8> {
+fn encode(number: u64, record: Record) -> Vec<u8> {
+    let Record { recorded: RunRecord { run, writes }, location, is_cancelled } = record;
     let first = [MAGIC, VERSION, number, run.0, writes.low, writes.above].map(u64::to_be_bytes).concat();
     let second = [location.dir, location.mount, is_cancelled.into()].map(u64::to_be_bytes).concat();
-    let checksum = crc32c::crc32c(&first);
-    [&first[..], &checksum.to_be_bytes(), &second, &crc32c::crc32c_append(checksum, &second).to_be_bytes()].concat()
+
+    let first_checksum = crc32c::crc32c(&first);
+    let whole_checksum = crc32c::crc32c_append(first_checksum, &second);
+    [&first[..], &first_checksum.to_be_bytes(), &second, &whole_checksum.to_be_bytes()].concat()
 }
 
 fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
@@ -131,6 +139,7 @@ fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
     if word(0)? != MAGIC || word(8)? != VERSION || page[LEN..LEN + 4] != checksum.to_be_bytes() {
         return None;
     }
+
     let recorded = RunRecord { run: RunId(word(24)?), writes: Acknowledged { low: word(32)?, above: word(40)? } };
     let record = if page[76..] == crc32c::crc32c_append(checksum, &page[52..76]).to_be_bytes() {
         Record { recorded, location: Location { dir: word(52)?, mount: word(60)? }, is_cancelled: word(68)? == 1 }
@@ -161,15 +170,16 @@ impl AckLog {
             TryLockError::WouldBlock => format!("another witness is using {}; specify another file", path.display()),
             TryLockError::Error(error) => failed(error),
         })?;
+
         let is_new = file.metadata().map_err(failed)?.len() == 0;
         let runs = if is_new { Runs(Vec::new()) } else { Runs::in_file(&file, path)? };
-        let mut notes = AckLog { path: path.to_owned(), file, runs };
+        let mut log = AckLog { path: path.to_owned(), file, runs };
         if is_new {
-            notes.append(0, Record::default())?;
+            log.append(0, Record::default())?;
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
             File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed)?;
         }
-        Ok(notes)
+        Ok(log)
     }
 
     /// What the file has.
@@ -185,10 +195,12 @@ impl AckLog {
         if run == RunId::default() || self.runs.position(run).is_some() {
             return Ok(Err("it is not a new run".to_owned()));
         }
+
         let record = Record { recorded: RunRecord { run, ..RunRecord::default() }, location, is_cancelled: false };
         if let Some(unused) = self.runs.position(RunId::default()) {
             return self.write(unused, record).map(Ok);
         }
+
         let offset = self.runs.0.last().map_or(0, |slot| slot.offset + SLOT);
         if offset / SLOT >= RUNS_MAX {
             return Ok(Err(format!("{} is full; restart the witness with another file", self.path.display())));
@@ -213,8 +225,10 @@ impl AckLog {
     fn write(&mut self, at: usize, record: Record) -> Result<(), String> {
         let Slot { offset, number, .. } = self.runs.0[at];
         let number = number.wrapping_add(1);
-        let written = self.file.write_all_at(&encode(number, record), offset + number % 2 * PAGE);
-        written.and_then(|()| self.file.sync_data()).map_err(|error| self.failed(&error))?;
+        let page_offset = offset + number % 2 * PAGE;
+
+        self.file.write_all_at(&encode(number, record), page_offset).map_err(|error| self.failed(&error))?;
+        self.file.sync_data().map_err(|error| self.failed(&error))?;
         self.runs.0[at] = Slot { offset, number, record };
         Ok(())
     }

@@ -50,7 +50,7 @@ impl Link {
     }
 
     /// Asks for the notes of this run. A witness that does not know it answers with those of its latest run.
-    pub(super) fn ask(witness: &str, run: RunId) -> Result<RunRecord, String> {
+    pub(super) fn query(witness: &str, run: RunId) -> Result<RunRecord, String> {
         Link::open(witness, Message { kind: Kind::Ask, run, writes: Acknowledged::default() })?.wait()
     }
 
@@ -62,7 +62,7 @@ impl Link {
             Kind::RunRecord | Kind::Found if run == RunId::default() => None,
             Kind::RunRecord => Some(Record { recorded: RunRecord { run, writes }, ..Record::default() }),
             Kind::Found | Kind::Cancelled => {
-                let recorded = Link::ask(witness, run)?;
+                let recorded = Link::query(witness, run)?;
                 Some(Record { recorded, location: answer.location(), is_cancelled: kind == Kind::Cancelled })
             }
             _ => return Err(link.failed(NOT_A_WITNESS)),
@@ -75,15 +75,15 @@ impl Link {
         let Message { kind, run, writes } = first;
         let failed =
             |error: io::Error| format!("cannot reach the witness at {witness}: {error}; check that it is running");
+
         let mut refused = io::Error::other("the host name resolves to no address");
         for address in witness.to_socket_addrs().map_err(failed)? {
             match TcpStream::connect_timeout(&address, CONNECT) {
                 Ok(stream) => {
-                    let ready = stream
-                        .set_nodelay(true)
-                        .and_then(|()| stream.set_write_timeout(Some(TIMEOUT)))
-                        .and_then(|()| stream.set_read_timeout(Some(TIMEOUT)));
-                    ready.map_err(failed)?;
+                    stream.set_nodelay(true).map_err(failed)?;
+                    stream.set_write_timeout(Some(TIMEOUT)).map_err(failed)?;
+                    stream.set_read_timeout(Some(TIMEOUT)).map_err(failed)?;
+
                     let mut link = Link { witness: witness.to_owned(), stream, incoming: Incoming::default(), run };
                     link.send(kind, writes)?;
                     return Ok(link);

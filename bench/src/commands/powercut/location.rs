@@ -26,13 +26,10 @@ impl Location {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         let resolve = |ancestor: &Path| Some((fs::canonicalize(ancestor).ok()?, dir.strip_prefix(ancestor).ok()?));
         let (existing, missing) = dir.ancestors().find_map(resolve).unwrap_or_else(|| (dir.clone(), Path::new("")));
+
         let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
         let mount = existing.ancestors().take_while(|ancestor| device(ancestor) == device(&existing)).last();
-        let hash = |path: &Path| {
-            let mut hasher = Sha256::new_with_prefix(rustix::system::uname().nodename().to_bytes_with_nul());
-            path.iter().for_each(|name| hasher.update([name.as_bytes(), b"/"].concat()));
-            hasher.finalize().iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
-        };
+
         Location { dir: hash(&existing.join(missing)), mount: hash(mount.unwrap_or(&existing)) }
     }
 
@@ -40,6 +37,16 @@ impl Location {
     pub(super) fn is_known(self) -> bool {
         self != Location::default()
     }
+}
+
+/// The first 64 bits of a hash of the host name and `path`.
+fn hash(path: &Path) -> u64 {
+    let mut hasher = Sha256::new_with_prefix(rustix::system::uname().nodename().to_bytes_with_nul());
+    for name in path {
+        hasher.update(name.as_bytes());
+        hasher.update(b"/");
+    }
+    hasher.finalize().iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]

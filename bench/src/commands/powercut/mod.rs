@@ -48,7 +48,8 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
         Part::Write { dirs, witness } => {
             let stop = interrupt::listen(SecondInterrupt::EndsTheProcess)?;
             let load = Load { mode: options.mode, depth: options.depth, bytes: options.size << 20 };
-            Ok(if run::write(dirs, witness, load, &stop)? { 0 } else { NO_VERDICT })
+            let has_succeeded = run::write(dirs, witness, load, &stop)?;
+            Ok(if has_succeeded { 0 } else { NO_VERDICT })
         }
         Part::Verify { dirs, notes } => verify_all(dirs, &notes),
     }
@@ -56,7 +57,8 @@ pub(crate) fn run(options: &PowercutOptions) -> Result<u8, String> {
 
 /// Prints the verdict for each directory. A loss in any of them decides the exit code.
 fn verify_all(dirs: &[PathBuf], notes: &Source<'_>) -> Result<u8, String> {
-    let (mut is_lost, mut is_undecided) = (false, false);
+    let mut is_lost = false;
+    let mut is_undecided = false;
     for dir in dirs {
         match verify::verify(dir, notes) {
             Ok(outcome) => {
@@ -70,11 +72,14 @@ fn verify_all(dirs: &[PathBuf], notes: &Source<'_>) -> Result<u8, String> {
             }
         }
     }
-    Ok(match (is_lost, is_undecided) {
-        (true, _) => LOST,
-        (false, true) => NO_VERDICT,
-        (false, false) => 0,
-    })
+
+    if is_lost {
+        Ok(LOST)
+    } else if is_undecided {
+        Ok(NO_VERDICT)
+    } else {
+        Ok(0)
+    }
 }
 
 #[cfg(test)]

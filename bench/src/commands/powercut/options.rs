@@ -82,13 +82,13 @@ impl PowercutOptions {
     /// # Errors
     /// One line: something is missing, or a directory is named twice.
     pub(super) fn part(&self) -> Result<Part<'_>, String> {
-        let (witness, notes) = (self.witness.as_deref(), self.notes.as_deref());
         let dirs = &self.dirs[..];
         let locations: Vec<Location> = dirs.iter().map(|dir| Location::of(dir)).collect();
         if let Some(at) = (0..dirs.len()).find(|at| locations[..*at].contains(&locations[*at])) {
             return Err(format!("{} is named twice: name a directory on each disk", dirs[at].display()));
         }
-        match (&self.listen, witness, notes) {
+
+        match (&self.listen, self.witness.as_deref(), self.notes.as_deref()) {
             (Some(listen), _, Some(notes)) => Ok(Part::Witness { listen, notes }),
             (_, Some(witness), _) if self.verify => Ok(Part::Verify { dirs, notes: Source::Witness(witness) }),
             (_, _, Some(notes)) if self.verify => Ok(Part::Verify { dirs, notes: Source::File(notes) }),
@@ -111,8 +111,8 @@ fn parse_address(text: &str) -> Result<String, String> {
 
 fn parse_mode(text: &str) -> Result<Mode, String> {
     let (io, sync) = text.split_once('/').unwrap_or((text, ""));
-    let io = LogIo::ALL.into_iter().find(|one| one.to_string() == io);
-    let sync = LogSync::ALL.into_iter().find(|one| one.to_string() == sync);
+    let io = LogIo::ALL.into_iter().find(|known| known.to_string() == io);
+    let sync = LogSync::ALL.into_iter().find(|known| known.to_string() == sync);
     io.zip(sync).ok_or_else(|| "expected a mode such as uring-direct/dsync or pwrite/fdatasync".to_owned())
 }
 

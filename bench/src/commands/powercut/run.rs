@@ -64,14 +64,21 @@ pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBo
             "the witness at {witness} records only one run at a time; use the same corral-bench on both machines"
         ));
     }
+
     let claims = dirs.iter().map(|dir| RunDir::of(dir).claim(&RealFiles)).collect::<Result<Vec<_>, _>>()?;
     volume::check_free_space(dirs, load.bytes)?;
+
     let runs = Runs { dirs, witness, is_single_run, load, stop, ready: AtomicUsize::new(0) };
     let runs = &runs;
     Ok(thread::scope(|scope| {
         let threads: Vec<_> =
             dirs.iter().zip(claims).map(|(dir, claim)| scope.spawn(move || runs.run(dir, claim))).collect();
-        threads.into_iter().filter_map(|thread| thread.join().ok()).filter(|is_ok| *is_ok).count() == dirs.len()
+
+        let mut all_succeeded = true;
+        for thread in threads {
+            all_succeeded &= thread.join().unwrap_or(false);
+        }
+        all_succeeded
     }))
 }
 
@@ -84,13 +91,15 @@ impl Runs<'_> {
         if !is_ok && self.ready.load(Relaxed) < self.dirs.len() {
             self.stop.store(true, Relaxed);
         }
-        print_stderr(&ended.map_or_else(
-            |error| error,
-            |recorded| {
+
+        let message = match ended {
+            Ok(recorded) => {
                 let name = dir.display();
                 format!("stopped after {recorded} recorded writes without a power cut; the files in {name} are removed")
-            },
-        ));
+            }
+            Err(error) => error,
+        };
+        print_stderr(&message);
         is_ok
     }
 
@@ -98,11 +107,15 @@ impl Runs<'_> {
     fn write_in(&self, dir: &Path, claim: Claim) -> Result<u64, String> {
         let run_dir = RunDir::of(dir);
         let (writer, link) = self.begin(&run_dir, dir)?;
-        self.write_until_stopped(writer, link).map_err(|error| {
-            claim.keep(&RealFiles);
-            let (name, verify) = (run_dir.path().display(), self.verify_command());
-            format!("{error}; {name} is kept: if the power was cut, reboot and run `{verify}`, otherwise delete it")
-        })
+        let error = match self.write_until_stopped(writer, link) {
+            Ok(recorded) => return Ok(recorded),
+            Err(error) => error,
+        };
+
+        claim.keep(&RealFiles);
+        let name = run_dir.path().display();
+        let verify = self.verify_command();
+        Err(format!("{error}; {name} is kept: if the power was cut, reboot and run `{verify}`, otherwise delete it"))
     }
 
     /// Makes the files, and announces the run to the witness.
@@ -113,10 +126,12 @@ impl Runs<'_> {
         if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
             print_stderr(&format!("WARNING: {why}, so a power cut may lose writes in {}", dir.display()));
         }
+
         let location = Location::of(dir);
         let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, self.load.bytes, location);
         let files = run_dir.make(&RealFiles, &run, &mode)?;
         let device = Device::open(&mode).map_err(|error| format!("cannot open the disk: {error}"))?;
+
         let link = Link::begin(self.witness, run.run, location)?;
         print_stderr(&format!("run {} writes to {} with {}", run.run, run_dir.path().display(), run.mode));
         Ok((Writer::new(device, &run, files, self.load.depth), link))
@@ -127,7 +142,7 @@ impl Runs<'_> {
         let mut recorded = 0;
         while !self.stop.load(Relaxed) {
             writer.submit();
-            let news = if writer.in_flight() > 0 {
+            let confirmation = if writer.in_flight() > 0 {
                 if let Device::Ring(ring) = &mut writer.disk {
                     ring.wait_for_write().map_err(|error| format!("cannot wait for the disk: {error}"))?;
                 }
@@ -136,22 +151,32 @@ impl Runs<'_> {
             } else {
                 Some(link.wait()?)
             };
-            let Some(news) = news else { continue };
-            writer.recorded(news.writes)?;
+            let Some(confirmation) = confirmation else { continue };
+            writer.recorded(confirmation.writes)?;
+
             let was_ready = recorded >= READY;
-            recorded = recorded.max(news.writes.count());
-            if recorded >= READY && !was_ready && self.ready.fetch_add(1, Relaxed) + 1 == self.dirs.len() {
-                print_stderr(&format!(
-                    "the witness has recorded at least {READY} writes to each directory. Pull the plug at any time, \
-                     and then run: {}",
-                    self.verify_command()
-                ));
+            recorded = recorded.max(confirmation.writes.count());
+            if recorded >= READY && !was_ready {
+                self.mark_ready();
             }
         }
+
         if !self.is_single_run {
             link.cancel()?;
         }
         Ok(recorded)
+    }
+
+    /// Counts a run that has reached [`READY`] writes. After the last one, it prompts the user to cut the power.
+    fn mark_ready(&self) {
+        let ready = self.ready.fetch_add(1, Relaxed) + 1;
+        if ready == self.dirs.len() {
+            print_stderr(&format!(
+                "the witness has recorded at least {READY} writes to each directory. Pull the plug at any time, \
+                 and then run: {}",
+                self.verify_command()
+            ));
+        }
     }
 
     fn verify_command(&self) -> String {

@@ -93,13 +93,18 @@ pub(super) struct Claim {
 impl Claim {
     /// Leaves the files of a run that has failed, and records that it has ended, if the disk still works.
     pub(super) fn keep(mut self, files: &dyn Files) {
-        let _ = self.run_dir.take().map(|run_dir| replace_file(files, run_dir.path(), STOPPED, b""));
+        if let Some(run_dir) = self.run_dir.take() {
+            let _ = replace_file(files, run_dir.path(), STOPPED, b"");
+        }
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let _ = self.run_dir.take().map(|run_dir| run_dir.remove_files().and_then(|()| fs::remove_dir(run_dir.path())));
+        let Some(run_dir) = self.run_dir.take() else { return };
+        if run_dir.remove_files().is_ok() {
+            let _ = fs::remove_dir(run_dir.path());
+        }
     }
 }
 
@@ -129,17 +134,22 @@ impl RunDir {
     }
 
     fn remove_files(&self) -> io::Result<()> {
-        self.own_files().try_for_each(|file| match fs::remove_file(file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        })
+        for file in self.own_files() {
+            match fs::remove_file(file) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                removed => removed?,
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn contents(&self) -> Contents {
-        match (self.0.join(CHECKED).exists(), self.own_files().any(|file| file.exists())) {
-            (true, _) => Contents::Checked,
-            (false, true) => Contents::Unchecked,
-            (false, false) => Contents::Nothing,
+        if self.0.join(CHECKED).exists() {
+            Contents::Checked
+        } else if self.own_files().any(|file| file.exists()) {
+            Contents::Unchecked
+        } else {
+            Contents::Nothing
         }
     }
 
@@ -172,12 +182,15 @@ impl RunDir {
         if self.0.is_symlink() {
             return Err(format!("{name} is a symbolic link, which may lead to another disk; remove it"));
         }
+
         make_dir(files, &self.0).map_err(|error| error.to_string())?;
         let lock = File::open(&self.0).map_err(|error| format!("cannot open {name}: {error}"))?;
         // Some file systems have no locks. A directory without links was removed by the last holder of the lock.
-        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || lock.metadata().is_ok_and(|it| it.nlink() == 0) {
+        let is_locked = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        if is_locked || lock.metadata().is_ok_and(|metadata| metadata.nlink() == 0) {
             return Err(self.busy());
         }
+
         if self.contents() == Contents::Unchecked {
             return Err(format!(
                 "{name} contains a run that did not finish. If the power was cut, check it first with --verify; \
@@ -204,11 +217,14 @@ impl RunDir {
             files.sync(&file)?;
             files.open(path, Some(mode)).map(Arc::new)
         };
-        let make = |at| {
-            let path = self.file(at);
-            fill(&path).map_err(|error| format!("cannot create {}: {error}", path.display()))
-        };
-        let made = (0..FILES).map(make).collect::<Result<_, _>>()?;
+
+        let mut made = Vec::new();
+        for index in 0..FILES {
+            let path = self.file(index);
+            let file = fill(&path).map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+            made.push(file);
+        }
+
         let description = serde_json::to_vec_pretty(run).expect("a description is JSON");
         replace_file(files, &self.0, DESCRIPTION, &description).map_err(|error| error.to_string())?;
         Ok(made)
@@ -225,6 +241,7 @@ impl RunDir {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|error| format!("cannot read {name}: {error}"))?,
         };
+
         let Ok(run) = serde_json::from_slice::<Run>(&text) else { return Ok(None) };
         if run.version != VERSION {
             return Err(format!(
@@ -232,15 +249,16 @@ impl RunDir {
                 run.version
             ));
         }
-        Ok(Some(run).filter(|run| run.blocks > 0 && run.blocks.is_multiple_of(FILES)))
+        let is_valid = run.blocks > 0 && run.blocks.is_multiple_of(FILES);
+        Ok(is_valid.then_some(run))
     }
 
-    /// Reads all blocks of a run, and calls `see` with the number of each and what it is. A missing file, and what is missing at
+    /// Reads all blocks of a run, and calls `visit` with the number of each and what it is. A missing file, and what is missing at
     /// the end of one, counts as zeros.
     ///
     /// # Errors
     /// One line: a file cannot be read.
-    pub(super) fn read_blocks(&self, run: &Run, mut see: impl FnMut(u64, Found)) -> Result<(), String> {
+    pub(super) fn read_blocks(&self, run: &Run, mut visit: impl FnMut(u64, Found)) -> Result<(), String> {
         for at in 0..FILES {
             let path = self.file(at);
             let failed = |error: io::Error| format!("cannot read {}: {error}", path.display());
@@ -248,12 +266,13 @@ impl RunDir {
                 Err(error) if error.kind() == ErrorKind::NotFound => Box::new(io::empty()),
                 opened => Box::new(BufReader::with_capacity(CHUNK, opened.map_err(failed)?)),
             };
+
             let mut block = Vec::with_capacity(BLOCK);
             for number in (at..run.blocks).step_by(FILES as usize) {
                 block.clear();
                 file.by_ref().take(BLOCK as u64).read_to_end(&mut block).map_err(failed)?;
                 block.resize(BLOCK, 0);
-                see(number, blocks::read(&block, run.run));
+                visit(number, blocks::read(&block, run.run));
             }
         }
         Ok(())
@@ -291,8 +310,8 @@ mod tests {
         }
         files[2].set_len(4096).unwrap();
         let mut seen = Vec::new();
-        let mut see = |block, found| seen.extend((found != Found::Nothing).then_some((block, found)));
-        run_dir.read_blocks(&run, &mut see).unwrap();
+        let mut visit = |block, found| seen.extend((found != Found::Nothing).then_some((block, found)));
+        run_dir.read_blocks(&run, &mut visit).unwrap();
         seen.sort_unstable_by_key(|(block, _)| *block);
         assert_eq!(seen, [(0, 0), (1, 1), (3, 259), (255, 255)].map(|(block, write)| (block, Found::Write(write))));
     }

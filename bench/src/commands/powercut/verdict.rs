@@ -56,7 +56,8 @@ impl Check {
         // All writes that have begun are below this one.
         let limit = self.recorded.low.saturating_add(AHEAD);
         let rounds = limit.checked_sub(block + 1)? / self.blocks;
-        Some(block + rounds * self.blocks).filter(|write| self.recorded.has(*write))
+        let write = block + rounds * self.blocks;
+        self.recorded.has(write).then_some(write)
     }
 
     /// Adds what is in a block.
@@ -103,11 +104,11 @@ impl Verdict {
                  One power cut proves little: repeat the test several times\n"
             );
         };
-        let why = match mode.ends_with("/none") {
-            true => "this is to be expected without a sync, and confirms that the power cut was real",
-            false => {
-                "the storage stack acknowledges writes before they are durable. A server on this disk can lose data"
-            }
+
+        let why = if mode.ends_with("/none") {
+            "this is to be expected without a sync, and confirms that the power cut was real"
+        } else {
+            "the storage stack acknowledges writes before they are durable. A server on this disk can lose data"
         };
         format!(
             "LOST    {} of {checked} acknowledged writes: {gone} are missing, {torn} are torn, {disordered} of these \

@@ -29,20 +29,28 @@ pub(super) struct Outcome {
 /// # Errors
 /// One line: why there is no verdict.
 pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String> {
-    let (run_dir, location) = (RunDir::of(dir), Location::of(dir));
+    let run_dir = RunDir::of(dir);
+    let location = Location::of(dir);
     let name = run_dir.path().display().to_string();
     run_dir.check_idle()?;
+
     let run = run_dir.run()?;
     let id = run.as_ref().map(|run| run.run);
     let (latest, recorded) = match source {
         Source::Witness(witness) => {
-            (Link::find(witness, location)?.latest, id.map(|id| Link::ask(witness, id)).transpose()?)
+            let latest = Link::find(witness, location)?.latest;
+            let recorded = match id {
+                Some(id) => Some(Link::query(witness, id)?),
+                None => None,
+            };
+            (latest, recorded)
         }
         Source::File(file) => {
             let runs = Runs::read(file)?;
             (runs.find(location), id.map(|id| runs.of(id)))
         }
     };
+
     let outcome = match subject(&name, location, run_dir.contents(), run.zip(recorded), latest)? {
         Subject::Missing(RunRecord { run, writes }) => Outcome {
             is_kept: false,
@@ -73,6 +81,7 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
             Outcome { is_kept: verdict.is_good(), text: verdict.text(&run.mode) }
         }
     };
+
     // Without this mark, a new run refuses to begin, and says why.
     let _ = run_dir.mark_checked();
     Ok(outcome)
@@ -104,6 +113,7 @@ fn subject(
                 recorded.run, run.run
             ));
         }
+
         // A disk that was mounted elsewhere during its run has nothing to do with the other runs of this location.
         let has_moved = run.dir_hash.is_some_and(|hash| hash != location.dir);
         let supersedes = |latest: &Record| {
@@ -122,6 +132,7 @@ fn subject(
             ));
         }
     }
+
     // A run without a location may belong to any directory, so only its files can show that it was here.
     let may_be_here = |latest: &Record| latest.location.is_known() || contents != Contents::Nothing;
     let Some(Record { recorded, location: then, is_cancelled }) = latest.filter(may_be_here) else {
@@ -130,6 +141,7 @@ fn subject(
              mount its disk where it was"
         ));
     };
+
     if is_cancelled {
         Err(format!("run {} in {name} was stopped without a power cut; start a new one", recorded.run))
     } else if then.is_known() && then.mount != location.mount {
@@ -145,7 +157,12 @@ fn subject(
 pub(super) fn check_blocks(run_dir: &RunDir, run: &Run, recorded: RunRecord) -> Result<Verdict, String> {
     let mut check = Check::new(recorded.writes, run.blocks);
     run_dir.read_blocks(run, |block, found| check.add(block, found))?;
-    Some(check.verdict()).filter(|verdict| verdict.checked > 0).ok_or_else(|| no_writes(recorded))
+
+    let verdict = check.verdict();
+    if verdict.checked == 0 {
+        return Err(no_writes(recorded));
+    }
+    Ok(verdict)
 }
 
 fn no_writes(recorded: RunRecord) -> String {

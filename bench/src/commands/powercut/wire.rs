@@ -92,8 +92,12 @@ impl Message {
     }
 
     fn decode(bytes: &[u8; LEN]) -> Result<Message, String> {
-        let [version, kind] = [8, 12].map(|at| u32::from_be_bytes(word(bytes, at)));
-        let [run, low, above] = [16, 24, 32].map(|at| u64::from_be_bytes(word(bytes, at)));
+        let version = u32::from_be_bytes(word(bytes, 8));
+        let kind = u32::from_be_bytes(word(bytes, 12));
+        let run = u64::from_be_bytes(word(bytes, 16));
+        let low = u64::from_be_bytes(word(bytes, 24));
+        let above = u64::from_be_bytes(word(bytes, 32));
+
         if bytes[..8] != MAGIC {
             return Err("the peer is not `corral-bench powercut`".to_owned());
         }
@@ -103,7 +107,8 @@ impl Message {
                  corral-bench on both machines"
             ));
         }
-        let kind = Kind::ALL.into_iter().find(|one| *one as u32 == kind);
+
+        let kind = Kind::ALL.into_iter().find(|known| *known as u32 == kind);
         let kind = kind.ok_or("a message of an unknown kind")?;
         Ok(Message { kind, run: RunId(run), writes: Acknowledged { low, above } })
     }
@@ -132,6 +137,7 @@ impl Incoming {
                 Err(error) => return Err(error),
             }
         }
+
         let rest = self.0.len() % LEN;
         let whole = self.0.len() - rest;
         let last: &[u8; LEN] = self.0[whole - LEN..whole].try_into().expect("there is a whole message");

@@ -27,9 +27,9 @@ use std::time::Duration;
 /// Further connections are closed at once.
 const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may take for its first message.
-const HELLO: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a writer may be silent.
-const SILENCE: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Serves until the process is ended.
 ///
@@ -37,13 +37,14 @@ const SILENCE: Duration = Duration::from_secs(20);
 /// One line: the address or the file cannot be used.
 pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
     let failed = |error| format!("cannot listen on {address}: {error}");
-    let notes = Arc::new(Mutex::new(AckLog::open(path)?));
+    let ack_log = Arc::new(Mutex::new(AckLog::open(path)?));
     let listener = TcpListener::bind(address).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
     print(&format!("the witness listens on {address}\n"))?;
+
     let (fatal, first_error) = channel();
     let acceptor = move || {
-        let error = accept(&listener, &notes, &fatal);
+        let error = accept(&listener, &ack_log, &fatal);
         let _ = fatal.send(format!("cannot listen on {address}: {error}"));
     };
     thread::Builder::new().spawn(acceptor).map_err(failed)?;
@@ -51,19 +52,21 @@ pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
 }
 
 /// Accepts connections until that fails. An error of the notes goes to `fatal`.
-fn accept(listener: &TcpListener, notes: &Arc<Mutex<AckLog>>, fatal: &Sender<String>) -> io::Error {
+fn accept(listener: &TcpListener, ack_log: &Arc<Mutex<AckLog>>, fatal: &Sender<String>) -> io::Error {
     loop {
         let (stream, peer) = match listener.accept() {
             Ok(connection) => connection,
             Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => continue,
             Err(error) => return error,
         };
-        if Arc::strong_count(notes) > CONNECTIONS_MAX {
+        if Arc::strong_count(ack_log) > CONNECTIONS_MAX {
             print_stderr(&format!("{peer}: refused, because {CONNECTIONS_MAX} connections are open"));
             continue;
         }
-        let (notes, fatal) = (notes.clone(), fatal.clone());
-        let connection = move || match attend(stream, &notes) {
+
+        let ack_log = ack_log.clone();
+        let fatal = fatal.clone();
+        let connection = move || match serve_connection(stream, &ack_log) {
             Ok(ended) => print_stderr(&format!("{peer}: {ended}")),
             Err(error) => drop(fatal.send(error)),
         };
@@ -77,11 +80,11 @@ fn accept(listener: &TcpListener, notes: &Arc<Mutex<AckLog>>, fatal: &Sender<Str
 ///
 /// # Errors
 /// One line: nothing can be noted any more.
-fn attend(mut stream: TcpStream, notes: &Mutex<AckLog>) -> Result<String, String> {
+fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<String, String> {
     let ready = stream
         .set_nodelay(true)
-        .and_then(|()| stream.set_write_timeout(Some(HELLO)))
-        .and_then(|()| stream.set_read_timeout(Some(HELLO)));
+        .and_then(|()| stream.set_write_timeout(Some(HANDSHAKE_TIMEOUT)))
+        .and_then(|()| stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT)));
     let mut incoming = Incoming::default();
     let first = match ready.and_then(|()| incoming.newest(&mut stream)) {
         Ok(Some(first)) => first,
@@ -92,26 +95,31 @@ fn attend(mut stream: TcpStream, notes: &Mutex<AckLog>) -> Result<String, String
             return Ok(why(&error));
         }
     };
+
     let answer = match first.kind {
-        Kind::Ask => record_message(notes.lock().runs().of(first.run)),
+        Kind::Ask => record_message(ack_log.lock().runs().of(first.run)),
         Kind::Find => {
-            let record = notes.lock().runs().find(first.location()).unwrap_or_default();
+            let record = ack_log.lock().runs().find(first.location()).unwrap_or_default();
             let kind = if record.is_cancelled { Kind::Cancelled } else { Kind::Found };
             Message::with_location(kind, record.recorded.run, record.location)
         }
         Kind::Begin => {
-            let begun = notes.lock().begin(first.run, first.location())?;
+            let begun = ack_log.lock().begin(first.run, first.location())?;
             return match begun {
-                Ok(()) => record_run(stream, incoming, first.run, notes),
+                Ok(()) => record_run(stream, incoming, first.run, ack_log),
                 Err(why) => Ok(format!("run {} is refused: {why}", first.run)),
             };
         }
         _ => return Ok("did not identify its run".to_owned()),
     };
-    Ok(send(&mut stream, answer).err().unwrap_or_else(|| match answer.run {
+
+    if let Err(why) = send(&mut stream, answer) {
+        return Ok(why);
+    }
+    Ok(match answer.run {
         RunId(0) => "has no earlier run".to_owned(),
         run => format!("looked up run {run}"),
-    }))
+    })
 }
 
 /// Notes the writes of a run that has begun, until its connection ends.
@@ -119,12 +127,13 @@ fn record_run(
     mut stream: TcpStream,
     mut incoming: Incoming,
     run: RunId,
-    notes: &Mutex<AckLog>,
+    ack_log: &Mutex<AckLog>,
 ) -> Result<String, String> {
     print_stderr(&format!("run {run} started"));
     let mut recorded = RunRecord { run, writes: Acknowledged::default() };
     let mut sent = send(&mut stream, record_message(recorded))
-        .and_then(|()| stream.set_read_timeout(Some(SILENCE)).map_err(|error| error.to_string()));
+        .and_then(|()| stream.set_read_timeout(Some(IDLE_TIMEOUT)).map_err(|error| error.to_string()));
+
     let end = loop {
         if let Err(end) = sent {
             break end;
@@ -134,11 +143,11 @@ fn record_run(
                 if same == run && recorded.writes.is_within(writes) =>
             {
                 recorded.writes = writes;
-                notes.lock().update(run, |record| record.recorded = recorded)?;
+                ack_log.lock().update(run, |record| record.recorded = recorded)?;
                 sent = send(&mut stream, record_message(recorded));
             }
             Ok(Some(cancel @ Message { kind: Kind::Cancel, .. })) if cancel.run == run => {
-                notes.lock().update(run, |record| record.is_cancelled = true)?;
+                ack_log.lock().update(run, |record| record.is_cancelled = true)?;
                 let _ = send(&mut stream, Message { kind: Kind::Cancelled, ..cancel });
                 break "it was cancelled".to_owned();
             }

@@ -31,9 +31,18 @@ pub(super) struct Writer<D> {
 impl<D: Disk> Writer<D> {
     /// For a run with new files.
     pub(super) fn new(disk: D, run: &Run, files: Vec<Arc<File>>, depth: usize) -> Writer<D> {
-        let (acknowledged, recorded) = Default::default();
-        let (pool, done) = (Pool::new(BLOCK), Vec::new());
-        Writer { disk, run: run.clone(), files, depth, in_flight: 0, next: 0, acknowledged, recorded, pool, done }
+        Writer {
+            disk,
+            run: run.clone(),
+            files,
+            depth,
+            in_flight: 0,
+            next: 0,
+            acknowledged: Acknowledged::default(),
+            recorded: Acknowledged::default(),
+            pool: Pool::new(BLOCK),
+            done: Vec::new(),
+        }
     }
 
     /// Begins as many writes as are allowed now. A disk that has finished one at once gets no further ones, because its
@@ -43,9 +52,10 @@ impl<D: Disk> Writer<D> {
         while self.in_flight < self.depth && self.next < limit && !self.disk.has_completions() {
             let mut block = self.pool.take(BLOCK);
             blocks::fill(block.as_mut_slice(), self.run.run, self.next);
-            let (file, offset) = self.run.location(self.next);
-            let (file, data) = (self.files[file].clone(), block.freeze());
-            self.disk.submit(Write { token: self.next, file, offset, data });
+
+            let (file_index, offset) = self.run.location(self.next);
+            let file = self.files[file_index].clone();
+            self.disk.submit(Write { token: self.next, file, offset, data: block.freeze() });
             self.next += 1;
             self.in_flight += 1;
         }

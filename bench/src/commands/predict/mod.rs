@@ -105,6 +105,7 @@ impl PredictOptions {
         if let Some(load) = self.loads.iter().find(is_large) {
             return Err(format!("{load}: predictions are possible for at most {CONNECTIONS_MAX} connections"));
         }
+
         match (&self.dir, self.from.as_slice(), self.between.as_slice()) {
             (Some(dir), ..) => check_dir(dir).map(|()| Source::Disk(dir.clone())),
             (None, [file], []) => saved_times(file).map(|times| Source::Saved(Box::new(times))),
@@ -124,12 +125,20 @@ impl PredictOptions {
 
 /// Names each host after its file, so that they differ.
 fn host_names(files: &[PathBuf]) -> Vec<String> {
-    let name = |path: &Path| path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let stems: Vec<String> = files.iter().map(|file| name(file)).collect();
-    let paths = files.iter().map(|file| file.with_extension("").display().to_string()).collect();
-    let numbered = stems.iter().zip(1..).map(|(stem, number)| format!("{stem} {number}")).collect();
-    let differ = |names: &Vec<String>| (1..names.len()).all(|at| !names[..at].contains(&names[at]));
-    [stems, paths].into_iter().find(differ).unwrap_or(numbered)
+    let are_distinct = |names: &[String]| (1..names.len()).all(|at| !names[..at].contains(&names[at]));
+
+    let stems: Vec<String> =
+        files.iter().map(|file| file.file_stem().unwrap_or_default().to_string_lossy().into_owned()).collect();
+    if are_distinct(&stems) {
+        return stems;
+    }
+
+    let paths: Vec<String> = files.iter().map(|file| file.with_extension("").display().to_string()).collect();
+    if are_distinct(&paths) {
+        return paths;
+    }
+
+    stems.iter().zip(1..).map(|(stem, number)| format!("{stem} {number}")).collect()
 }
 
 fn saved_times(file: &Path) -> Result<ServiceTimes, String> {
@@ -172,6 +181,7 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
     let seed = seed(options.seed);
     let mut report = PredictionReport::new(command_line::repeat(Some(seed)), options.round_trip);
     let predict = |hosts: &Hosts, leader| predict(hosts, leader, options, seed, &stop);
+
     let times = match source {
         Source::Saved(times) => *times,
         Source::Disk(dir) => {
@@ -190,18 +200,22 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
             for (leader, Host { name, .. }) in hosts.iter().enumerate() {
                 report.predictions.push(predict(&Hosts::measured(&times, &delays, leader), Some(name.clone()))?);
             }
+
             let warning = |host: &Host| {
                 stalls::warning(&format!("The disk of {}", host.name), &host.service_times.stalls, options.p99)
             };
             report.warnings.extend(hosts.iter().filter_map(warning));
-            (report.hosts, report.links) = (hosts, links);
+            report.hosts = hosts;
+            report.links = links;
             return output.write(&report.table(), &report);
         }
     };
+
     let shared = Rc::new(times.clone());
     for servers in [1, 3] {
         report.predictions.push(predict(&Hosts::alike(&shared, servers, options.round_trip), None)?);
     }
+
     let disk = times.device.as_ref().map_or("The disk".to_owned(), |device| format!("The disk {device}"));
     report.warnings.extend(stalls::warning(&disk, &times.stalls, options.p99));
     report.service_times = Some(times);
@@ -216,16 +230,20 @@ fn predict(
     seed: u64,
     stop: &AtomicBool,
 ) -> Result<Prediction, String> {
-    let run = |load, seed| match stop.load(Relaxed) {
-        true => Err("interrupted before the prediction was complete".to_owned()),
-        false => world::run(hosts, LoadOptions::plain().shape(), load, ANSWERS, seed),
+    let run = |load, seed| {
+        if stop.load(Relaxed) {
+            return Err("interrupted before the prediction was complete".to_owned());
+        }
+        world::run(hosts, LoadOptions::plain().shape(), load, ANSWERS, seed)
     };
     let is_within =
         |measured: &Measured| u128::from(measured.latencies.value_at_quantile(0.99)) <= options.p99.as_nanos();
+
     let saturated = run(Load::Closed { connections: 16, outstanding: 64 }, seed)?;
     // If a single client waits too long, no rate is low enough.
     let is_possible = is_within(&run(Load::Closed { connections: 1, outstanding: 1 }, seed)?);
     let has_stalls = (0..hosts.len()).any(|host| stalls::invalidate(&hosts.times(host).stalls, options.p99));
+
     let mut steps = Vec::new();
     // The search ends sooner if it begins near the result.
     while is_possible
@@ -236,16 +254,20 @@ fn predict(
         steps.push((rate, is_within(&measured) && measured.per_s >= 0.99 * rate));
     }
     let (sustained_per_s, broken_per_s) = search::bounds(&steps);
+
     let half = sustained_per_s.map(|rate| Load::Open((rate / 2.0).round()));
-    let loads = options.loads.iter().copied().chain(half);
-    let rows = loads.map(|load| run(load, seed).map(|measured| Row::new(load, &measured)));
+    let mut rows = Vec::new();
+    for load in options.loads.iter().copied().chain(half) {
+        rows.push(Row::new(load, &run(load, seed)?));
+    }
+
     let knee = Knee {
         p99_bound_us: options.p99.as_secs_f64() * 1e6,
         sustained_per_s,
         broken_per_s,
         is_unknown: is_possible && has_stalls,
     };
-    Ok(Prediction { servers: hosts.len(), leader, rows: rows.collect::<Result<_, _>>()?, knee })
+    Ok(Prediction { servers: hosts.len(), leader, rows, knee })
 }
 
 #[cfg(test)]

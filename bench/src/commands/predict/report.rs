@@ -118,12 +118,15 @@ impl PredictionReport {
         let hosts: Vec<(&str, &ServiceTimes)> =
             one.chain(self.hosts.iter().map(|host| (host.name.as_str(), &host.service_times))).collect();
         for (name, ServiceTimes { device, mode, write_us, paced_us, .. }) in &hosts {
-            let [write, paced] = [write_us, paced_us].map(|us| us.p50());
+            let write = write_us.p50();
+            let paced = paced_us.p50();
             let device = device.as_ref().map_or(String::new(), |device| format!("{}, ", printable(device)));
             line(&format!("{name:<10} {device}{mode}, 4 KiB: {write:.0} us, after idling {paced:.0} us (p50)"));
         }
+
         if let Some(times) = &self.service_times {
-            let (echo, more) = (times.echo_us.p50(), self.round_trip_us);
+            let echo = times.echo_us.p50();
+            let more = self.round_trip_us;
             line(&format!("network    TCP echo on loopback: {echo:.0} us (p50); between hosts: {more:.0} us more"));
         }
         for ((from, to), link) in [(0, 1), (0, 2), (1, 2)].into_iter().zip(&self.links) {
@@ -134,6 +137,7 @@ impl PredictionReport {
                 link.p50_us()
             ));
         }
+
         for Prediction { servers, leader, rows, knee } in &self.predictions {
             let who = match (servers, leader) {
                 (1, _) => "one server".to_owned(),
@@ -147,6 +151,7 @@ impl PredictionReport {
                 table.row(load, [grouped(*p50_us, 0), if_steady(*p99_us), if_steady(*writes_per_s)]);
             }
             line(&format!("\n{}", table.to_string().trim_end()));
+
             let within = format!("p99 <= {} us", grouped(knee.p99_bound_us, 0));
             line(&match knee.sustained_per_s {
                 Some(sustained) => format!("highest rate with {within}: {} writes/s", rate(sustained)),
@@ -154,6 +159,7 @@ impl PredictionReport {
                 None => format!("no rate achieves {within}"),
             });
         }
+
         let ranges: Vec<String> = hosts
             .iter()
             .map(|(_, ServiceTimes { write_p50_us_range: (low, high), .. })| format!("{:.0} to {:.0}", low.0, high.0))

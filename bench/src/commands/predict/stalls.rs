@@ -13,11 +13,13 @@ pub(super) fn invalidate(stalls: &StalledTime, limit: Duration) -> bool {
 
 /// A sentence about `disk`, if its stalls invalidate a prediction.
 pub(super) fn warning(disk: &str, stalls: &StalledTime, limit: Duration) -> Option<String> {
-    invalidate(stalls, limit).then(|| {
-        let percent = stalls.stalled_s / stalls.measured_s * 100.0;
-        let longest = time(stalls.longest_s * 1e6);
-        format!("{disk} stalled for {percent:.0} % of the probe, for up to {longest}.")
-    })
+    if !invalidate(stalls, limit) {
+        return None;
+    }
+
+    let percent = stalls.stalled_s / stalls.measured_s * 100.0;
+    let longest = time(stalls.longest_s * 1e6);
+    Some(format!("{disk} stalled for {percent:.0} % of the probe, for up to {longest}."))
 }
 
 #[cfg(test)]
