@@ -51,6 +51,6 @@ pub use recovery::{Recovered, recover, recover_after};
 pub mod reach {
     pub use super::sync_horizon::{SyncHorizon as Reach, *};
 
-/// The newest version of the log format, which compacted segments have.
-pub const NEWEST_FORMAT: u32 = compacted::VERSION;
+    /// The newest version of the log format, which compacted segments have.
+    pub const NEWEST_FORMAT: u32 = compacted::VERSION;
 }

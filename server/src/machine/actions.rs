@@ -9,7 +9,7 @@
 
 use super::deferred::session_of;
 use super::links::{LINKS_MAX, LinkEvent};
-use super::member::Member;
+use super::member::ReplicaDriver;
 use super::peers::{Arrival, Peers};
 use super::replacement::retry_while_full;
 use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnError, TurnEvent};
@@ -30,7 +30,7 @@ use std::sync::{Arc, Weak};
 /// Chunks of a snapshot or log range that may be queued for a link.
 const QUEUED_CHUNKS_MAX: usize = 4;
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     pub(super) fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
         if let Some(peers) = &mut self.peers {
             peers.links.event(link, readable, half_closed);

@@ -13,7 +13,7 @@
 //! **Not here**: releasing the log ([`super::retention`]).
 
 use super::jobs::Job;
-use super::{CoreEnvironment, Member};
+use super::{CoreEnvironment, ReplicaDriver};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::history::purge::{PurgeOrder, Purged};
@@ -81,7 +81,7 @@ impl DiskSpace {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Begins a purge if one is due.
     pub(super) fn check_space(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
         let segments = self.log().counters().segments;

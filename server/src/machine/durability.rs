@@ -6,7 +6,7 @@
 //! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write ([`crate::replica`]).
 
 use super::member::OPEN;
-use super::{CoreEnvironment, Member, TurnError, TurnEvent};
+use super::{CoreEnvironment, ReplicaDriver, TurnError, TurnEvent};
 use crate::budget::BudgetState;
 use crate::replica::Now;
 use crate::stages::LoggedBatch;
@@ -15,7 +15,7 @@ use corral_zab::LogState;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering;
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Submits the next batch to the disk if the log allows it, and tells the replica whether the disk keeps
     /// up. A leader's learners do not wait for its disk: they are sent what has no place there yet, too.
     pub(super) fn submit(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {

@@ -5,7 +5,7 @@
 //! ([`super::scrubbing`]); log retention ([`super::retention`]); the threads that do the work ([`super::jobs`]).
 
 use super::jobs::{Job, JobEvent};
-use super::{CoreEnvironment, Member};
+use super::{CoreEnvironment, ReplicaDriver};
 use crate::coverage::Probe;
 use crate::replica::Now;
 use corral_engine::disk::{Disk, LogSync};
@@ -111,7 +111,7 @@ impl Maintenance {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Begins with a newly opened log, whose counters start at zero. Reads the snapshot directory again, whose files may not
     /// come from this process.
     ///

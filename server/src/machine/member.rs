@@ -80,7 +80,7 @@ pub struct MemberOptions {
 }
 
 /// The ensemble member on `core-0`, with its log.
-pub struct Member<D: Disk, S> {
+pub struct ReplicaDriver<D: Disk, S> {
     pub(super) exchange: Arc<CoreExchange>,
     pub(super) options: MemberOptions,
     /// The state machine that makes the decisions.
@@ -104,7 +104,7 @@ pub struct Member<D: Disk, S> {
     pub(super) stats: Stats,
 }
 
-/// Counters for [`Member::report`].
+/// Counters for [`ReplicaDriver::report`].
 #[derive(Default)]
 pub(super) struct Stats {
     /// Learners that were sent transactions.
@@ -117,7 +117,7 @@ pub(super) struct Stats {
     pub(super) syncs: Histogram,
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Makes a member from a replica and its log. `epochs` are the member's promises to its ensemble; `None`
     /// for a standalone server.
     ///
@@ -130,7 +130,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         log: Log<D>,
         history: History,
         epochs: Option<Epochs>,
-    ) -> Result<Member<D, S>, String> {
+    ) -> Result<ReplicaDriver<D, S>, String> {
         if epochs.as_ref().is_some_and(Epochs::is_incomplete) {
             replica.withhold_tree();
         } else {
@@ -140,7 +140,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
         let served = history.recorded_commit_point();
-        let mut member = Member {
+        let mut member = ReplicaDriver {
             admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
             maintenance: Maintenance::new(Schedule::new(count, bytes, options.seed)),
@@ -234,7 +234,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
             return;
         }
 
-        let Member { exchange, replica, log, timeline, admission, peers, .. } = self;
+        let ReplicaDriver { exchange, replica, log, timeline, admission, peers, .. } = self;
         let mut direct = DirectPort { replica, log: &mut log.as_mut().expect(OPEN).group, timeline, admission, now };
         let tree = exchange.tree.read();
         let mut at = exchange.host.uptime();
@@ -296,7 +296,7 @@ impl<D: Disk, S: Read + Write> Member<D, S> {
         }
     }
 
-    /// Returns true if [`Member::admit`] has something to do.
+    /// Returns true if [`ReplicaDriver::admit`] has something to do.
     fn has_admissions(&self) -> bool {
         if !self.exchange.session_inbox.is_empty() {
             return true;

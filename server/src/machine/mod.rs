@@ -1,14 +1,14 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
-//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`Member`], the driver of the [`Replica`].
+//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`ReplicaDriver`], which owns the [`Replica`].
 //! The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
-//! ([`corral_zab::Peer`]), performs no I/O, and only emits actions. The member feeds it messages from other servers and
+//! ([`corral_zab::Peer`]), performs no I/O, and only emits actions. The driver feeds it messages from other servers and
 //! requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
 //! carries out those actions.
 //! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
 //!
-//! The caller passes in what arrived, runs a turn ([`Machine::run_turn`]), and sleeps until the next event or
-//! [`Machine::deadline`]. It does not sleep while [`Machine::has_work`] returns true. Threads drive the
+//! The caller passes in what arrived, runs a turn ([`CoreMachine::run_turn`]), and sleeps until the next event or
+//! [`CoreMachine::deadline`]. It does not sleep while [`CoreMachine::has_work`] returns true. Threads drive the
 //! machine with sockets and a device ([`crate::process`]). The simulator drives it with a simulated network
 //! and disk. Neither has turn logic of its own: everything outside the machine is behind [`CoreEnvironment`],
 //! the [`Host`] trait (which reads the uptime and wakes other cores), the streams and the disk.
@@ -53,12 +53,16 @@ pub use corral_zab::{PeerPort, half_tick};
 pub use error::TurnError;
 pub use exchange::{CoreExchange, Host};
 pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
-pub use member::{Member, MemberOptions};
+pub use member::{MemberOptions, ReplicaDriver};
 pub use port::ReplicaPort;
 pub use scrubbing::ScrubOptions;
 pub use send_queue::StreamChunk;
 pub(crate) use votes::hello;
 pub use votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions};
+
+// The names of version 0.1.0.
+#[allow(unused_imports, reason = "the model checker's copy of this module has no use for them")]
+pub use self::{CoreMachine as Machine, ReplicaDriver as Member};
 
 use crate::budget::BudgetState;
 use crate::clients::worker::{Worker, WorkerOptions};
@@ -160,7 +164,7 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String>;
     /// The next learner that has connected, with its address.
     fn accept(&mut self) -> Option<(S, SocketAddr)>;
-    /// Registers a link's stream for events. They are reported with [`Machine::link_event`].
+    /// Registers a link's stream for events. They are reported with [`CoreMachine::link_event`].
     ///
     /// # Errors
     /// The error of the operating system.
@@ -181,27 +185,27 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
 }
 
 /// The state of one core.
-pub struct Machine<D: Disk, S> {
+pub struct CoreMachine<D: Disk, S> {
     /// The clients of this core.
     pub clients: Clients,
     /// The member of the ensemble; only on `core-0`.
-    pub member: Option<Member<D, S>>,
+    pub member: Option<ReplicaDriver<D, S>>,
     /// How often the replica is told which sessions were active, and when it is told next.
     activity_interval: Duration,
     next_activity_report: Duration,
     shutdown: Option<shutdown::Shutdown>,
 }
 
-impl<D: Disk, S: Read + Write> Machine<D, S> {
+impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// Makes a core. `core-0` also gets the member. `tick` is `tickTime`.
     pub fn new(
         exchange: Arc<CoreExchange>,
         options: WorkerOptions,
-        member: Option<Member<D, S>>,
+        member: Option<ReplicaDriver<D, S>>,
         tick: Duration,
-    ) -> Machine<D, S> {
+    ) -> CoreMachine<D, S> {
         let clients = Clients::new(exchange, options);
-        Machine {
+        CoreMachine {
             clients,
             member,
             activity_interval: half_tick(tick),
@@ -255,7 +259,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
 
     /// The part of a turn that only `core-0` runs: it admits, logs, replicates and applies writes.
     fn drive_replica(
-        member: &mut Member<D, S>,
+        member: &mut ReplicaDriver<D, S>,
         clients: &mut Clients,
         is_activity_due: bool,
         now: Now,
@@ -332,7 +336,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
         }
     }
 
-    /// Like [`Machine::run_turn`].
+    /// Like [`CoreMachine::run_turn`].
     ///
     /// # Errors
     /// The message of the [`TurnError`].
@@ -357,7 +361,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
 
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
-        let member = self.member.as_ref().and_then(Member::deadline);
+        let member = self.member.as_ref().and_then(ReplicaDriver::deadline);
         member.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
     }
 }

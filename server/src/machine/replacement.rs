@@ -10,7 +10,7 @@
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
 
 use super::peers::Arrival;
-use super::{CoreEnvironment, Member, MemberOptions, TurnError, TurnEvent};
+use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -67,7 +67,7 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps everything
     /// and asks for a snapshot instead. It must not end: the leader may need it for its quorum, and would send the same `TRUNC`
     /// after every restart.

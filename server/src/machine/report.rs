@@ -2,7 +2,7 @@
 //!
 //! **Not here**: how that is shown ([`crate::admin`]).
 
-use super::Member;
+use super::ReplicaDriver;
 use crate::admin::report::{LearnerReport, ReplicaReport, SessionLists};
 use corral_engine::disk::{Disk, LogIo};
 use corral_proto::Zxid;
@@ -17,7 +17,7 @@ fn replication_lag(proposed: Zxid, acknowledged: Zxid) -> u32 {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// From a leader or an observer master: its learners.
     fn learners(&self) -> Vec<LearnerReport> {
         let Some(leadership) = self.replica.peer().learner_master() else { return Vec::new() };

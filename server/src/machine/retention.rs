@@ -10,7 +10,7 @@
 //! **Not here**: which snapshots are retained ([`corral_engine::history::retention`]), and when one is taken
 //! ([`super::maintenance`]).
 
-use super::Member;
+use super::ReplicaDriver;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::disk::Disk;
@@ -66,7 +66,7 @@ fn exceeded_limit(held: u64, limit: u64, free: u64) -> Option<String> {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Releases the log that neither a restart nor a learner needs, and drops learners that need too much of it.
     pub(super) fn release_log(&mut self, now: Duration) {
         let retention = &mut self.retention;

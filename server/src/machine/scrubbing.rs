@@ -17,7 +17,7 @@
 //!
 //! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it ([`super::maintenance`]).
 
-use super::Member;
+use super::ReplicaDriver;
 use super::jobs::ScrubEvent;
 use crate::admin::report::ScrubStats;
 use crate::coverage::Probe;
@@ -210,7 +210,7 @@ impl Scrubbing {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Takes damage that was found at the start.
     pub fn found_damage(&mut self, corruptions: Vec<Corruption>) {
         for corruption in corruptions {

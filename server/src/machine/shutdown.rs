@@ -1,17 +1,17 @@
 //! The decisions of a graceful shutdown.
 //!
-//! 1. The caller stops accepting connections and calls [`Machine::begin_shutdown`] on every core. No connection is read from
+//! 1. The caller stops accepting connections and calls [`CoreMachine::begin_shutdown`] on every core. No connection is read from
 //!    then on, and each is closed as soon as its requests are answered, so that its client can move to another member.
-//! 2. When every core [is drained](Machine::is_drained), the member waits for the transactions that it has logged so far. It
+//! 2. When every core [is drained](CoreMachine::is_drained), the member waits for the transactions that it has logged so far. It
 //!    does not wait for later ones, which come from the clients of other members and may never pause.
-//! 3. When `core-0` [may exit](Machine::may_exit), the caller ends all cores.
+//! 3. When `core-0` [may exit](CoreMachine::may_exit), the caller ends all cores.
 //!
 //! **Invariants**: no session expires here once the shutdown has begun; every core runs its turns until `core-0` exits, because
 //! a core that takes no deliveries keeps the member from applying transactions; the shutdown ends after [`TIMEOUT`].
 //!
 //! **Not here**: signals, sockets and threads ([`crate::process`]), single connections ([`crate::clients::worker`]).
 
-use super::{CoreEnvironment, Machine, Member};
+use super::{CoreEnvironment, CoreMachine, ReplicaDriver};
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
@@ -29,7 +29,7 @@ pub(super) struct Shutdown {
     barrier: Option<Zxid>,
 }
 
-impl<D: Disk, S: Read + Write> Machine<D, S> {
+impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// Begins a graceful shutdown, unless one is in progress. A turn must follow.
     pub fn begin_shutdown(&mut self, now: Now) {
         if self.shutdown.is_some() {
@@ -81,7 +81,7 @@ impl<D: Disk, S: Read + Write> Machine<D, S> {
     }
 }
 
-impl<D: Disk, S: Read + Write> Member<D, S> {
+impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Returns true if everything up to `barrier` is durable here, and committed unless there is no quorum.
     fn has_completed(&self, barrier: Zxid) -> bool {
         let is_decided = self.replica.state().is_none() || self.replica.committed() >= barrier;

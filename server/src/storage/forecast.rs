@@ -3,7 +3,7 @@
 //! Free space does not fall steadily: segments are preallocated whole and compacted later, and snapshots appear at once. So the
 //! rate is measured over a loss of several segments or a hundredth of the free space, whichever is more.
 //!
-//! **Not here**: reading the free space ([`super::directory_monitor`]).
+//! **Not here**: reading the free space (`process::directory_monitor`).
 
 use std::time::Duration;
 

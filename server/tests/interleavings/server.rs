@@ -5,8 +5,8 @@
 
 use crate::client::{Ask, Client, NODES};
 use crate::machine::{
-    CoreEnvironment, CoreExchange, Host, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
-    StreamChunk, TransferRequest,
+    CoreEnvironment, CoreExchange, CoreMachine, Host, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver,
+    ScrubOptions, StreamChunk, TransferRequest,
 };
 use crate::sync::{Poll, Token};
 use crate::wake_up::WakeUp;
@@ -81,7 +81,7 @@ impl Host for Arc<Shared> {
 struct Core {
     index: usize,
     shared: Arc<Shared>,
-    machine: Machine<Pwrite, Empty>,
+    machine: CoreMachine<Pwrite, Empty>,
     clients: Clients,
 }
 
@@ -111,7 +111,7 @@ fn run(plan: Plan, is_contended: bool) {
     let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len()));
     let mut member = Some(member(&exchange, dir.path()));
     let core = |index: usize| {
-        let mut machine = Machine::new(exchange.clone(), worker_options(index), member.take(), TICK);
+        let mut machine = CoreMachine::new(exchange.clone(), worker_options(index), member.take(), TICK);
         if is_contended {
             machine.clients.worker.set_slice_limits(SliceLimits::MIN);
         }
@@ -206,7 +206,7 @@ fn worker_options(core: usize) -> WorkerOptions {
     }
 }
 
-fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
+fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Empty> {
     let me = ServerId(1);
     let replica = ReplicaOptions {
         read_only_after: None,
@@ -255,7 +255,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> Member<Pwrite, Empty> {
     let log = Log::with_allocator(&log, Pwrite::new(LogSync::None), &recovered, supply);
     let member_epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
     let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut exchange.tree.write(), NOW.uptime);
-    Member::new(exchange.clone(), options, replica, log, history, None).expect("the directory is readable")
+    ReplicaDriver::new(exchange.clone(), options, replica, log, history, None).expect("the directory is readable")
 }
 
 const ALONE: &str = "a standalone server has no other members";

@@ -13,7 +13,9 @@ const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 #[test]
 fn every_link_leads_somewhere() {
     assert_links(&manual(workspace()));
-    assert_links(&["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "engine/README.md"].map(PathBuf::from));
+    assert_links(
+        &["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "engine/README.md"].map(PathBuf::from),
+    );
 }
 
 #[test]

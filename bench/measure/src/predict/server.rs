@@ -30,8 +30,8 @@ use corral_server::budget::{Bounds, LargeRequests};
 use corral_server::clients::worker::{Worker, WorkerOptions};
 use corral_server::config::{self, Config, Defaults};
 use corral_server::machine::{
-    CoreEnvironment, CoreExchange, Job, JobEvent, Jobs, Machine, Member, MemberOptions, PeerEvent, ScrubOptions,
-    StreamChunk, TransferRequest, TurnEvent,
+    CoreEnvironment, CoreExchange, CoreMachine, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver,
+    ScrubOptions, StreamChunk, TransferRequest, TurnEvent,
 };
 use corral_server::process::replica_options;
 use corral_server::replica::{Now, Replica, ReplicaOptions};
@@ -70,7 +70,7 @@ struct Conn {
 
 /// A simulated server.
 pub(super) struct Server {
-    machine: Machine<SimulatedDisk, Pipe>,
+    machine: CoreMachine<SimulatedDisk, Pipe>,
     conns: Vec<Conn>,
     scratch: Vec<u8>,
     pub outside: Outside,
@@ -157,8 +157,8 @@ impl Server {
         let epochs = if ensemble.is_alone(me) { None } else { Some(history.epochs(Zxid::ZERO).map_err(text)?) };
         let exchange = Arc::new(CoreExchange::new(Box::new(clock.clone()), tree, 1));
         let tick = options.tick;
-        let member = Member::new(exchange.clone(), options, replica, log, history, epochs)?;
-        let machine = Machine::new(exchange.clone(), worker_options(&config, seed), Some(member), tick);
+        let member = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs)?;
+        let machine = CoreMachine::new(exchange.clone(), worker_options(&config, seed), Some(member), tick);
 
         let outside = Outside {
             clock,

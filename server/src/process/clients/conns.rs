@@ -11,8 +11,8 @@ use super::sockets::{ReadOutcome, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
 use crate::admin::words;
 use crate::clients::worker::{Worker, is_multi_read};
-use crate::machine::Machine;
-use crate::machine::Member;
+use crate::machine::CoreMachine;
+use crate::machine::ReplicaDriver;
 use crate::process::peers::socket::PeerSocket;
 use crate::process::state::DRAIN;
 use crate::process::state::ServerState;
@@ -37,7 +37,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A core's machine with a real device and sockets.
-pub(crate) type CoreMachine = Machine<Device, PeerSocket>;
+pub(crate) type CoreMachine = CoreMachine<Device, PeerSocket>;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,7 +80,7 @@ pub(crate) struct Conns {
 
 /// The ring in which the core sleeps, if it does.
 pub(crate) fn ring_of(machine: &mut CoreMachine) -> Option<&mut Ring> {
-    match machine.member.as_mut().map(Member::disk) {
+    match machine.member.as_mut().map(ReplicaDriver::disk) {
         Some(Device::Ring(ring)) => Some(ring),
         _ => None,
     }

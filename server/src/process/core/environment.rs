@@ -9,8 +9,8 @@ use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
 use crate::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, Member, MemberOptions, PeerEvent, RestoreObserver, ScrubOptions, StreamChunk,
-    TransferRequest,
+    CoreEnvironment, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
+    StreamChunk, TransferRequest,
 };
 use crate::os::spawn;
 use crate::process::clients::conns::Conns;
@@ -105,7 +105,7 @@ impl CoreZeroIo {
         registry: Registry,
         startup: StartupState,
         seed: u64,
-    ) -> Result<(Member<Device, PeerSocket>, CoreZeroIo), String> {
+    ) -> Result<(ReplicaDriver<Device, PeerSocket>, CoreZeroIo), String> {
         let StartupState { store, recovered, corruptions, membership } = startup;
         let config = &shared.config;
         let options = member_options(config, &store, &shared.background_activity, seed);
@@ -143,7 +143,7 @@ impl CoreZeroIo {
         }
 
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
-        let mut member = Member::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
+        let mut member = ReplicaDriver::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         member.found_damage(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
         member.identify(rand::rngs::SmallRng::from_os_rng().random());
@@ -151,7 +151,7 @@ impl CoreZeroIo {
     }
 
     /// Starts the periodic work of other threads: a check of the directories, and a trim of the heap if one is due.
-    pub(crate) fn start_housekeeping(&mut self, member: &Member<Device, PeerSocket>, now: Now) {
+    pub(crate) fn start_housekeeping(&mut self, member: &ReplicaDriver<Device, PeerSocket>, now: Now) {
         self.directory_monitor.start_check(member.history(), member.log().segment_numbers(), now.uptime);
         self.heap_trimmer.step();
     }
@@ -167,7 +167,7 @@ impl CoreZeroIo {
     /// The directory of the log was replaced, and the next start would not find what is written from now on.
     pub(crate) fn apply_directory_status(
         &mut self,
-        member: &mut Member<Device, PeerSocket>,
+        member: &mut ReplicaDriver<Device, PeerSocket>,
         now: Now,
     ) -> Result<(), StorageError> {
         let Some(status) = self.directory_monitor.take_result() else { return Ok(()) };
@@ -181,7 +181,7 @@ impl CoreZeroIo {
     }
 
     /// Records the end of the log when the server stops, and that it was stopped unless it `has_failed`.
-    pub(crate) fn persist_log_end(&mut self, member: &Member<Device, PeerSocket>, has_failed: bool) {
+    pub(crate) fn persist_log_end(&mut self, member: &ReplicaDriver<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
                 "{} is not responding, so the server stops without recording the end of the log",

@@ -1,9 +1,9 @@
-//! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`Machine`]), and runs one
+//! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`CoreMachine`]), and runs one
 //! iteration of that machine, which is called a *turn*.
 //!
 //! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all other
 //! cores, the thread blocks in epoll.
-//! Only `core-0` has a [`Member`], which drives the local replica and its log, and a [`CoreZeroIo`], which holds the I/O resources
+//! Only `core-0` has a [`ReplicaDriver`], which drives the local replica and its log, and a [`CoreZeroIo`], which holds the I/O resources
 //! for that: the directory monitor, the peer sockets and the background jobs.
 //!
 //! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
@@ -17,7 +17,7 @@ use super::lists::ListingBuilder;
 use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
-use crate::machine::{Machine, Member, half_tick};
+use crate::machine::{CoreMachine, ReplicaDriver, half_tick};
 use crate::process::clients::conns::CoreMachine;
 use crate::process::clients::conns::{Conns, ring_of};
 use crate::process::state::arrivals::Arrival;
@@ -119,7 +119,7 @@ impl Core {
         Ok(Core {
             index,
             // `exchange` holds the shared tree and the queues between the cores.
-            machine: Machine::new(shared.exchange.clone(), options, member, tick),
+            machine: CoreMachine::new(shared.exchange.clone(), options, member, tick),
             environment: ThreadEnvironment { shared: shared.clone(), conns, core_zero_io },
             housekeeping: half_tick(tick),
             busy_poll: BusyPoll::new(shared.config.host.busy_poll),
@@ -466,7 +466,7 @@ impl Core {
             dropped: self.environment.conns.dropped(),
             shed: self.environment.conns.shed(),
             sent_bytes: self.environment.conns.sent_bytes(),
-            replica: member.map(Member::report),
+            replica: member.map(ReplicaDriver::report),
         }
     }
 

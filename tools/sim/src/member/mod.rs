@@ -44,7 +44,7 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
-use corral_server::machine::{CoreExchange, Machine, Member as Voter, MemberOptions, ScrubOptions};
+use corral_server::machine::{CoreExchange, CoreMachine, MemberOptions, ReplicaDriver, ScrubOptions};
 use corral_server::membership_store::{Members, MembershipStore};
 use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
 use corral_server::requests::acl::AccessOptions;
@@ -384,7 +384,7 @@ impl SimulatedMember {
         };
 
         let options = self.member_options(&log_options, &snapshots);
-        let voter = Voter::new(exchange.clone(), options, replica, log, history, epochs);
+        let voter = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
         voter.found_damage(damage);
         voter.identify(fingerprint((self.index, self.lives)));
@@ -459,9 +459,9 @@ impl SimulatedMember {
         &self,
         cores: usize,
         exchange: &Arc<CoreExchange>,
-        voter: Voter<SimulatedDisk, Pipe>,
+        voter: ReplicaDriver<SimulatedDisk, Pipe>,
         access: &AccessOptions,
-    ) -> Vec<Machine<SimulatedDisk, Pipe>> {
+    ) -> Vec<CoreMachine<SimulatedDisk, Pipe>> {
         let mut voter = Some(voter);
         let mut machines = Vec::with_capacity(cores);
         for core in 0..cores {
@@ -477,7 +477,7 @@ impl SimulatedMember {
                 login: None,
             };
 
-            let mut machine = Machine::new(exchange.clone(), options, voter.take(), self.settings.tick());
+            let mut machine = CoreMachine::new(exchange.clone(), options, voter.take(), self.settings.tick());
             if self.settings.is_contended {
                 machine.clients.worker.set_slice_limits(SliceLimits::MIN);
             }

@@ -13,7 +13,7 @@ use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_proto::Zxid;
-use corral_server::machine::{CoreExchange, Host, Job, JobEvent, Machine, PeerEvent, StreamChunk};
+use corral_server::machine::{CoreExchange, CoreMachine, Host, Job, JobEvent, PeerEvent, StreamChunk};
 use corral_server::membership_store::{Members, MembershipStore};
 use corral_server::replica::{Now, Replica};
 use corral_server::transfer::SnapshotEncoder;
@@ -28,7 +28,7 @@ use std::time::Duration;
 /// A running process.
 pub(in super::super) struct Life {
     /// Its cores. The first one has the member of the ensemble.
-    pub(in super::super) cores: Vec<Machine<SimulatedDisk, Pipe>>,
+    pub(in super::super) cores: Vec<CoreMachine<SimulatedDisk, Pipe>>,
     pub(in super::super) process: ProcessState,
 }
 

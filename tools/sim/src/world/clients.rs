@@ -9,7 +9,7 @@ use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_net::frame::Frames;
 use corral_server::clients::worker::Worker;
-use corral_server::machine::Machine;
+use corral_server::machine::CoreMachine;
 use rand::seq::IteratorRandom;
 use std::net::Ipv4Addr;
 use std::ops::ControlFlow;
@@ -153,7 +153,7 @@ impl World {
     /// Gives the worker of a core as many of the arrived requests as it wants.
     pub(super) fn feed(
         &mut self,
-        machine: &mut Machine<SimulatedDisk, Pipe>,
+        machine: &mut CoreMachine<SimulatedDisk, Pipe>,
         process: &mut ProcessState,
         core: usize,
         now: Now,
@@ -209,7 +209,7 @@ impl World {
     /// True if a worker wants a request that has arrived and was not read.
     pub(super) fn has_unread(
         &self,
-        machine: &Machine<SimulatedDisk, Pipe>,
+        machine: &CoreMachine<SimulatedDisk, Pipe>,
         process: &ProcessState,
         core: usize,
     ) -> bool {

@@ -8,7 +8,7 @@ use super::super::settings::Settings;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_server::budget::BudgetState;
-use corral_server::machine::Machine;
+use corral_server::machine::CoreMachine;
 
 /// The largest items, in bytes, that may go beyond a bound, without the padding of a value: a request or an event of the
 /// simulated clients, a record with the memory block that it holds, and the data of one read from a link.
@@ -25,7 +25,7 @@ const DEPOSED_LEADER_SLACK: u32 = 4;
 
 impl World {
     /// Checks that a core with this number of client connections holds no more than each bound and its last items.
-    pub(super) fn check_bounds(&self, machine: &Machine<SimulatedDisk, Pipe>, connections: usize) {
+    pub(super) fn check_bounds(&self, machine: &CoreMachine<SimulatedDisk, Pipe>, connections: usize) {
         let Settings { bounds, value_max, .. } = self.plan.settings;
         for BudgetState { what, bytes, max } in machine.held() {
             let last = match what {

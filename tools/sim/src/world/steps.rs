@@ -11,7 +11,7 @@ use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_proto::peer::PeerState;
-use corral_server::machine::{Job, JobEvent, Machine, Member as Voter, TurnError};
+use corral_server::machine::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
 use std::sync::atomic::AtomicBool;
 
 /// The time of one operation on a file or its name.
@@ -34,7 +34,7 @@ pub(super) enum Cause {
 }
 
 /// The accepted and the current epoch of a member.
-fn epochs(member: &Voter<SimulatedDisk, Pipe>) -> (u32, u32) {
+fn epochs(member: &ReplicaDriver<SimulatedDisk, Pipe>) -> (u32, u32) {
     let epochs = member.replica.epochs();
     (epochs.accepted, epochs.current)
 }
@@ -46,7 +46,7 @@ impl World {
         index: usize,
         core: usize,
         cause: Cause,
-        deliver: impl FnOnce(&mut World, &mut Machine<SimulatedDisk, Pipe>, &mut ProcessState),
+        deliver: impl FnOnce(&mut World, &mut CoreMachine<SimulatedDisk, Pipe>, &mut ProcessState),
     ) {
         let has_served = self.members[index].serves();
         let has_led = self.members[index].leads();
@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Updates the model of a member's disk after a turn of `core-0`.
-    fn update_model(&mut self, process: &ProcessState, voter: &Voter<SimulatedDisk, Pipe>) {
+    fn update_model(&mut self, process: &ProcessState, voter: &ReplicaDriver<SimulatedDisk, Pipe>) {
         let index = process.id.member;
         let member = &mut self.members[index];
         if process.votes.is_some() && !voter.replica.has_actions() {
