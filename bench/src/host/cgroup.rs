@@ -6,6 +6,7 @@
 //!
 //! **Not here**: limits of the process itself ([`super::system`]).
 
+use corral_engine::disk::filesystem::MountEntry;
 use corral_measure::host::root::{Root, field};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -91,12 +92,8 @@ const UNLIMITED_BYTES: u64 = 1 << 60;
 
 fn folders(mounts: &str, groups: &str) -> Vec<String> {
     let mut folders = Vec::new();
-    for mount in mounts.lines() {
-        let Some((left, right)) = mount.split_once(" - ") else { continue };
-        let left: Vec<&str> = left.split(' ').collect();
-        let right: Vec<&str> = right.split(' ').collect();
-        let [_, _, _, top, point, ..] = &left[..] else { continue };
-        let [kind, _, options] = &right[..] else { continue };
+    for mount in mounts.lines().filter_map(MountEntry::parse) {
+        let [kind, _, options] = &mount.file_system[..] else { continue };
 
         // Each line of /proc/self/cgroup is "number:controllers:group". The second version names no controllers.
         let belongs = |controllers: &str| match *kind {
@@ -110,9 +107,9 @@ fn folders(mounts: &str, groups: &str) -> Vec<String> {
         let mut memberships = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
         let Some((_, group)) = memberships.find(|(controllers, _)| belongs(controllers)) else { continue };
 
-        // In a container, the mount may show only the groups below `top`.
-        let below = Path::new(group).strip_prefix(top).unwrap_or(Path::new(""));
-        folders.extend(below.ancestors().map(|group| format!("{point}/{}", group.display())));
+        // In a container, the mount may show only the groups below its root.
+        let below = Path::new(group).strip_prefix(&mount.root).unwrap_or(Path::new(""));
+        folders.extend(below.ancestors().map(|group| format!("{}/{}", mount.point.display(), group.display())));
     }
     folders
 }
@@ -134,6 +131,12 @@ fn throttled_percent(stat: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_escaped_root_matches_its_group() {
+        let mount = r"42 32 0:39 /my\134x2dpod /cgroup rw - cgroup2 cgroup2 rw";
+        assert_eq!(folders(mount, r"0::/my\x2dpod/zk"), ["/cgroup/zk", "/cgroup/"]);
+    }
 
     #[test]
     fn both_versions_of_groups_are_found_with_the_groups_above_them() {

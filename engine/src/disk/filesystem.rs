@@ -48,16 +48,12 @@ impl MountedAs {
         MountedAs { id: has_id.then_some(stat.stx_mnt_id), device: Some((stat.stx_dev_major, stat.stx_dev_minor)) }
     }
 
-    /// Compares it with the columns of a line, which are also there without a number.
-    fn compare(self, columns: &[&str], point: &Path) -> MountMatch {
-        let id = columns.first().and_then(|id| id.parse().ok());
-        let device = columns.get(2).and_then(|device| device.split_once(':'));
-        let device = device.and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
-
+    /// Compares it with an entry of the mount table.
+    fn compare(self, mount: &MountEntry<'_>) -> MountMatch {
         MountMatch {
-            has_id: self.id.is_some() && self.id == id,
-            has_device: self.device.is_some() && self.device == device,
-            depth: point.components().count(),
+            has_id: self.id.is_some() && self.id == mount.numbers.id,
+            has_device: self.device.is_some() && self.device == mount.numbers.device,
+            depth: mount.point.components().count(),
         }
     }
 }
@@ -130,28 +126,53 @@ impl FileSystem {
     }
 }
 
+/// A line of `/proc/self/mountinfo`.
+#[derive(Debug)]
+pub struct MountEntry<'a> {
+    numbers: MountedAs,
+    /// The directory of the file system that appears at the mount point.
+    pub root: String,
+    /// The mount point.
+    pub point: PathBuf,
+    /// The options of this mount, beginning with `ro` or `rw`.
+    pub options: &'a str,
+    /// The fields after the separator, still escaped: the file system's type, its source and its options.
+    pub file_system: Vec<&'a str>,
+}
+
+impl MountEntry<'_> {
+    /// Parses the format of proc(5): `id parent major:minor root point options [optional…] - type source options`.
+    pub fn parse(line: &str) -> Option<MountEntry<'_>> {
+        let fields: Vec<&str> = line.split(' ').collect();
+        let [id, _, device, root, point, options, rest @ ..] = &fields[..] else { return None };
+        let device = device.split_once(':').and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
+
+        Some(MountEntry {
+            numbers: MountedAs { id: id.parse().ok(), device },
+            root: unescape(root),
+            point: unescape(point).into(),
+            options,
+            file_system: rest.iter().copied().skip_while(|field| *field != "-").skip(1).collect(),
+        })
+    }
+}
+
 /// Finds the mount that holds `dir` in the text of `/proc/self/mountinfo`: the one that the kernel names. If that is
 /// not known, it is the one with the deepest mount point, and the last of several on the same point.
 pub fn find(mountinfo: &str, dir: &Path, mounted: MountedAs) -> Option<FileSystem> {
     let mut found: Option<(MountMatch, FileSystem)> = None;
-    for line in mountinfo.lines() {
-        // proc(5): id parent major:minor root point options [optional…] - type source super-options
-        let Some((left, right)) = line.split_once(" - ") else { continue };
-        let left: Vec<&str> = left.split(' ').collect();
-        let right: Vec<&str> = right.split(' ').collect();
-        let [_, _, _, _, point, options, ..] = &left[..] else { continue };
-        let [kind, device, rest @ ..] = &right[..] else { continue };
-        let point = unescape(point);
+    for mount in mountinfo.lines().filter_map(MountEntry::parse) {
+        let [kind, device, super_options @ ..] = &mount.file_system[..] else { continue };
 
         // A disk that was mounted over a parent later hides deeper mount points, and they stay in the table.
-        let rank = mounted.compare(&left, Path::new(&point));
-        let holds_dir = rank.has_id || dir.starts_with(&point);
+        let rank = mounted.compare(&mount);
+        let holds_dir = rank.has_id || dir.starts_with(&mount.point);
         if holds_dir && found.as_ref().is_none_or(|(best, _)| *best <= rank) {
             let file_system = FileSystem {
                 dir: dir.display().to_string(),
                 kind: (*kind).to_owned(),
                 device: unescape(device),
-                options: [&[*options], rest].concat().join(","),
+                options: [&[mount.options], super_options].concat().join(","),
             };
             found = Some((rank, file_system));
         }

@@ -9,7 +9,7 @@ use crate::conversion::apache::directory::{self, LEVEL};
 use crate::conversion::in_place::import::STAGED;
 use crate::storage::policy::{self, MountedVolumes, Owner};
 use crate::storage::refusal::Refusal;
-use corral_engine::disk::filesystem::unescape;
+use corral_engine::disk::filesystem::MountEntry;
 use corral_engine::history::inventory;
 use std::collections::VecDeque;
 use std::io;
@@ -73,10 +73,8 @@ struct Gap {
 impl Mount {
     /// Parses a line of `/proc/self/mountinfo`.
     fn parse(line: &str) -> Option<Mount> {
-        let mut fields = line.split(' ').skip(3);
-        let root = fields.next()?;
-        let at = PathBuf::from(unescape(fields.next()?));
-        let is_writable = fields.next()?.starts_with("rw");
+        let MountEntry { root, point: at, options, .. } = MountEntry::parse(line)?;
+        let is_writable = options.starts_with("rw");
 
         // Docker, podman and containerd name such a volume with 64 hexadecimal digits.
         let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
