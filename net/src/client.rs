@@ -731,7 +731,8 @@ mod tests {
         assert_eq!(error.to_string(), "127.0.0.1:2181: Create was refused: NodeExists (-110)");
         assert_eq!(error.code(), Some(ErrorCode::NodeExists));
         let turned_away = ClientError::HandshakeRejected { address: ADDRESS }.to_string();
-        assert!(turned_away.starts_with("127.0.0.1:2181: ") && !turned_away.contains("  "), "{turned_away}");
+        assert!(turned_away.starts_with("127.0.0.1:2181: "), "{turned_away}");
+        assert!(!turned_away.contains("  "), "{turned_away}");
         assert!(resolve("no-port").unwrap_err().to_string().starts_with("no-port: no such host"));
         let alert = FrameError { len: 0x1503_0300, limit: REPLY_LIMIT };
         let expected = "127.0.0.1:2181: invalid reply: the server requires TLS on this port";

@@ -167,7 +167,8 @@ mod tests {
             let listener = Listener::new(&[any.parse().unwrap()], false, -1).unwrap();
             let address = listener.local_addr().unwrap();
             assert_eq!(address.ip(), Ipv4Addr::UNSPECIFIED);
-            assert!(reaches("127.0.0.1", address.port()) && reaches("::1", address.port()) == has_ipv6, "{any}");
+            assert!(reaches("127.0.0.1", address.port()), "{any}");
+            assert!(reaches("::1", address.port()) == has_ipv6, "{any}");
             assert!(listener.accept().unwrap().1.is_ipv4());
         }
     }
@@ -178,8 +179,10 @@ mod tests {
         let all = ["127.0.0.1:0", "127.0.0.2:0", "127.0.0.1:0", "192.0.2.1:0"].map(|address| address.parse().unwrap());
         let listener = Listener::new(&all, false, -1).unwrap();
         let port = listener.local_addr().unwrap().port();
-        assert!(reaches("127.0.0.1", port) && reaches("127.0.0.2", port));
-        assert!(listener.accept().is_ok() && listener.accept().is_ok());
+        assert!(reaches("127.0.0.1", port));
+        assert!(reaches("127.0.0.2", port));
+        assert!(listener.accept().is_ok());
+        assert!(listener.accept().is_ok());
         assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
         assert_eq!(Listener::new(&all[3..], false, -1).unwrap_err().kind(), ErrorKind::AddrNotAvailable);
         assert_eq!(Listener::new(&[], false, -1).unwrap_err().kind(), ErrorKind::AddrNotAvailable);

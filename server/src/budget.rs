@@ -258,7 +258,8 @@ mod tests {
         budget.hold(9);
         assert!(!budget.is_full());
         budget.hold(100);
-        assert!(budget.is_full() && budget.is_exceeded());
+        assert!(budget.is_full());
+        assert!(budget.is_exceeded());
         budget.release(99);
         assert_eq!((budget.held(), budget.is_full(), budget.is_exceeded()), (10, true, false));
     }
@@ -267,12 +268,15 @@ mod tests {
     fn only_large_requests_are_counted_and_all_cores_share_the_count() {
         let (one, other) = (LargeRequests::new(10, 30), LargeRequests::none());
         one.hold(10);
-        assert!(one.has_capacity(30) && !one.has_capacity(31));
+        assert!(one.has_capacity(30));
+        assert!(!one.has_capacity(31));
         one.clone().hold(20);
-        assert!(one.has_capacity(10) && !one.has_capacity(11));
+        assert!(one.has_capacity(10));
+        assert!(!one.has_capacity(11));
         one.release(10);
         one.release(20);
-        assert!(one.has_capacity(30) && other.has_capacity(usize::MAX));
+        assert!(one.has_capacity(30));
+        assert!(other.has_capacity(usize::MAX));
     }
 
     #[test]

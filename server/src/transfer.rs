@@ -439,8 +439,10 @@ mod tests {
         apply(&mut later, 5, Txn::Delete { path: "/b" });
         apply(&mut other, 1, create("/b", AclList::OPEN, 1));
         apply(&mut other, 2, create("/other", AclList::OPEN, 2));
-        assert!(is_later_state(&later, &own) && is_later_state(&own, &empty));
-        assert!(!is_later_state(&other, &own) && !is_later_state(&empty, &own));
+        assert!(is_later_state(&later, &own));
+        assert!(is_later_state(&own, &empty));
+        assert!(!is_later_state(&other, &own));
+        assert!(!is_later_state(&empty, &own));
     }
 
     #[test]

@@ -145,9 +145,15 @@ mod tests {
 
     #[test]
     fn numbers_have_limits() {
-        assert!(parse_rate("0").is_err() && parse_rate("-5").is_err() && parse_rate("nan").is_err());
-        assert!(parse_rate("inf").is_err() && parse_rate("2.5") == Ok(2.5));
-        assert!(parse_count::<10>("0").is_err() && parse_count::<10>("11").is_err() && parse_count::<10>("10").is_ok());
-        assert!(parse_setting("=1").is_err() && parse_setting("a=").is_ok());
+        assert!(parse_rate("0").is_err());
+        assert!(parse_rate("-5").is_err());
+        assert!(parse_rate("nan").is_err());
+        assert!(parse_rate("inf").is_err());
+        assert!(parse_rate("2.5") == Ok(2.5));
+        assert!(parse_count::<10>("0").is_err());
+        assert!(parse_count::<10>("11").is_err());
+        assert!(parse_count::<10>("10").is_ok());
+        assert!(parse_setting("=1").is_err());
+        assert!(parse_setting("a=").is_ok());
     }
 }

@@ -54,7 +54,8 @@ mod tests {
         assert_eq!(line(&["disks", "--rounds", "5"]), "corral-bench disks --rounds 5 --seed 7");
         assert_eq!(line(&["load", "--seed=3", "it's"]), r"corral-bench load --seed=3 'it'\''s'");
         for secret in [&["load", "--auth", "me:secret"][..], &["load", "--auth=me:secret"]] {
-            assert!(!line(secret).contains("secret") && line(secret).contains("USER:PASSWORD"));
+            assert!(!line(secret).contains("secret"));
+            assert!(line(secret).contains("USER:PASSWORD"));
         }
     }
 }

@@ -146,7 +146,8 @@ mod tests {
                    34 32 0:31 / /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids";
         let found = folders(old, "4:cpu,cpuacct:/docker/7f\n0::/other");
         assert_eq!(found, ["/sys/fs/cgroup/cpu,cpuacct/"], "the group is the top of what the container sees");
-        assert!(folders("", "0::/").is_empty() && folders(new, "").is_empty());
+        assert!(folders("", "0::/").is_empty());
+        assert!(folders(new, "").is_empty());
     }
 
     /// Regression test: limits of the first version were not found.

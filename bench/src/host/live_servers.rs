@@ -162,6 +162,7 @@ mod tests {
     fn a_lock_belongs_to_one_process_and_one_device() {
         let (locks, device) = ("1: FLOCK  ADVISORY  WRITE 812 103:02:1835 0 EOF\n", rustix::fs::makedev(259, 2));
         assert!(holds_lock(locks, 812, device));
-        assert!(!holds_lock(locks, 12, device) && !holds_lock(locks, 812, device + 1));
+        assert!(!holds_lock(locks, 12, device));
+        assert!(!holds_lock(locks, 812, device + 1));
     }
 }

@@ -200,7 +200,8 @@ fn only_an_ssd_that_is_mostly_free_is_called_empty() {
         let found = sample.host.findings(&Storage { space, ..sample.storage("/srv/log", "9:0") }, None);
         ids(&found).1.contains(&"empty-ssd")
     };
-    assert!(is_empty(TWO_SOCKETS, 990) && !is_empty(TWO_SOCKETS, 300));
+    assert!(is_empty(TWO_SOCKETS, 990));
+    assert!(!is_empty(TWO_SOCKETS, 300));
     assert!(!is_empty(&TWO_SOCKETS.replace("rotational = 0", "rotational = 1"), 990));
 }
 
@@ -297,7 +298,9 @@ fn a_network_card_that_holds_packets_back() {
     host.network = vec![card("eth0", 3, false), card("eth1", 50, true), card("eth2", 50, false)];
     let found = host.findings(&Storage::default(), None);
     let late: Vec<&Finding> = found.iter().filter(|one| one.id == "network-delay").collect();
-    assert!(late.len() == 1 && late[0].severity == Severity::Note && late[0].what.starts_with("eth2 "), "{late:?}");
+    assert!(late.len() == 1, "{late:?}");
+    assert!(late[0].severity == Severity::Note, "{late:?}");
+    assert!(late[0].what.starts_with("eth2 "), "{late:?}");
 }
 
 #[test]
@@ -314,9 +317,13 @@ fn a_container_with_limits() {
 #[test]
 fn this_machine_can_be_read() {
     let machine = Machine::inspect();
-    assert!(machine.cores > 0 && machine.memory_mib > 0 && !machine.kernel.is_empty() && machine.findings.is_empty());
+    assert!(machine.cores > 0);
+    assert!(machine.memory_mib > 0);
+    assert!(!machine.kernel.is_empty());
+    assert!(machine.findings.is_empty());
     let storage = Storage::inspect(Path::new("."));
-    assert!(storage.space.unwrap().free_bytes > 0 && storage.file_system.is_some());
+    assert!(storage.space.unwrap().free_bytes > 0);
+    assert!(storage.file_system.is_some());
     let unique = machine.with_logs_in([Path::new("."), Path::new("..")]).findings;
     assert!(unique.iter().enumerate().all(|(at, finding)| !unique[..at].contains(finding)), "{unique:#?}");
 }

@@ -241,7 +241,8 @@ mod tests {
         let (shared, unused) = (volume(Some(30_000), &["Corral (pid 7)"]), volume(Some(30_000), &[]));
         assert_eq!((shared.margin(10_064 * MIB), shared.margin(10_063 * MIB)), (Some(0), None));
         assert_eq!((unused.margin(576 * MIB), unused.margin(575 * MIB)), (Some(0), None));
-        assert!(shared.admit(20_000 * MIB).is_ok() && unused.admit(29_000 * MIB).is_ok());
+        assert!(shared.admit(20_000 * MIB).is_ok());
+        assert!(unused.admit(29_000 * MIB).is_ok());
         let why = shared.admit(20_001 * MIB).unwrap_err();
         assert!(why.contains("/data has only 30000 MiB free, of which 10000 MiB are reserved for Corral (pid 7)"));
     }

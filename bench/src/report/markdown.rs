@@ -76,7 +76,8 @@ mod tests {
         let found = of(&report).unwrap();
         let expected = "| `A\\|B 'x' <b>@you</b> \\| c \\|` | `/\\|7` | `ext4` | `uring-direct/dsync` | 119.0 (";
         assert!(found.starts_with(expected), "{found}");
-        assert!(found.ends_with(" | - | 74.0 | `1.2.3` |") && found.lines().count() == 1, "{found}");
+        assert!(found.ends_with(" | - | 74.0 | `1.2.3` |"), "{found}");
+        assert!(found.lines().count() == 1, "{found}");
         let bars = |text: &str| text.replace("\\|", "").matches('|').count();
         assert_eq!(bars(&found), bars(HEAD));
     }

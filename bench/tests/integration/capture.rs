@@ -232,10 +232,9 @@ fn what_cannot_be_used_is_named_in_one_line() {
         let output = bench(&arguments).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         let lines = stderr.lines().filter(|line| !line.contains("debug build")).collect::<Vec<_>>();
-        assert!(
-            output.status.code() == Some(code) && lines.len() == 1 && stderr.contains(words),
-            "{arguments}: {stderr}"
-        );
+        assert!(output.status.code() == Some(code), "{arguments}: {stderr}");
+        assert!(lines.len() == 1, "{arguments}: {stderr}");
+        assert!(stderr.contains(words), "{arguments}: {stderr}");
         assert!(!Path::new(&at("new")).exists());
     }
 }
@@ -297,6 +296,7 @@ fn each_side_may_use_tls() {
     {
         let output = bench(&arguments).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(1) && stderr.contains("the server requires TLS on this port"), "{stderr}");
+        assert!(output.status.code() == Some(1), "{stderr}");
+        assert!(stderr.contains("the server requires TLS on this port"), "{stderr}");
     }
 }

@@ -66,7 +66,8 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
         "| set 1x1 | 1,000 | 4,000 | 4.0 (3.3–4.9) |",
         r"| \<b\>\| 1x1 | 500 | 250 | 0.5 ",
     ];
-    assert!(code == Some(0) && table.lines().count() == 4, "{table}");
+    assert!(code == Some(0), "{table}");
+    assert!(table.lines().count() == 4, "{table}");
     assert!(table.lines().zip(rows).all(|(line, row)| line.starts_with(row)), "{table}");
     let chart = fs::read_to_string(dir.path().join("c.svg")).unwrap();
     assert!(
@@ -79,7 +80,8 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
         (format!("--svg c.svg --names One {before} -- {after}"), "--names needs two names"),
     ] {
         let (code, error) = run(words);
-        assert!(code == Some(2) && error.contains(why), "{error}");
+        assert!(code == Some(2), "{error}");
+        assert!(error.contains(why), "{error}");
     }
 }
 
@@ -112,7 +114,8 @@ fn runs_on_different_trees_are_not_compared() {
         ("--svg c.svg small -- b", 2, "get 1x1, deep 1k has no valid run on one side"),
     ] {
         let (code, text) = compare(dir.path(), &Vec::from_iter(arguments.split(' ')));
-        assert!(code == Some(expected) && text.contains(words), "{arguments}: {text}");
+        assert!(code == Some(expected), "{arguments}: {text}");
+        assert!(text.contains(words), "{arguments}: {text}");
     }
 }
 
@@ -121,15 +124,15 @@ fn a_condition_decides_the_exit_code() {
     let dir = temp_dir();
     let (before, after) = (four(dir.path(), "a", 1000.0), four(dir.path(), "b", 1500.0));
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%", "ops < -5%"], &before, &after);
-    assert!(code == Some(1) && text.contains("  changed"), "{code:?} {text}");
+    assert!(code == Some(1), "{code:?} {text}");
+    assert!(text.contains("  changed"), "{code:?} {text}");
     assert_eq!(text.lines().last().unwrap(), "corral-bench: p99 > 10% holds: +50.0 %");
     let (code, text) = compare_groups(dir.path(), &["p99 > 60%"], &before, &after);
     assert_eq!(code, Some(0), "{text}");
     let (code, text) = compare_groups(dir.path(), &["p99 > 1%"], &before, &four(dir.path(), "c", 1020.0));
-    assert!(
-        code == Some(3) && text.contains("not significant") && text.contains("may be anywhere from"),
-        "{code:?} {text}"
-    );
+    assert!(code == Some(3), "{code:?} {text}");
+    assert!(text.contains("not significant"), "{code:?} {text}");
+    assert!(text.contains("may be anywhere from"), "{code:?} {text}");
 }
 
 #[test]
@@ -138,7 +141,8 @@ fn too_few_repeats_decide_nothing() {
     let (a, b) = (with_p99(dir.path(), "a.json", 1000.0), with_p99(dir.path(), "b.json", 1200.0));
     let (code, text) = compare(dir.path(), &[&a, &b]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.starts_with("same machine and settings") && text.contains("+20.0 %"), "{text}");
+    assert!(text.starts_with("same machine and settings"), "{text}");
+    assert!(text.contains("+20.0 %"), "{text}");
     for condition in ["p99 > 10%", "p99 > 25%"] {
         let (code, text) = compare(dir.path(), &[&a, &b, "--fail-if", condition]);
         let last =
@@ -146,7 +150,8 @@ fn too_few_repeats_decide_nothing() {
         assert_eq!((code, text.lines().last()), (Some(2), Some(last.as_str())));
     }
     let (code, text) = compare(dir.path(), &[&a, "--", &b, "--fail-if", "p99 > 10%"]);
-    assert!(code == Some(2) && text.contains("--fail-if comes after --"), "{text}");
+    assert!(code == Some(2), "{text}");
+    assert!(text.contains("--fail-if comes after --"), "{text}");
 }
 
 #[test]
@@ -171,16 +176,17 @@ fn only_complete_and_valid_runs_count_and_each_once() {
     assert!(lines[1].starts_with("LEFT OUT   interrupted.json was interrupted after 0."), "{text}");
     assert_eq!(lines[2], "LEFT OUT   invalid.json is not valid: the generator was busy");
     let (code, text) = compare_groups(dir.path(), &["p99 > 500%"], &after, &more);
-    assert!(code == Some(3) && text.contains("cannot decide: interrupted.json was interrupted"), "{text}");
+    assert!(code == Some(3), "{text}");
+    assert!(text.contains("cannot decide: interrupted.json was interrupted"), "{text}");
     // One run that is given four times is one repeat.
     let same = vec![before[1].clone(); 4];
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%"], &same, &after);
-    assert!(code == Some(2) && text.lines().last().unwrap().contains("cannot be decided"), "{text}");
+    assert!(code == Some(2), "{text}");
+    assert!(text.lines().last().unwrap().contains("cannot be decided"), "{text}");
     let (code, text) = compare(dir.path(), &[&interrupted, &after[0]]);
-    assert!(
-        code == Some(2) && text.contains("interrupted.json was interrupted") && text.lines().count() == 1,
-        "{text}"
-    );
+    assert!(code == Some(2), "{text}");
+    assert!(text.contains("interrupted.json was interrupted"), "{text}");
+    assert!(text.lines().count() == 1, "{text}");
 }
 
 #[test]
@@ -193,7 +199,8 @@ fn differences_of_the_machine_come_first() {
     let (_, text) = compare(dir.path(), &[&with_p99(dir.path(), "a.json", 1000.0), "b.json"]);
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines[0], "DIFFERENT  connections: 1 before, 99 after", "{text}");
-    assert!(lines[1].starts_with("DIFFERENT  kernel: ") && lines[1].ends_with(" before, 7.0 after"), "{text}");
+    assert!(lines[1].starts_with("DIFFERENT  kernel: "), "{text}");
+    assert!(lines[1].ends_with(" before, 7.0 after"), "{text}");
 }
 
 #[test]
@@ -214,7 +221,8 @@ fn files_that_cannot_be_compared_get_one_clear_line() {
         fs::write(dir.path().join(name), content).unwrap();
         let (code, text) = compare(dir.path(), &[&good, name]);
         assert_eq!((code, text.lines().count()), (Some(2), 1), "{text}");
-        assert!(text.starts_with("corral-bench: ") && text.contains(words), "{text}");
+        assert!(text.starts_with("corral-bench: "), "{text}");
+        assert!(text.contains(words), "{text}");
     }
     for (arguments, words) in [
         (&["good.json"][..], "expected two files"),
@@ -223,7 +231,9 @@ fn files_that_cannot_be_compared_get_one_clear_line() {
         (&["good.json", "good.json", "--fail-if", "p98 > 1%"], "is not a condition"),
     ] {
         let (code, text) = compare(dir.path(), arguments);
-        assert!(code == Some(2) && text.contains(words) && text.lines().count() == 1, "{text}");
+        assert!(code == Some(2), "{text}");
+        assert!(text.contains(words), "{text}");
+        assert!(text.lines().count() == 1, "{text}");
     }
 }
 
@@ -252,7 +262,9 @@ fn the_disk_of_the_server_is_compared_or_called_unknown() {
         (["apache", "xfs"], "UNKNOWN    before: the server's disk (not in its reply to envi"),
     ] {
         let (code, text) = compare(dir.path(), &files);
-        assert!(code == Some(0) && text.starts_with(line) && !text.contains("same machine"), "{files:?}: {text}");
+        assert!(code == Some(0), "{files:?}: {text}");
+        assert!(text.starts_with(line), "{files:?}: {text}");
+        assert!(!text.contains("same machine"), "{files:?}: {text}");
     }
 }
 

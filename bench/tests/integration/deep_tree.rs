@@ -11,7 +11,8 @@ fn run(server: &Server, arguments: &str) -> (Value, String) {
     let output = load_at(&[server.address], &arguments).output().unwrap();
     let table = text(&output.stderr);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{table}"));
-    assert!(report["errors"]["total"] == 0 && report["connection_errors"]["total"] == 0, "{table}");
+    assert!(report["errors"]["total"] == 0, "{table}");
+    assert!(report["connection_errors"]["total"] == 0, "{table}");
     assert!(report["requests"]["answered"].as_u64() > Some(0), "{table}");
     (report, table)
 }
@@ -55,7 +56,8 @@ fn a_kept_tree_is_reused_by_runs_that_need_the_same_one() {
     let (server, _dir) = server(&[]);
     let (first, table) = run(&server, "--keys 1500 --reuse --workload get");
     let parameters = &first["environment"]["parameters"];
-    assert!(parameters["tree"] == "deep" && parameters["keys"] == 2000, "{parameters}");
+    assert!(parameters["tree"] == "deep", "{parameters}");
+    assert!(parameters["keys"] == 2000, "{parameters}");
     for report in [table, page(&first)] {
         assert!(report.contains("on a deep tree of 2,000 keys"), "{report}");
     }

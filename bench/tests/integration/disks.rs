@@ -63,7 +63,8 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     assert!(failures.iter().all(|failure| failure["why"].as_str().unwrap().contains("in use")), "{failures:?}");
     let single = list(&report, "tables").iter().find(|table| table["load"] == "1x1").unwrap();
     let winner = &report["cells"][single["winner"].as_u64().unwrap() as usize];
-    assert!(winner["why_not_durable"].is_null() && winner["settings"][1] == "log.sync=fdatasync", "{winner}");
+    assert!(winner["why_not_durable"].is_null(), "{winner}");
+    assert!(winner["settings"][1] == "log.sync=fdatasync", "{winner}");
     let row = list(single, "rows").iter().find(|row| row["cell"] == single["winner"]).unwrap();
     assert_eq!(list(&row["rounds"], "p50_us").len(), 2);
     assert!(row["to_floor"].as_f64().unwrap() > 0.0);
@@ -112,7 +113,9 @@ fn the_production_mix_runs_on_the_deep_tree() {
     assert_eq!(list(&report, "tables").len(), 2);
     for measured in list(&report, "tables") {
         let row = &measured["rows"][0];
-        assert!(measured["nodes"] == 2000 && row["errors"] == 0 && row["writes"].as_u64() > Some(0), "{table}");
+        assert!(measured["nodes"] == 2000, "{table}");
+        assert!(row["errors"] == 0, "{table}");
+        assert!(row["writes"].as_u64() > Some(0), "{table}");
     }
     // The open loop sends 500 requests per second, and only the multis among them are counted.
     assert!(report["tables"][1]["rows"][0]["ops_per_s"].as_f64().unwrap() < 300.0, "{table}");
@@ -174,7 +177,8 @@ fn a_directory_in_memory_never_wins() {
     let (table, report) = compare(dir.path(), &[&dirs[..], &modes].concat());
     let winner = report["tables"][0]["winner"].as_u64().unwrap() as usize;
     assert_eq!(report["cells"][winner]["log_dirs"][0], dirs[1], "{table}");
-    assert!(table.contains("! pwrite/fdatasync in B") && table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
+    assert!(table.contains("! pwrite/fdatasync in B"), "{table}");
+    assert!(table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
     assert!(table.contains("skipped the modes that need O_DIRECT, which does not work in /dev/shm"), "{table}");
     assert_eq!(report["failures"], serde_json::json!([]));
 }
@@ -186,10 +190,8 @@ fn an_ensemble_and_a_peer_that_does_not_start_are_in_the_report() {
     let peers = ["--peer", "ensemble=.", "--peer", "apache=empty", "--log-io", "pwrite", "--log-sync", "dsync"];
     let (table, report) = compare(dir.path(), &[&peers[..], &["--rounds", "1"]].concat());
     assert_eq!(list(&report["tables"][0], "rows").len(), 2, "{table}");
-    assert!(
-        table.contains("ensemble of 3 (") && table.contains("failed     ZooKeeper: no zookeeper-*.jar in empty"),
-        "{table}"
-    );
+    assert!(table.contains("ensemble of 3 ("), "{table}");
+    assert!(table.contains("failed     ZooKeeper: no zookeeper-*.jar in empty"), "{table}");
     assert_eq!(left_in(dir.path()), ["empty"]);
 }
 
@@ -207,7 +209,8 @@ fn invalid_options_are_refused_before_anything_runs() {
         let (_, stderr) = text(&output);
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         let last = stderr.lines().last().unwrap();
-        assert!(last.starts_with("corral-bench: ") && last.contains(word), "{stderr}");
+        assert!(last.starts_with("corral-bench: "), "{stderr}");
+        assert!(last.contains(word), "{stderr}");
     }
     assert_eq!(left_in(dir.path()), ["matrix.toml"]);
 }
@@ -249,11 +252,10 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     verdicts.for_each(drop);
     let output = finish(run);
     let (table, _) = text(&output);
-    assert!(
-        output.status.success() && table.contains("interrupted: some rounds are missing (received SIGINT)"),
-        "{table}"
-    );
-    assert!(table.starts_with("This disk (") && table.contains("\n* pwrite/"), "{table}");
+    assert!(output.status.success(), "{table}");
+    assert!(table.contains("interrupted: some rounds are missing (received SIGINT)"), "{table}");
+    assert!(table.starts_with("This disk ("), "{table}");
+    assert!(table.contains("\n* pwrite/"), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 
@@ -265,13 +267,16 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json", "-v"];
     let output = disks(dir.path(), &arguments).output().unwrap();
     let (table, stderr) = text(&output);
-    assert!(output.status.success() && stderr.contains("this takes 2 s"), "{table}{stderr}");
+    assert!(output.status.success(), "{table}{stderr}");
+    assert!(stderr.contains("this takes 2 s"), "{table}{stderr}");
     let report: Value = serde_json::from_str(&fs::read_to_string(dir.path().join("report.json")).unwrap()).unwrap();
     let [series] = list(&report, "courses") else { panic!("{report}") };
-    assert!(list(series, "intervals").len() > 8 && !list(series, "phases").is_empty(), "{series}");
+    assert!(list(series, "intervals").len() > 8, "{series}");
+    assert!(!list(series, "phases").is_empty(), "{series}");
     assert_eq!((&series["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
     let summary = series["summary"].as_str().unwrap();
-    assert!(table.contains("\nover time  10x1, auto/auto (") && table.contains(summary), "{table}");
+    assert!(table.contains("\nover time  10x1, auto/auto ("), "{table}");
+    assert!(table.contains(summary), "{table}");
     assert!(fs::read_to_string(page).unwrap().contains(" over time</h2>"));
 }
 

@@ -26,8 +26,10 @@ fn a_directory_of_this_machine_is_examined() {
     assert_eq!(output.status.code(), Some(i32::from(serious > 0)), "{stderr}");
     let measured = &report["measured"];
     let floor = measured["floor"]["p50_us"].as_f64().unwrap();
-    assert!(floor > 0.0 && measured["after_pause_us"].as_f64().unwrap() > 0.0, "{measured}");
-    assert!(stderr.contains("cores ") && stderr.contains(&format!("{floor:.1}")), "the table goes to stderr: {stderr}");
+    assert!(floor > 0.0, "{measured}");
+    assert!(measured["after_pause_us"].as_f64().unwrap() > 0.0, "{measured}");
+    assert!(stderr.contains("cores "), "the table goes to stderr: {stderr}");
+    assert!(stderr.contains(&format!("{floor:.1}")), "the table goes to stderr: {stderr}");
     assert_eq!(report["hardware"].as_array().unwrap().is_empty(), report["log"]["block_device"].is_null());
     for disk in report["hardware"].as_array().unwrap() {
         assert!(stderr.contains(&format!("{}: temperature ", disk["disk"].as_str().unwrap())), "{stderr}");
@@ -45,6 +47,7 @@ fn invalid_options_are_one_line_and_exit_code_2() {
     {
         let (output, stderr) = doctor(arguments);
         assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
-        assert!(stderr.starts_with("corral-bench: ") && stderr.contains(words), "{stderr}");
+        assert!(stderr.starts_with("corral-bench: "), "{stderr}");
+        assert!(stderr.contains(words), "{stderr}");
     }
 }

@@ -15,7 +15,8 @@ fn unanswered_and_unsent_requests_are_in_the_histogram() {
     let (_, report, table) = measure(&[&stub], "--duration 100ms --rate 2000 --connections 1 --outstanding 50");
     let requests = json!({"due": 200, "answered": 120, "refused": 0, "lost": 0, "unanswered": 50, "unsent": 30});
     assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &200.into()), "{table}");
-    assert!(table.contains("50 never answered") && problems(&report).contains(&"missed_rate"), "{table}");
+    assert!(table.contains("50 never answered"), "{table}");
+    assert!(problems(&report).contains(&"missed_rate"), "{table}");
 }
 
 #[test]
@@ -39,7 +40,8 @@ fn refused_requests_do_not_improve_the_latency() {
         (&answered.into(), &refused.into())
     );
     assert_eq!(report["errors"]["by_kind"]["no_auth"], refused);
-    assert!(code == Some(4) && problems(&report).contains(&"errors"), "{table}");
+    assert!(code == Some(4), "{table}");
+    assert!(problems(&report).contains(&"errors"), "{table}");
 }
 
 #[test]
@@ -104,5 +106,6 @@ fn connections_are_limited_by_the_hard_limit_of_open_files_only() {
     assert_eq!(report["requests"]["answered"], 150, "each connection sends one request: {table}");
     let output = limited("-n 120");
     let stderr = text(&output.stderr);
-    assert!(output.status.code() == Some(1) && stderr.contains("only 56 connections are possible"), "{stderr}");
+    assert!(output.status.code() == Some(1), "{stderr}");
+    assert!(stderr.contains("only 56 connections are possible"), "{stderr}");
 }

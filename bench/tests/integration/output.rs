@@ -47,10 +47,12 @@ fn a_closed_or_full_standard_output_does_not_lose_the_json() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let (output, report) = written(writer.into());
-    assert!(output.status.code() != Some(1) && report["requests"]["due"] == 5, "{output:?}");
+    assert!(output.status.code() != Some(1), "{output:?}");
+    assert!(report["requests"]["due"] == 5, "{output:?}");
     let (output, report) = written(File::options().write(true).open("/dev/full").unwrap().into());
     let stderr = text(&output.stderr);
-    assert!(output.status.code() == Some(1) && report["requests"]["due"] == 5, "{stderr}");
+    assert!(output.status.code() == Some(1), "{stderr}");
+    assert!(report["requests"]["due"] == 5, "{stderr}");
     assert!(stderr.lines().last().unwrap().contains("standard output: No space left"), "{stderr}");
 }
 
@@ -62,7 +64,8 @@ fn an_interrupt_reports_what_was_measured() {
     let output = interrupt(run);
     let (report, table): (Value, _) = (serde_json::from_slice(&output.stdout).unwrap(), text(&output.stderr));
     assert_eq!((output.status.code(), &report["interrupted"]), (Some(130), &true.into()), "{table}");
-    assert!(report["latency_us"]["p99"].is_null() && report["seconds"].as_f64() < Some(60.0), "{report}");
+    assert!(report["latency_us"]["p99"].is_null(), "{report}");
+    assert!(report["seconds"].as_f64() < Some(60.0), "{report}");
     for part in ["INTERRUPTED", "open loop, 0.5 requests/s", "of the target 0.5"] {
         assert!(table.contains(part), "{part} is not in\n{table}");
     }
@@ -107,10 +110,8 @@ fn the_histogram_files_have_the_latencies_of_the_report() {
     }
     assert_eq!((sum.len(), &report["latency_us"]["count"]), (500, &500.into()));
     let close = |ns: u64, us: &Value| (ns as f64 / 1e3 / us.as_f64().unwrap() - 1.0).abs() < 0.002;
-    assert!(
-        close(sum.max(), &report["latency_us"]["max"])
-            && close(sum.value_at_quantile(0.9), &report["latency_us"]["p90"])
-    );
+    assert!(close(sum.max(), &report["latency_us"]["max"]));
+    assert!(close(sum.value_at_quantile(0.9), &report["latency_us"]["p90"]));
     let percentiles = fs::read_to_string(hgrm.path()).unwrap();
     assert!(percentiles.contains("Total count    =          500]"), "{percentiles}");
 }

@@ -66,17 +66,20 @@ fn one_witness_gives_each_of_several_disks_its_verdict() {
     let verify = |dirs: &[&str]| run(dir, &[dirs, &["--verify", "--witness", &address]].concat());
     let writers = [&["a", "b"][..], &["c"]].map(|dirs| write(dir, &address, dirs));
     let (code, printed) = verify(&["a"]);
-    assert!(code == Some(2) && printed.contains("still writing"), "{printed}");
+    assert!(code == Some(2), "{printed}");
+    assert!(printed.contains("still writing"), "{printed}");
     drop(writers);
     ["a", "b", "c"].iter().for_each(|name| reboot(&dir.join(name)));
     let (code, printed) = verify(&["a", "b", "c"]);
-    assert!(code == Some(0) && printed.matches(":\nKEPT    ").count() == 3, "{printed}");
+    assert!(code == Some(0), "{printed}");
+    assert!(printed.matches(":\nKEPT    ").count() == 3, "{printed}");
     // The worst disks lose the description, or even the directory that the user has made.
     fs::remove_dir_all(dir.join("b")).unwrap();
     fs::write(dir.join("c/corral-powercut/run.json"), "").unwrap();
     for (code, printed) in [verify(&["a", "b", "c"]), run(dir, &["a", "b", "c", "--verify", "--notes", "notes"])] {
         let verdicts = ["a:\nKEPT    ", "b:\nLOST    all ", "c:\nLOST    all "];
-        assert!(code == Some(1) && verdicts.iter().all(|verdict| printed.contains(verdict)), "{printed}");
+        assert!(code == Some(1), "{printed}");
+        assert!(verdicts.iter().all(|verdict| printed.contains(verdict)), "{printed}");
     }
 }
 
@@ -90,19 +93,23 @@ fn an_interrupt_removes_the_files_and_an_error_keeps_them() {
     signal(writer.id(), libc::SIGINT);
     assert_eq!((writer.wait().unwrap().code(), fs::read_dir(dir.join("disk")).unwrap().count()), (Some(0), 0));
     let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
-    assert!(code == Some(2) && printed.contains("was stopped without a power cut"), "{printed}");
+    assert!(code == Some(2), "{printed}");
+    assert!(printed.contains("was stopped without a power cut"), "{printed}");
 
     // The witness fails, and the power is cut only later.
     let (mut writer, messages) = write(dir, &address, &["disk"]);
     drop(witness);
     let printed = std::io::read_to_string(messages).unwrap();
-    assert!(writer.wait().unwrap().code() == Some(2) && printed.contains("is kept"), "{printed}");
+    assert!(writer.wait().unwrap().code() == Some(2), "{printed}");
+    assert!(printed.contains("is kept"), "{printed}");
     reboot(&dir.join("disk"));
     let (code, printed) = run(dir, &["disk", "--verify", "--notes", "notes"]);
-    assert!(code == Some(2) && printed.contains("had stopped before the power was cut"), "{printed}");
+    assert!(code == Some(2), "{printed}");
+    assert!(printed.contains("had stopped before the power was cut"), "{printed}");
     fs::remove_file(dir.join("disk/corral-powercut/blocks-1")).unwrap();
     let (code, printed) = run(dir, &["disk", "--verify", "--notes", "notes"]);
-    assert!(code == Some(1) && printed.starts_with("LOST    "), "{printed}");
+    assert!(code == Some(1), "{printed}");
+    assert!(printed.starts_with("LOST    "), "{printed}");
 }
 
 #[test]
@@ -114,12 +121,16 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
     for options in [&["--mode", "pwrite/fdatasync"][..], &["--depth", "8"]] {
         write_and_die(dir, &address, options);
         let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
-        assert!(code == Some(2) && printed.contains("has not been rebooted") && !printed.contains("KEPT"), "{printed}");
+        assert!(code == Some(2), "{printed}");
+        assert!(printed.contains("has not been rebooted"), "{printed}");
+        assert!(!printed.contains("KEPT"), "{printed}");
         let (code, printed) = run(dir, &["disk", "--witness", &address]);
-        assert!(code == Some(2) && printed.contains("--verify"), "the evidence is kept: {printed}");
+        assert!(code == Some(2), "the evidence is kept: {printed}");
+        assert!(printed.contains("--verify"), "the evidence is kept: {printed}");
         reboot(&dir.join("disk"));
         let (code, printed) = run(dir, &["disk", "--verify", "--witness", &address]);
-        assert!(code == Some(0) && printed.contains("KEPT    "), "{printed}");
+        assert!(code == Some(0), "{printed}");
+        assert!(printed.contains("KEPT    "), "{printed}");
     }
     // Of four files, a disk loses one.
     let blocks = dir.join("disk/corral-powercut/blocks-1");
@@ -127,10 +138,9 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
     fs::copy(dir.join("notes"), dir.join("copy")).unwrap();
     for source in [["--witness", &address], ["--notes", "copy"]] {
         let (code, printed) = run(dir, &[&["disk", "--verify"], &source[..]].concat());
-        assert!(
-            code == Some(1) && printed.contains("LOST    ") && printed.contains("are missing, 0 are torn"),
-            "{printed}"
-        );
+        assert!(code == Some(1), "{printed}");
+        assert!(printed.contains("LOST    "), "{printed}");
+        assert!(printed.contains("are missing, 0 are torn"), "{printed}");
     }
 }
 
@@ -141,7 +151,9 @@ fn what_says_nothing_about_the_disk_is_one_line_and_exit_code_2() {
     ["disk", "other"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
     let refused = |arguments: &[&str], words: &str| {
         let (code, printed) = run(dir, arguments);
-        assert!(code == Some(2) && printed.contains(words) && printed.lines().count() <= 2, "{arguments:?}: {printed}");
+        assert!(code == Some(2), "{arguments:?}: {printed}");
+        assert!(printed.contains(words), "{arguments:?}: {printed}");
+        assert!(printed.lines().count() <= 2, "{arguments:?}: {printed}");
     };
     let address = {
         let (_witness, address) = witness(dir);
@@ -184,7 +196,8 @@ fn another_program_or_version_instead_of_the_witness_is_named() {
     ] {
         let (code, printed) =
             run(dir.path(), &[".", "--size", "8", "--mode", "pwrite/dsync", "--witness", &stranger(answer)]);
-        assert!(code == Some(2) && printed.contains(words), "{printed}");
+        assert!(code == Some(2), "{printed}");
+        assert!(printed.contains(words), "{printed}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left");
     }
 }

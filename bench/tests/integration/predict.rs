@@ -19,10 +19,9 @@ fn a_saved_prediction_gives_the_same_one_again() {
     let done = predict(dir.path(), &[".", "--load", "1x1", "--p99", "1us", "--json", "one.json"]);
     let text = String::from_utf8(done.stdout).unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    assert!(
-        text.contains("one server") && text.contains("3 servers") && text.contains("no rate achieves p99 <= 1 us"),
-        "{text}"
-    );
+    assert!(text.contains("one server"), "{text}");
+    assert!(text.contains("3 servers"), "{text}");
+    assert!(text.contains("no rate achieves p99 <= 1 us"), "{text}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the report is left");
     let again = predict(dir.path(), &["--from", "one.json", "--load", "1x1", "--p99", "1us", "--json", "two.json"]);
     assert_eq!(String::from_utf8(again.stdout).unwrap(), text);
@@ -30,7 +29,8 @@ fn a_saved_prediction_gives_the_same_one_again() {
     let (one, two) = (read("one.json"), read("two.json"));
     assert_eq!((&one["service_times"], &one["predictions"]), (&two["service_times"], &two["predictions"]));
     let row = &one["predictions"][0]["rows"][0];
-    assert!(row["load"] == "1x1" && row["p50_us"].as_f64() > one["service_times"]["paced_us"]["0"].as_f64(), "{row}");
+    assert!(row["load"] == "1x1", "{row}");
+    assert!(row["p50_us"].as_f64() > one["service_times"]["paced_us"]["0"].as_f64(), "{row}");
 }
 
 #[test]
@@ -52,7 +52,8 @@ fn bad_input_is_one_clear_line() {
     ] {
         let done = predict(dir.path(), arguments);
         let why = String::from_utf8(done.stderr).unwrap();
-        assert!(why.contains(words) && why.lines().count() == 1, "{arguments:?}: {why}");
+        assert!(why.contains(words), "{arguments:?}: {why}");
+        assert!(why.lines().count() == 1, "{arguments:?}: {why}");
         assert_eq!((done.status.code(), done.stdout.len()), (Some(2), 0), "{arguments:?}");
     }
 }

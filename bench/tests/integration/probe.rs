@@ -33,8 +33,10 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         assert_eq!(done.status.code(), Some(code), "{text}{}", stderr(&done));
         let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
         let verdict = report["verdict"].as_str().unwrap();
-        assert!(verdict.contains(words) && text.ends_with(&format!("verdict    {verdict}\n")), "{text}");
-        assert!(report["fits"].as_bool() == fits && report["p50_us"].as_f64() > Some(0.0), "{report}");
+        assert!(verdict.contains(words), "{text}");
+        assert!(text.ends_with(&format!("verdict    {verdict}\n")), "{text}");
+        assert!(report["fits"].as_bool() == fits, "{report}");
+        assert!(report["p50_us"].as_f64() > Some(0.0), "{report}");
         fs::remove_file(dir.path().join("report.json")).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
@@ -59,7 +61,8 @@ fn several_disks_are_compared_in_the_same_rounds() {
     let dir = temp_dir();
     ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
     let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
-    assert!(done.status.success() && stderr(&done).contains("\nfloor  "), "{}", stderr(&done));
+    assert!(done.status.success(), "{}", stderr(&done));
+    assert!(stderr(&done).contains("\nfloor  "), "{}", stderr(&done));
     assert!(stderr(&done).contains("the directories a and b are on the same disk"), "{}", stderr(&done));
     let report: Value = serde_json::from_slice(&done.stdout).unwrap();
     for (at, name) in ["a", "b"].into_iter().enumerate() {
@@ -79,11 +82,13 @@ fn measured_hosts_and_links_give_a_prediction() {
     let address = line.split(' ').next().unwrap();
     let done = bench(dir.path(), &format!("probe --to {address} --quick --json link.json")).output().unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
-    assert!(done.status.success() && text.contains("16 KiB, back to back"), "{text}{}", stderr(&done));
+    assert!(done.status.success(), "{text}{}", stderr(&done));
+    assert!(text.contains("16 KiB, back to back"), "{text}{}", stderr(&done));
     let read = |name: &str| serde_json::from_slice::<Value>(&fs::read(dir.path().join(name)).unwrap()).unwrap();
     let mut measured = read("link.json");
     let link = &mut measured["link"];
-    assert!(link["round_trip_us"]["50"].as_f64() > Some(0.0) && link["large_p50_us"].as_f64() > Some(0.0), "{link}");
+    assert!(link["round_trip_us"]["50"].as_f64() > Some(0.0), "{link}");
+    assert!(link["large_p50_us"].as_f64() > Some(0.0), "{link}");
     // Fixed times keep the prediction independent of the speed of this machine.
     link["round_trip_us"].as_object_mut().unwrap().values_mut().for_each(|us| *us = json!(50));
     link["large_p50_us"] = json!(60);
@@ -108,7 +113,8 @@ fn measured_hosts_and_links_give_a_prediction() {
         .output()
         .unwrap();
     let text = String::from_utf8(done.stdout.clone()).unwrap();
-    assert!(done.status.success() && text.contains("3 servers, led by a"), "{text}{}", stderr(&done));
+    assert!(done.status.success(), "{text}{}", stderr(&done));
+    assert!(text.contains("3 servers, led by a"), "{text}{}", stderr(&done));
     let report = read("out.json");
     let leaders: Vec<&Value> = report["predictions"].as_array().unwrap().iter().map(|it| &it["leader"]).collect();
     assert_eq!(leaders, ["a", "b", "c"]);

@@ -25,16 +25,17 @@ fn a_comparison_of_disks_is_a_row_of_a_table() {
     let ran = run(dir.path(), &format!("disks {options} --json disks.json"));
     assert!(ran.status.success(), "{ran:?}");
     let row = String::from_utf8(run(dir.path(), "report --row disks.json").stdout).unwrap();
-    assert!(row.starts_with("| ") && row.contains(" | `pwrite/dsync` | ") && row.ends_with(" |\n"), "{row}");
+    assert!(row.starts_with("| "), "{row}");
+    assert!(row.contains(" | `pwrite/dsync` | "), "{row}");
+    assert!(row.ends_with(" |\n"), "{row}");
     let help = String::from_utf8(run(dir.path(), "report --help").stdout).unwrap();
     let head = help.lines().find(|line| line.starts_with("| device | firmware | file system | mode | ")).unwrap();
     assert_eq!(row.matches(" | ").count(), head.matches(" | ").count(), "{row}");
     assert_eq!(run(dir.path(), "report disks.json --svg disk.svg").stdout, b"disk.svg\n");
     let picture = fs::read_to_string(dir.path().join("disk.svg")).unwrap();
-    assert!(
-        picture.starts_with("<svg ") && picture.contains(">p99.9<") && picture.contains("pwrite/dsync"),
-        "{picture}"
-    );
+    assert!(picture.starts_with("<svg "), "{picture}");
+    assert!(picture.contains(">p99.9<"), "{picture}");
+    assert!(picture.contains("pwrite/dsync"), "{picture}");
     assert_eq!(
         run(dir.path(), "report disks.json --svg disks.json").status.code(),
         Some(1),

@@ -38,7 +38,8 @@ fn runs_with_the_same_root_leave_each_other_alone() {
     let output = load_at(&hosts, "--root /a/b --clean").output().unwrap();
     let stdout = text(&output.stdout);
     // Ten keys, their parent, and the run's node.
-    assert!(stdout.starts_with(&format!("removed /a/b/{left} of ")) && stdout.ends_with(": 12 nodes\n"), "{stdout}");
+    assert!(stdout.starts_with(&format!("removed /a/b/{left} of ")), "{stdout}");
+    assert!(stdout.ends_with(": 12 nodes\n"), "{stdout}");
     assert_eq!(children(&server, "/"), ["zookeeper"], "the root and its parent were created by runs");
 }
 
@@ -139,7 +140,8 @@ fn the_report_has_the_host_and_disk_of_the_server_or_says_how_to_get_them() {
     assert!(shown.iter().all(|text| text.contains(&log) && !text.contains("add envi")), "{}", shown[0]);
 
     let (environment, shown) = run("srvr");
-    assert!(environment["host_name"].is_null() && environment["log_file_system"].is_null(), "{environment}");
+    assert!(environment["host_name"].is_null(), "{environment}");
+    assert!(environment["log_file_system"].is_null(), "{environment}");
     for advice in ["host, disk and settings (add envi,conf to 4lw.commands.whitelist)", "add mntr,slow,hist to 4lw"] {
         assert!(shown.iter().all(|text| text.contains(advice)), "{advice}: {}", shown[0]);
     }
@@ -156,10 +158,9 @@ fn a_sweep_whose_server_dies_reports_the_steps_so_far() {
     lines.find(|line| line.contains("64 requests/s")).unwrap();
     server.kill();
     let (code, report, _) = outcome(&finish(sweep));
-    assert!(
-        code == Some(3) && report["points"][0]["asked_per_s"] == 64.0 && report["incomplete"].is_string(),
-        "{report}"
-    );
+    assert!(code == Some(3), "{report}");
+    assert!(report["points"][0]["asked_per_s"] == 64.0, "{report}");
+    assert!(report["incomplete"].is_string(), "{report}");
     assert!(report["warnings"].to_string().contains("remove it with `corral-bench load --clean"), "{report}");
 }
 
@@ -169,5 +170,6 @@ fn a_load_needs_no_ephemeral_node() {
     ensemble.set("localSessionsEnabled=true");
     ensemble.start_all(&Implementation::Corral);
     let (_, report, table) = outcome(&load_at(&[ensemble.address(1)], "--duration 200ms --json -").output().unwrap());
-    assert!(report["errors"]["total"] == 0 && table.contains("localSessionsUpgradingEnabled"), "{table}");
+    assert!(report["errors"]["total"] == 0, "{table}");
+    assert!(table.contains("localSessionsUpgradingEnabled"), "{table}");
 }

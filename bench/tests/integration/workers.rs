@@ -83,7 +83,8 @@ fn workers_take_the_same_steps_of_a_sweep() {
     let points = first["points"].as_array().unwrap();
     let rates: Vec<f64> = points.iter().map(|point| point["asked_per_s"].as_f64().unwrap()).collect();
     assert_eq!((rates, &first["points"]), (vec![2.0, 2.0, 1.0, 1.0], &second["points"]), "{first:#}");
-    assert!(first["incomplete"].is_null() && first["servers"][0]["environment"]["host_name"].is_string(), "{first:#}");
+    assert!(first["incomplete"].is_null(), "{first:#}");
+    assert!(first["servers"][0]["environment"]["host_name"].is_string(), "{first:#}");
     assert_eq!(children(&server, "/"), ["zookeeper"]);
 }
 
@@ -97,6 +98,8 @@ fn a_sweep_ends_when_a_worker_leaves() {
     let (left, output) = (finish(leaving), finish(other));
     let (report, table) = (report(&output), text(&output.stderr));
     assert_eq!((left.status.code(), output.status.code()), (Some(130), Some(3)), "{table}");
-    assert!(report["incomplete"].as_str().unwrap().contains("exited") && report["points"][0].is_object(), "{report:#}");
-    assert!(table.contains("NOT VALID") && !table.contains("sustains"), "{table}");
+    assert!(report["incomplete"].as_str().unwrap().contains("exited"), "{report:#}");
+    assert!(report["points"][0].is_object(), "{report:#}");
+    assert!(table.contains("NOT VALID"), "{table}");
+    assert!(!table.contains("sustains"), "{table}");
 }

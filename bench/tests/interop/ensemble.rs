@@ -45,7 +45,8 @@ fn the_hosts_clean_up_however_the_run_ends() {
     lab.cut_off(2);
     let output = finish(driver);
     let is_reported = messages(&output).iter().any(|line| line.contains("lost the connection to bench@zk2"));
-    assert!(is_reported && output.status.code() == Some(1), "{output:?}");
+    assert!(is_reported, "{output:?}");
+    assert!(output.status.code() == Some(1), "{output:?}");
     lab.wait_until("the silent host has cleaned up", || lab.leftovers().is_empty());
 }
 
@@ -55,8 +56,10 @@ fn what_cannot_work_is_refused_in_one_line() {
     let refused = |hosts: &str, more: &[&str], expected: &[&str]| {
         let output = lab.bench(hosts).arg(lab.path("disks/plain")).args(more).output().unwrap();
         let lines = messages(&output);
-        assert!(lines.len() == 1 && expected.iter().all(|part| lines[0].contains(part)), "{lines:?}");
-        assert!(output.status.code() == Some(1) && output.stdout.is_empty(), "{output:?}");
+        assert!(lines.len() == 1, "{lines:?}");
+        assert!(expected.iter().all(|part| lines[0].contains(part)), "{lines:?}");
+        assert!(output.status.code() == Some(1), "{output:?}");
+        assert!(output.stdout.is_empty(), "{output:?}");
         lab.wait_until("the hosts have cleaned up", || lab.leftovers().is_empty());
     };
     refused("stranger,zk2,zk3", &[], &["cannot log in to stranger: Host key verification failed"]);
@@ -65,7 +68,8 @@ fn what_cannot_work_is_refused_in_one_line() {
     // A server that already runs on a host keeps its port, and gets no connection.
     let taken = lab.network.enter(3, || TcpListener::bind((lab.address(3), 22182)).unwrap());
     refused(HOSTS, &[], &["zk3: cannot listen on", ":22182", "--port"]);
-    assert!(taken.set_nonblocking(true).is_ok() && taken.accept().is_err());
+    assert!(taken.set_nonblocking(true).is_ok());
+    assert!(taken.accept().is_err());
     lab.network.drop_packets(&[1], &[3]);
     refused(HOSTS, &["--port", "23000"], &["zk1: cannot reach zk3 at", ":23001"]);
     lab.cut_off(1);

@@ -14,9 +14,8 @@ fn zookeeper_is_found_on_its_volume_only() {
     let server = Standalone::start(Release::V3_9, &other.path().join("zoo"), &data, &[]);
     let [beside, elsewhere] = [&image, &other]
         .map(|it| text(&bench("load -o preAllocSize=65536 --dir").arg(it.path()).output().unwrap().stderr));
-    assert!(
-        beside.contains(WARNING) && beside.contains(&format!("ZooKeeper (pid {})", server.process.id())),
-        "{beside}"
-    );
-    assert!(!elsewhere.contains(WARNING) && elsewhere.contains("reserved for other programs"), "{elsewhere}");
+    assert!(beside.contains(WARNING), "{beside}");
+    assert!(beside.contains(&format!("ZooKeeper (pid {})", server.process.id())), "{beside}");
+    assert!(!elsewhere.contains(WARNING), "{elsewhere}");
+    assert!(elsewhere.contains("reserved for other programs"), "{elsewhere}");
 }

@@ -30,7 +30,8 @@ fn bad_mount_options_are_found() {
     let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
     let found = ids(&report);
     for id in ["no-barriers", "no-sync", "journaled-data", "loop-device"] {
-        assert!(found.contains(&id) && table.contains(id), "{id} is not in {found:?}\n{table}");
+        assert!(found.contains(&id), "{id} is not in {found:?}\n{table}");
+        assert!(table.contains(id), "{id} is not in {found:?}\n{table}");
     }
     assert_eq!(found[..2], ["no-barriers", "no-sync"], "possible losses come first");
     assert_eq!(report["log"]["journal"], "journal");

@@ -27,7 +27,9 @@ fn a_throttled_run_names_the_quota_and_gives_no_verdict() {
     fs::remove_dir(group).unwrap();
     for (output, expected) in outputs.iter().zip([2, 3, 0]) {
         let (code, report, text) = outcome(output);
-        assert!(code == Some(expected) && text.contains("CPU quota of 0.05 cores"), "{text}");
-        assert!(report["fits"].is_null() && report["advice"].is_null(), "{text}");
+        assert!(code == Some(expected), "{text}");
+        assert!(text.contains("CPU quota of 0.05 cores"), "{text}");
+        assert!(report["fits"].is_null(), "{text}");
+        assert!(report["advice"].is_null(), "{text}");
     }
 }

@@ -70,10 +70,13 @@ fn a_load_ends_with_a_report_before_the_volume_is_full() {
         run.try_wait().unwrap()
     });
     let (code, stderr) = end(run);
-    assert!(least > before / 5 && live.scratch_dirs().is_empty(), "{least} of {before} bytes were left\n{stderr}");
-    assert!(code == Some(3) && stderr.contains("NOT VALID: the run was stopped early because the volume"), "{stderr}");
+    assert!(least > before / 5, "{least} of {before} bytes were left\n{stderr}");
+    assert!(live.scratch_dirs().is_empty(), "{least} of {before} bytes were left\n{stderr}");
+    assert!(code == Some(3), "{stderr}");
+    assert!(stderr.contains("NOT VALID: the run was stopped early because the volume"), "{stderr}");
     let report: Value = serde_json::from_slice(&fs::read(json).unwrap()).unwrap();
-    assert!(report["problems"][0]["kind"] == "space" && report["ops"].as_u64() > Some(0), "{report:#}");
+    assert!(report["problems"][0]["kind"] == "space", "{report:#}");
+    assert!(report["ops"].as_u64() > Some(0), "{report:#}");
     assert!(report["warnings"].to_string().contains("a live server"), "{report:#}");
 }
 
@@ -85,7 +88,8 @@ fn commands_warn_and_leave_nothing_after_a_hangup() {
         wait_until("the command has a directory", || !live.scratch_dirs().is_empty());
         signal(run.id(), libc::SIGHUP);
         let (code, stderr) = end(run);
-        assert!(code.is_some() && stderr.matches(WARNING).count() == 1, "{arguments}: {code:?} {stderr}");
+        assert!(code.is_some(), "{arguments}: {code:?} {stderr}");
+        assert!(stderr.matches(WARNING).count() == 1, "{arguments}: {code:?} {stderr}");
         assert_eq!(live.scratch_dirs(), BTreeSet::new(), "{arguments}");
     }
 }
@@ -110,7 +114,9 @@ fn what_would_fill_the_volume_is_refused() {
         (powercut, "the run needs 800 MiB, but the volume of "),
         (run(filler), "--noise filler would fill the volume of "),
     ] {
-        assert!(code != Some(0) && stderr.contains(WARNING) && stderr.contains(why), "{why}: {stderr}");
+        assert!(code != Some(0), "{why}: {stderr}");
+        assert!(stderr.contains(WARNING), "{why}: {stderr}");
+        assert!(stderr.contains(why), "{why}: {stderr}");
     }
 }
 

@@ -20,7 +20,8 @@ fn compare(disks: &[SlowDisk; 2]) -> (Value, String) {
 #[test]
 fn a_difference_of_30_percent_is_found() {
     let (report, text) = compare(&[13, 10].map(|ms| SlowDisk::new(ms, &[])));
-    assert!(report["advice"]["cell"] == 1 && text.contains(" times as fast as "), "{text}");
+    assert!(report["advice"]["cell"] == 1, "{text}");
+    assert!(text.contains(" times as fast as "), "{text}");
 }
 
 /// A few runs in a hundred call the difference significant, so only its size is checked.
@@ -29,7 +30,8 @@ fn equal_disks_have_a_ratio_near_one() {
     let (report, text) = compare(&[10, 10].map(|ms| SlowDisk::new(ms, &[])));
     let mut ratios =
         report["tables"][0]["rows"].as_array().unwrap().iter().map(|row| row["to_winner"]["ratio"].as_f64().unwrap());
-    assert!(ratios.all(|ratio| (0.95..1.05).contains(&ratio)) && !text.contains("significantly steadier"), "{text}");
+    assert!(ratios.all(|ratio| (0.95..1.05).contains(&ratio)), "{text}");
+    assert!(!text.contains("significantly steadier"), "{text}");
 }
 
 #[test]
@@ -43,7 +45,8 @@ fn a_faster_disk_that_freezes_is_not_recommended() {
         }
         comparing.join().unwrap()
     });
-    assert!(report["advice"]["cell"] == 1 && text.contains(", although its median is "), "{text}");
+    assert!(report["advice"]["cell"] == 1, "{text}");
+    assert!(text.contains(", although its median is "), "{text}");
 }
 
 /// Compares snapshots beside the log with snapshots on the `second` disk, and returns the words of the summary.

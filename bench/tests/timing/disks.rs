@@ -19,16 +19,21 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("zoo.cfg ");
-    assert!(text.lines().count() <= 30 && text.lines().all(fits), "{text}");
-    assert!(text.starts_with("This disk (") && !text.contains("best"), "{text}");
+    assert!(text.lines().count() <= 30, "{text}");
+    assert!(text.lines().all(fits), "{text}");
+    assert!(text.starts_with("This disk ("), "{text}");
+    assert!(!text.contains("best"), "{text}");
 
     let report: Value = serde_json::from_slice(&std::fs::read(dir.path().join("report.json")).unwrap()).unwrap();
     let (table, row) = (&report["tables"][0], &report["tables"][0]["rows"][0]);
-    assert!(row["p50_us"].as_f64() > Some(2_000.0) && row["writes"].as_u64() >= Some(1_000), "{text}");
-    assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1 && table["best_tail"].is_null(), "{table}");
+    assert!(row["p50_us"].as_f64() > Some(2_000.0), "{text}");
+    assert!(row["writes"].as_u64() >= Some(1_000), "{text}");
+    assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1, "{table}");
+    assert!(table["best_tail"].is_null(), "{table}");
     let line = text.lines().find(|line| line.starts_with("  pwrite/fdatasync ")).unwrap();
     let [_, _, p99, _, _, max, _] = line.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{text}") };
-    assert!(p99 != "-" && max.replace(',', "") == format!("{:.0}", row["max_us"].as_f64().unwrap()), "{text}");
+    assert!(p99 != "-", "{text}");
+    assert!(max.replace(',', "") == format!("{:.0}", row["max_us"].as_f64().unwrap()), "{text}");
 }
 
 #[test]
@@ -39,7 +44,8 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
     let (_, report, _) = outcome(&bench(arguments).current_dir(dir.path()).output().unwrap());
     let row = &report["tables"][0]["rows"][0];
     let [all, log] = ["p50_us", "log_p50_us"].map(|name| row[name].as_f64().unwrap());
-    assert!(0.0 < log && log <= all, "{row}");
+    assert!(0.0 < log, "{row}");
+    assert!(log <= all, "{row}");
 }
 
 /// Runs the README's command at its full length, and checks what the README says about it and about the server's latency.
@@ -48,11 +54,13 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
 fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {
     let (dir, started) = (temp_dir(), Instant::now());
     let (code, report, text) = outcome(&bench("disks --json -").current_dir(dir.path()).output().unwrap());
-    assert!(code == Some(0) && started.elapsed().as_secs() < 240, "{:?}: {text}", started.elapsed());
+    assert!(code == Some(0), "{:?}: {text}", started.elapsed());
+    assert!(started.elapsed().as_secs() < 240, "{:?}: {text}", started.elapsed());
     let (before_first_result, _) = text.split_once(" s, 1x1: ").expect(&text);
     let seconds: f64 = before_first_result.split_whitespace().next_back().unwrap().parse().expect(&text);
     assert!(seconds < 30.0, "{text}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();
-    assert!(rows.len() == 6 && rows[0]["to_floor"].as_f64().unwrap() < 2.0, "{text}");
+    assert!(rows.len() == 6, "{text}");
+    assert!(rows[0]["to_floor"].as_f64().unwrap() < 2.0, "{text}");
     println!("the first result took {seconds} s, and the best mode has {} times the floor", rows[0]["to_floor"]);
 }

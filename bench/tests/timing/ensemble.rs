@@ -14,8 +14,10 @@ fn the_report_names_the_slow_disk() {
     let text = succeed(bench.args(["--load", "1x1", "--rounds", "2", "--duration", "300ms"]));
     let report = lab.report();
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains("bench@zk2 has a slow disk in") && words.contains("(/dev/loop"), "{text}");
-    assert!(report["advice"]["cell"] == 0 && report["advice"]["alternatives"][0].is_null(), "{text}");
+    assert!(words.contains("bench@zk2 has a slow disk in"), "{text}");
+    assert!(words.contains("(/dev/loop"), "{text}");
+    assert!(report["advice"]["cell"] == 0, "{text}");
+    assert!(report["advice"]["alternatives"][0].is_null(), "{text}");
     let is_shared = |host: &str| report["warnings"].to_string().contains(&format!("{host}: the directories"));
     assert_eq!(["zk1", "zk2", "zk3"].map(is_shared), [true, false, true], "{text}");
     assert!(fs::read_to_string(lab.path("report.html")).unwrap().contains("zk2 has a slow disk in"));

@@ -42,9 +42,11 @@ fn a_missed_rate_is_not_valid() {
     let (code, report, table) = measure(&[&stub], "--duration 200ms --rate 50000000 --connections 1");
     assert!(problems(&report).contains(&"missed_rate"), "{table}");
     assert_eq!(code, Some(3));
-    assert!(table.starts_with("corral-bench: ") && table.contains("\nNOT VALID "), "{table}");
+    assert!(table.starts_with("corral-bench: "), "{table}");
+    assert!(table.contains("\nNOT VALID "), "{table}");
     assert!(report["achieved_share"].as_f64().unwrap() < 0.5);
-    assert!(report["generator"]["cpu_share"].is_number() && report["generator"]["lateness_us"]["p99"].is_number());
+    assert!(report["generator"]["cpu_share"].is_number());
+    assert!(report["generator"]["lateness_us"]["p99"].is_number());
 }
 
 #[test]
@@ -53,7 +55,8 @@ fn a_backlog_of_the_warm_up_is_no_throughput() {
     let stub = Stub::start(&[(500, 1_200, Fault::Stall)]);
     let (code, report, table) = measure(&[&stub], "--warmup 1s --duration 1s --rate 500 --connections 2");
     let share = report["achieved_share"].as_f64().unwrap();
-    assert!((0.98..=1.01).contains(&share) && code == Some(0), "{table}");
+    assert!((0.98..=1.01).contains(&share), "{table}");
+    assert!(code == Some(0), "{table}");
 }
 
 #[test]
@@ -74,7 +77,8 @@ fn the_intervals_show_when_the_server_stalled() {
     let intervals = report["intervals"].as_array().unwrap();
     let figure = |at: usize, name: &str| intervals[at][name].as_f64();
     assert_eq!((figure(5, "at_s"), figure(5, "ops_per_s"), figure(5, "p50_us")), (Some(0.5), Some(0.0), None));
-    assert!(figure(2, "ops_per_s") > Some(100.0) && figure(2, "p99_us") < Some(1e5));
+    assert!(figure(2, "ops_per_s") > Some(100.0));
+    assert!(figure(2, "p99_us") < Some(1e5));
     let longest = (6..8).filter_map(|at| figure(at, "max_us")).fold(0.0, f64::max);
     assert!(longest > 2.8e5, "the requests of the stall end with it: {longest} us");
     let sum: f64 = (0..10).filter_map(|at| figure(at, "ops_per_s")).sum();
@@ -87,8 +91,11 @@ fn a_sweep_finds_the_rate_that_the_server_sustains() {
     let stub = Stub::start(&[(0, 1_000_000, Fault::Slow(Duration::from_millis(5)))]);
     let (code, report, table) = measure(&[&stub], "--sweep --p99 500ms --rate 60 --duration 600ms --connections 4");
     let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().unwrap());
-    assert!((110.0..=205.0).contains(&low) && high <= low * 1.06, "{table}");
-    assert!(table.contains("set requests/s at p99 <= 500,000 us") && code.is_some(), "{table}");
+    assert!((110.0..=205.0).contains(&low), "{table}");
+    assert!(high <= low * 1.06, "{table}");
+    assert!(table.contains("set requests/s at p99 <= 500,000 us"), "{table}");
+    assert!(code.is_some(), "{table}");
     let points = report["points"].as_array().unwrap();
-    assert!(points.iter().any(|point| point["held"] == false) && points[0]["latency_us"]["p50"].is_number());
+    assert!(points.iter().any(|point| point["held"] == false));
+    assert!(points[0]["latency_us"]["p50"].is_number());
 }

@@ -84,7 +84,8 @@ fn every_watcher_gets_every_event_of_a_closed_loop() {
     let (_, report, table) = outcome(&load_at(&[server.address], arguments).output().unwrap());
     let [created, events] =
         ["create", "event"].map(|name| report["latency_by_operation_us"][name]["count"].as_u64().unwrap());
-    assert!(events == 3 * created && report["errors"]["total"] == 0, "{table}");
+    assert!(events == 3 * created, "{table}");
+    assert!(report["errors"]["total"] == 0, "{table}");
 }
 
 #[test]
@@ -98,5 +99,6 @@ fn undisturbed_runs_are_valid_and_can_be_compared() {
         );
     }
     let table = succeed(bench("compare a.json b.json").current_dir(dir.path()));
-    assert!(table.contains("p99") && !table.contains("LEFT OUT"), "{table}");
+    assert!(table.contains("p99"), "{table}");
+    assert!(!table.contains("LEFT OUT"), "{table}");
 }

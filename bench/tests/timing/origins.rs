@@ -169,5 +169,6 @@ fn stalls(load: &mut Command, mut disturb: impl FnMut()) -> Vec<Value> {
 fn assert_origin(stalls: &[Value], right: &str, wrong: &[&str]) {
     let count = |origin: &str| stalls.iter().filter(|stall| stall["origin"] == origin).count();
     let all: Vec<String> = stalls.iter().map(Value::to_string).collect();
-    assert!(count(right) >= 2 && wrong.iter().all(|origin| count(origin) == 0), "not {right}:\n{}", all.join("\n"));
+    assert!(count(right) >= 2, "not {right}:\n{}", all.join("\n"));
+    assert!(wrong.iter().all(|origin| count(origin) == 0), "not {right}:\n{}", all.join("\n"));
 }

@@ -23,11 +23,14 @@ fn probe(dir: &Path, arguments: &[&str]) -> (Option<i32>, Value) {
 fn a_slow_disk_is_fast_enough_for_no_program() {
     let disk = SlowDisk::new(40, &[]);
     let (code, report) = probe(disk.path(), &["--for", "zookeeper"]);
-    assert!(code == Some(0) && report["fits"].is_null() && report["p99_us"].is_null(), "{report}");
+    assert!(code == Some(0), "{report}");
+    assert!(report["fits"].is_null(), "{report}");
+    assert!(report["p99_us"].is_null(), "{report}");
     assert!(report["commits_per_s"].as_f64().unwrap() <= 25.5, "{report}");
     assert!(report["verdict"].as_str().unwrap().ends_with("slower than a typical hard disk"), "{report}");
     let (code, report) = probe(disk.path(), &["--for", "etcd"]);
-    assert!(code == Some(1) && report["fits"] == false, "{report}");
+    assert!(code == Some(1), "{report}");
+    assert!(report["fits"] == false, "{report}");
 }
 
 #[test]
@@ -44,5 +47,6 @@ fn a_disk_that_is_frozen_half_the_time_fails() {
         }
         probing.join().unwrap()
     });
-    assert!(code == Some(1) && report["p50_us"].as_f64().unwrap() < 100_000.0, "{report}");
+    assert!(code == Some(1), "{report}");
+    assert!(report["p50_us"].as_f64().unwrap() < 100_000.0, "{report}");
 }

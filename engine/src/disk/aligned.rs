@@ -257,7 +257,9 @@ mod tests {
         let first = first.freeze();
         second.as_mut_slice().fill(2);
         let third = second.split_off(7 * BLOCK);
-        assert!(third.is_empty() && first.iter().all(|byte| *byte == 1) && second.as_slice().len() == 7 * BLOCK);
+        assert!(third.is_empty());
+        assert!(first.iter().all(|byte| *byte == 1));
+        assert!(second.as_slice().len() == 7 * BLOCK);
         assert_eq!(first.as_ptr() as usize + BLOCK, second.as_slice().as_ptr() as usize);
         drop((first, third));
         assert_eq!(pool.idle.lock().len(), 0, "one region is still in use");
@@ -274,7 +276,8 @@ mod tests {
         let second = region.share(15..20);
         region.slice_mut(20..30).fill(2);
         region.slice_mut(0..10).fill(3);
-        assert!(first.iter().chain(&second).all(|byte| *byte == 1) && (first.len(), second.len()) == (5, 5));
+        assert!(first.iter().chain(&second).all(|byte| *byte == 1));
+        assert!((first.len(), second.len()) == (5, 5));
         let rest = region.split_off(BLOCK);
         let all = region.freeze();
         assert_eq!((all[9], &all[10..20], all[20]), (3, &[1; 10][..], 2));

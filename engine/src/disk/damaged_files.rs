@@ -91,6 +91,7 @@ mod tests {
         }
         assert_eq!(names(), ["log-0", "log-3", "log-4"]);
         assert!(make_room(&RealFiles, dir.path()));
-        assert!(names().is_empty() && !make_room(&RealFiles, dir.path()));
+        assert!(names().is_empty());
+        assert!(!make_room(&RealFiles, dir.path()));
     }
 }

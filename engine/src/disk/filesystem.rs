@@ -223,7 +223,8 @@ mod tests {
         assert_eq!(device("/tmp/two words/x"), "/dev/sdb");
         let root = file_system_of(MOUNTS, "/", MountedAs::default());
         assert_eq!((root.kind.as_str(), root.options.as_str()), ("ext4", "rw,relatime,rw,discard"));
-        assert!(!root.is_in_memory() && file_system_of(MOUNTS, "/tmp", MountedAs::default()).is_in_memory());
+        assert!(!root.is_in_memory());
+        assert!(file_system_of(MOUNTS, "/tmp", MountedAs::default()).is_in_memory());
     }
 
     /// Regression test: the mount that `/tmp` hides since the last line was named.
@@ -239,7 +240,8 @@ mod tests {
     #[test]
     fn the_mount_of_this_directory_is_known_by_its_number() {
         let here = MountedAs::of(Path::new("."));
-        assert!(here.device.is_some() && FileSystem::of(Path::new(".")).is_some(), "{here:?}");
+        assert!(here.device.is_some(), "{here:?}");
+        assert!(FileSystem::of(Path::new(".")).is_some(), "{here:?}");
         assert_eq!(MountedAs::of(Path::new("/no/such/dir")), MountedAs::default());
     }
 
@@ -248,8 +250,11 @@ mod tests {
         let of = |kind: &str, options: &str| {
             file_system_of(&format!("22 1 0:2 / / rw shared:1 - {kind} from {options}"), "/x", MountedAs::default())
         };
-        assert!(of("fuse.sshfs", "rw").is_served() && of("nfs4", "rw").is_served() && !of("xfs", "rw").is_served());
-        assert!(of("ext4", "rw,data=journal").journals_data() && !of("ext4", "rw,data=ordered").journals_data());
+        assert!(of("fuse.sshfs", "rw").is_served());
+        assert!(of("nfs4", "rw").is_served());
+        assert!(!of("xfs", "rw").is_served());
+        assert!(of("ext4", "rw,data=journal").journals_data());
+        assert!(!of("ext4", "rw,data=ordered").journals_data());
     }
 
     #[test]

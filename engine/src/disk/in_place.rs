@@ -90,7 +90,8 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let file = File::create(dir.path().join("file")).unwrap();
         prefer(&file);
-        assert!(!copies(&file) && !copies_in(dir.path()));
+        assert!(!copies(&file));
+        assert!(!copies_in(dir.path()));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

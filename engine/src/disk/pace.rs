@@ -48,7 +48,8 @@ mod tests {
         let began = Instant::now();
         let mut pace = Pace::new(1 << 20);
         (0..4).for_each(|_| pace.after(16 << 10));
-        assert!(began.elapsed() >= Duration::from_micros(62_500) && pace.bytes() == 64 << 10);
+        assert!(began.elapsed() >= Duration::from_micros(62_500));
+        assert!(pace.bytes() == 64 << 10);
         Pace::new(0).after(u64::MAX);
     }
 }

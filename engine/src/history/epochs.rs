@@ -572,7 +572,8 @@ mod tests {
         assert_eq!((numbers(&emptied), emptied.is_lost()), ((7, 7), true));
         let owner = |me| Epochs::check_owner(dir.path(), log.path(), ServerId(me));
         let refused = owner(1).unwrap_err().to_string();
-        assert!(refused.contains("the data of server 2") && refused.contains(copy.to_str().unwrap()), "{refused}");
+        assert!(refused.contains("the data of server 2"), "{refused}");
+        assert!(refused.contains(copy.to_str().unwrap()), "{refused}");
         owner(2).unwrap();
     }
 

@@ -135,8 +135,10 @@ mod tests {
     fn only_a_shorter_history_lacks_the_known_end() {
         let note = |logged| HighWaterMark { history: Identity(7), logged };
         let known = note(Zxid::new(2, 5));
-        assert!(known.is_missing_from(Zxid::new(2, 4)) && known.is_missing_from(Zxid::ZERO));
-        assert!(!known.is_missing_from(Zxid::new(2, 5)) && !known.is_missing_from(Zxid::new(3, 0)));
+        assert!(known.is_missing_from(Zxid::new(2, 4)));
+        assert!(known.is_missing_from(Zxid::ZERO));
+        assert!(!known.is_missing_from(Zxid::new(2, 5)));
+        assert!(!known.is_missing_from(Zxid::new(3, 0)));
         // The beginning of an epoch is no transaction.
         assert!(!note(Zxid::new(3, 0)).is_missing_from(Zxid::new(2, 5)));
     }

@@ -108,11 +108,14 @@ mod tests {
         fs::create_dir_all(&snapshots).unwrap();
         let mut dir = SnapshotDir::new(&data, &snapshots).unwrap();
         fs::remove_dir(&snapshots).unwrap();
-        assert!(dir.monitor(&RealFiles) && snapshots.exists());
+        assert!(dir.monitor(&RealFiles));
+        assert!(snapshots.exists());
         fs::rename(&data, &away).unwrap();
-        assert!(!dir.monitor(&RealFiles) && !data.exists());
+        assert!(!dir.monitor(&RealFiles));
+        assert!(!data.exists());
         fs::create_dir(&data).unwrap();
-        assert!(!dir.monitor(&RealFiles) && !snapshots.exists());
+        assert!(!dir.monitor(&RealFiles));
+        assert!(!snapshots.exists());
         fs::remove_dir(&data).unwrap();
         fs::rename(&away, &data).unwrap();
         assert!(dir.monitor(&RealFiles));

@@ -264,9 +264,13 @@ mod tests {
     #[test]
     fn a_history_may_end_before_the_beginning_of_an_epoch_but_not_before_a_transaction() {
         let z = Zxid::new;
-        assert!(reaches(z(1, 7), z(1, 7), false) && reaches(z(2, 0), z(1, 7), false));
-        assert!(reaches(z(1, 7), z(2, 0), true) && reaches(z(1, 7), z(3, 0), true));
-        assert!(!reaches(z(1, 7), z(1, 8), true) && !reaches(z(1, 7), z(2, 1), true));
-        assert!(!reaches(Zxid::ZERO, z(1, 7), false) && !reaches(Zxid::ZERO, z(2, 0), false));
+        assert!(reaches(z(1, 7), z(1, 7), false));
+        assert!(reaches(z(2, 0), z(1, 7), false));
+        assert!(reaches(z(1, 7), z(2, 0), true));
+        assert!(reaches(z(1, 7), z(3, 0), true));
+        assert!(!reaches(z(1, 7), z(1, 8), true));
+        assert!(!reaches(z(1, 7), z(2, 1), true));
+        assert!(!reaches(Zxid::ZERO, z(1, 7), false));
+        assert!(!reaches(Zxid::ZERO, z(2, 0), false));
     }
 }

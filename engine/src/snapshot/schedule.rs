@@ -189,7 +189,8 @@ mod tests {
             .map(|_| {
                 schedule.restart();
                 let pause = schedule.failed(now);
-                assert!(!schedule.is_due(now) && schedule.is_due(now + pause));
+                assert!(!schedule.is_due(now));
+                assert!(schedule.is_due(now + pause));
                 now += pause;
                 pause.as_secs()
             })
@@ -210,6 +211,7 @@ mod tests {
         assert!(!schedule.is_due(NOW));
         let pause = schedule.failed(NOW);
         schedule.hasten(NOW);
-        assert!(!schedule.is_due(NOW) && schedule.is_due(NOW + pause));
+        assert!(!schedule.is_due(NOW));
+        assert!(schedule.is_due(NOW + pause));
     }
 }

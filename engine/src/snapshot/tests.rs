@@ -60,7 +60,8 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
         assert_eq!(dump(&back), dump(&tree.read()));
         assert_eq!(back.sessions(), tree.read().sessions());
         assert_eq!((back.ephemeral_count(), back.bytes()), (tree.read().ephemeral_count(), tree.read().bytes()));
-        assert!(summary.blocks > 3 && summary.footer.nodes == 6004, "{summary:?}");
+        assert!(summary.blocks > 3, "{summary:?}");
+        assert!(summary.footer.nodes == 6004, "{summary:?}");
         assert_eq!(summary.header.wall_ms, 99);
         let others = summary.footer.raw_bytes - back.snapshot_bytes();
         assert!(others < 100, "beside the nodes there are one session and two lists: {others} bytes");

@@ -209,8 +209,11 @@ mod tests {
 
     #[test]
     fn nodes_below_zookeeper_are_not_in_the_digest() {
-        assert!(counts("/zookeeper") && counts("/zookeeper2/a") && counts("/a/zookeeper/b"));
-        assert!(!counts("/zookeeper/quota") && !counts("/zookeeper/quota/a"));
+        assert!(counts("/zookeeper"));
+        assert!(counts("/zookeeper2/a"));
+        assert!(counts("/a/zookeeper/b"));
+        assert!(!counts("/zookeeper/quota"));
+        assert!(!counts("/zookeeper/quota/a"));
     }
 
     #[test]

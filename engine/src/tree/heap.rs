@@ -401,7 +401,8 @@ mod tests {
                 (stored, _) = heap.replace(0, stored, tail);
                 assert_eq!(heap.get(stored), (head, tail));
             }
-            assert!(heap.remove(stored).is_none() && heap.bytes() == 0);
+            assert!(heap.remove(stored).is_none());
+            assert!(heap.bytes() == 0);
         }
     }
 }

@@ -140,7 +140,8 @@ fn zookeeper_3127_a_multi_counts_as_applied_only_as_a_whole() {
     SubTxns::push(&mut raw, &create("/b", 2));
     // The image holds only the first part of the multi. The replay brings the second.
     apply(&mut tree, 11, Txn::Multi(SubTxns::from_encoded(2, &raw)));
-    assert!(tree.find("/a").is_some() && tree.find("/b").is_some());
+    assert!(tree.find("/a").is_some());
+    assert!(tree.find("/b").is_some());
     assert_eq!(tree.last_applied(), Zxid(11));
 }
 

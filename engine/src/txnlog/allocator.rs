@@ -495,7 +495,8 @@ mod tests {
         assert!(allocator.shortage().is_some());
         fs::rename(&away, dir.path().join("log")).unwrap();
         (0..2).for_each(|_| work(&mut allocator, RETRY));
-        assert!(allocator.shortage().is_none() && allocator.room() > 0);
+        assert!(allocator.shortage().is_none());
+        assert!(allocator.room() > 0);
     }
 
     /// Regression: the next segment was made only when all old ones were deleted, and writes waited for a second.
@@ -574,7 +575,8 @@ mod tests {
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 4)));
         assert!(maker.inbox.is_empty());
         allocator.note_used(size / 2, size, 4096);
-        assert!(allocator.take(4096).is_none() && allocator.take(4096).is_none());
+        assert!(allocator.take(4096).is_none());
+        assert!(allocator.take(4096).is_none());
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 2)));
         assert_eq!(order_of(maker.inbox.try_recv()), "8192 bytes are awaited", "a log that waits is not kept waiting");
         assert!(maker.inbox.is_empty());

@@ -389,7 +389,8 @@ mod tests {
         let at = Position { segment: 1, offset: 4096 };
         let placed = sealed.place(9, at, Position::START, 0, Position::START);
         let (_, record) = placed.entries().next().unwrap();
-        assert!(before.contains(&record.as_ptr()) && before.contains(&placed.bytes.as_ptr()));
+        assert!(before.contains(&record.as_ptr()));
+        assert!(before.contains(&placed.bytes.as_ptr()));
         assert_eq!(TxnEntry::decode(&record).unwrap(), set(1, b"payload"));
     }
 
@@ -475,7 +476,8 @@ mod tests {
         }
         let (held, all): (usize, usize) =
             (cut.iter().map(|record| record.held).sum(), placed.iter().map(|batch| batch.bytes.len()).sum());
-        assert!(held <= all && held + 4096 > all, "only the last padding may be missing: {held} of {all}");
+        assert!(held <= all, "only the last padding may be missing: {held} of {all}");
+        assert!(held + 4096 > all, "only the last padding may be missing: {held} of {all}");
     }
 
     /// Regression: with `pwrite` every record is cut early, and a leader counted 5 MiB for a learner while it held 207.

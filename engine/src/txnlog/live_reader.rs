@@ -457,10 +457,9 @@ mod tests {
             reader.skip_to(position, from).unwrap();
             let mut zxids = Vec::new();
             while reader.next_batch(|record| zxids.push(record.entry.header.zxid.0)).unwrap().is_continue() {}
-            assert!(
-                zxids[0] <= from.0 + 1 && zxids.is_sorted() && zxids.last() == Some(&10),
-                "{position}, {from}: {zxids:?}"
-            );
+            assert!(zxids[0] <= from.0 + 1, "{position}, {from}: {zxids:?}");
+            assert!(zxids.is_sorted(), "{position}, {from}: {zxids:?}");
+            assert!(zxids.last() == Some(&10), "{position}, {from}: {zxids:?}");
             let before = positions.iter().position(|known| *known == position).unwrap() as i64 * 2 - 2;
             assert!(zxids[0] > before || before > from.0, "{position}, {from}: {zxids:?}");
         }

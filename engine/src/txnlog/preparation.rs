@@ -171,8 +171,10 @@ mod tests {
     #[test]
     fn reports_are_a_step_apart() {
         let (used, step) = (Share::of(5, 10), Share::of(1, 1000));
-        assert!(!used.is_step_after(used, step) && Share::ALL.is_step_after(used, step));
-        assert!(Share(used.0 + step.0).is_step_after(used, step) && !Share(used.0 + 1).is_step_after(used, step));
+        assert!(!used.is_step_after(used, step));
+        assert!(Share::ALL.is_step_after(used, step));
+        assert!(Share(used.0 + step.0).is_step_after(used, step));
+        assert!(!Share(used.0 + 1).is_step_after(used, step));
         assert!(!used.is_step_after(used, Share::NONE), "a huge segment");
         assert_eq!((Share::of(7, 0), Share::of(9, 3)), (Share::NONE, Share::ALL));
     }

@@ -77,7 +77,8 @@ mod tests {
         (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, 250));
         let lacks = |limit| 100_000 - reach.oldest_within(limit).unwrap().0 as u64;
         for limit in [1 << 20, 10 << 20] {
-            assert!(lacks(limit) * 250 <= limit && lacks(limit) * 250 > limit - 2 * STEP, "{limit}");
+            assert!(lacks(limit) * 250 <= limit, "{limit}");
+            assert!(lacks(limit) * 250 > limit - 2 * STEP, "{limit}");
         }
         assert_eq!(reach.oldest_within(u64::MAX), Some(Zxid(0)));
         reach.begin_after(Zxid(50_000));

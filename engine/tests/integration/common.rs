@@ -223,7 +223,8 @@ impl<D: Disk> LogRun<D> {
         let durable = self.log.complete(|_| ())?;
         if let Some(durable) = durable {
             let upto = durable.upto().0 as usize;
-            assert!(upto > self.durable && upto <= self.history.len(), "more appended records are durable");
+            assert!(upto > self.durable, "more appended records are durable");
+            assert!(upto <= self.history.len(), "more appended records are durable");
             self.durable = upto;
         }
         Ok(durable)
@@ -276,7 +277,8 @@ struct HeldState {
 impl Disk for ManualDisk {
     fn submit(&mut self, write: Write) {
         let block = BlockSize::MIN.bytes();
-        assert!(write.offset.is_multiple_of(block as u64) && write.data.len().is_multiple_of(block), "whole blocks");
+        assert!(write.offset.is_multiple_of(block as u64), "whole blocks");
+        assert!(write.data.len().is_multiple_of(block), "whole blocks");
         assert_eq!(write.data.as_ptr() as usize % block, 0, "aligned memory");
         self.0.borrow_mut().writes.push_back(write);
     }

@@ -55,7 +55,8 @@ fn single_writes_take_less_than_twice_their_size_and_read_back_the_same() {
 
     // The last segment of the first run is closed now, and batches span chunks.
     let (history, parts) = write(dir.path(), [100, 9000, 100, 100, 100, 100].repeat(40));
-    assert!(compact_all(&parts[3..4]) > 0 && segment::parse_name(&parts[3].path).unwrap().1.is_some());
+    assert!(compact_all(&parts[3..4]) > 0);
+    assert!(segment::parse_name(&parts[3].path).unwrap().1.is_some());
     compact_all(&parts);
     assert_same(&read_back(dir.path()).unwrap().0, &history, "after a restart");
     let (history, parts) = write(dir.path(), [100]);
@@ -135,7 +136,8 @@ fn corruption_of_a_compacted_segment_is_never_a_shorter_log() {
             // Only padding has changed.
             Ok((found, _)) => assert_same(&found, &history, "a log without reported corruption"),
             Err(error) => {
-                assert!(matches!(error, StorageError::Corrupt { .. }) && !is_intact(&parts[0]), "{error}");
+                assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
+                assert!(!is_intact(&parts[0]), "{error}");
                 reported += 1;
             }
         }
@@ -154,6 +156,7 @@ fn one_flipped_bit_costs_at_most_one_chunk() {
         fs::write(path, [&intact[..at], &[intact[at] ^ 1 << (at % 8)], &intact[at + 1..]].concat()).unwrap();
         let (segment, _) = OpenSegment::open_unchecked(parts[0].number, path.clone()).unwrap();
         let lost = (4096..SEGMENT_BYTES as u32).step_by(4096).filter(|at| segment.batch(*at).unwrap().is_err()).count();
-        assert!(lost <= 64 && segment.header().block.bytes() == 4096, "byte {at} costs {lost} batches");
+        assert!(lost <= 64, "byte {at} costs {lost} batches");
+        assert!(segment.header().block.bytes() == 4096, "byte {at} costs {lost} batches");
     }
 }

@@ -97,7 +97,8 @@ fn the_log_has_the_layout_of_its_version() {
 0000020066e4f06f0000000000000000
 ",
     );
-    assert!(block[48..].iter().all(|byte| *byte == 0) && block.len() == 4096);
+    assert!(block[48..].iter().all(|byte| *byte == 0));
+    assert!(block.len() == 4096);
 
     let record = b"a transaction";
     let header = BatchHeader {

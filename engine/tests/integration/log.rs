@@ -171,7 +171,9 @@ fn a_log_continues_in_another_mode_and_with_another_block_size() {
 fn an_empty_directory_is_an_empty_log_and_a_missing_one_an_error() {
     let dir = tempdir();
     let (records, recovered) = read_back(dir.path()).unwrap();
-    assert!(records.is_empty() && recovered.unused.is_empty() && recovered.torn.is_none());
+    assert!(records.is_empty());
+    assert!(recovered.unused.is_empty());
+    assert!(recovered.torn.is_none());
     assert_eq!((recovered.end, recovered.next_segment), (Position::START, 1));
     let missing = dir.path().join("missing");
     assert!(matches!(read_back(&missing), Err(StorageError::Io { path, .. }) if path == missing));

@@ -246,7 +246,8 @@ fn the_report_of_damage_says_what_was_lost_and_what_to_do() {
     let message = read_back(dir.path()).unwrap_err().to_string();
     let kept = batch.header.first.0 - 1;
     assert!(why.contains(&format!("the last transaction before it is {}", corral_proto::Zxid(kept))), "{why}");
-    assert!(message.contains("nothing was changed") && message.contains("Restore the directory"), "{message}");
+    assert!(message.contains("nothing was changed"), "{message}");
+    assert!(message.contains("Restore the directory"), "{message}");
 }
 
 #[test]
@@ -326,7 +327,8 @@ fn a_segment_with_the_name_of_another_segment_is_damage() {
                 let path = moved(path, mixed.path());
                 fs::copy(source, &path).unwrap();
                 let why = check_corrupt(mixed.path(), &path, 0..1, "another segment under this name");
-                assert!(why.contains(&number.to_string()) && why.contains(&other.to_string()), "{why}");
+                assert!(why.contains(&number.to_string()), "{why}");
+                assert!(why.contains(&other.to_string()), "{why}");
             }
         }
     }

@@ -268,7 +268,8 @@ fn a_write_without_room_waits_and_is_repeated() {
         held.fail(0, code);
         held.finish(0);
         assert_eq!(life.complete().unwrap(), None, "the second write does not count without the first");
-        assert!(life.log.is_full() && life.log.is_waiting());
+        assert!(life.log.is_full());
+        assert!(life.log.is_waiting());
         // At once, and then every second.
         let again = NOW + Duration::from_secs(1);
         for (now, repeats) in [(NOW, 1), (NOW, 0), (again, 1)] {
@@ -285,7 +286,8 @@ fn a_write_without_room_waits_and_is_repeated() {
         assert!(life.log.is_full(), "there is no answer yet");
         held.finish(0);
         assert_eq!(life.complete().unwrap().map(|durable| durable.upto().0), Some(2));
-        assert!(!life.log.is_full() && life.log.shortage().is_none());
+        assert!(!life.log.is_full());
+        assert!(life.log.shortage().is_none());
         commit_one(&mut life, &held, 10);
         let wanted = life.history.clone();
         drop(life);

@@ -152,7 +152,8 @@ mod tests {
         }
         assert_eq!([SessionId::ttl(0), SessionId::ttl(1 << 40)], [None, None]);
         assert_eq!(SessionId::ttl(77).and_then(SessionId::ttl_ms), Some(77));
-        assert!(SessionId(1).is_session() && SessionId(0xfe << 56).is_session());
+        assert!(SessionId(1).is_session());
+        assert!(SessionId(0xfe << 56).is_session());
     }
 
     #[test]

@@ -52,7 +52,8 @@ fn the_messages_of_an_election() {
             }
         }
     }
-    assert!(last.len() >= 4 && last.values().all(|leader| *leader == ServerId(3)), "all members vote for 3: {last:?}");
+    assert!(last.len() >= 4, "all members vote for 3: {last:?}");
+    assert!(last.values().all(|leader| *leader == ServerId(3)), "all members vote for 3: {last:?}");
 }
 
 /// The messages of one direction of a link, with their bytes.
@@ -160,5 +161,6 @@ fn the_broadcasts_of_a_leader() {
         follower[&PacketKind::Proposal]
     );
     let observer = check_link("observer-session");
-    assert!(observer[&PacketKind::Inform] > 5 && observer[&PacketKind::Sync] > 0);
+    assert!(observer[&PacketKind::Inform] > 5);
+    assert!(observer[&PacketKind::Sync] > 0);
 }

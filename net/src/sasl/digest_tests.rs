@@ -69,7 +69,8 @@ fn a_recorded_server_is_accepted() {
     assert_eq!(initiator.first(), Ok(vec![]));
     let response = initiator.step(CHALLENGE.as_bytes()).unwrap().unwrap();
     let Ok(Step::Done { reply: Some(reply), name }) = answer(&response) else { panic!("refused") };
-    assert!(name == "bob" && !initiator.is_done());
+    assert!(name == "bob");
+    assert!(!initiator.is_done());
     assert_eq!((initiator.step(&reply), initiator.is_done()), (Ok(None), true));
 
     let mut initiator = user.begin("", nonce(CNONCE));

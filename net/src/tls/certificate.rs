@@ -170,10 +170,12 @@ mod tests {
         let bob = samples::bob();
         assert_eq!(bob.subject, "CN=bob,O=Example,C=DE");
         assert_eq!((date(bob.not_before), date(bob.not_after)), ("2026-12-21".into(), "2027-01-20".into()));
-        assert!(!bob.is_ca && !bob.is_self_issued());
+        assert!(!bob.is_ca);
+        assert!(!bob.is_self_issued());
         assert_eq!(bob.hosts(), ["localhost", "127.0.0.1"]);
         let ca = samples::ca();
-        assert!(ca.is_ca && ca.is_self_issued());
+        assert!(ca.is_ca);
+        assert!(ca.is_self_issued());
         assert_eq!((ca.subject.as_str(), ca.common_name.as_deref()), ("CN=ca", Some("ca")));
         assert_eq!(bob.issuer_name, ca.subject_name);
     }

@@ -89,11 +89,13 @@ mod tests {
     #[test]
     fn one_host_of_an_ensemble_is_enough() {
         let hosts = Hosts::new(["zk1.example.com".to_owned(), "not a host".to_owned()]);
-        assert!(hosts.contains("ZK1.example.com") && !hosts.contains("zk2.example.com"));
+        assert!(hosts.contains("ZK1.example.com"));
+        assert!(!hosts.contains("zk2.example.com"));
         // It is for localhost and 127.0.0.1.
         let certificate = bob();
         assert!(!hosts.has_one_with(&certificate));
         hosts.replace(["zk1.example.com".to_owned(), "127.0.0.1".to_owned()]);
-        assert!(hosts.has_one_with(&certificate) && !hosts.contains("not a host"));
+        assert!(hosts.has_one_with(&certificate));
+        assert!(!hosts.contains("not a host"));
     }
 }

@@ -90,6 +90,7 @@ mod tests {
         assert!(offer.is_usable());
         assert!(offer.set_suites("TLS_AES_256_GCM_SHA384").is_empty());
         assert!(!offer.is_usable());
-        assert!(offer.set_versions("").is_empty() && !offer.is_usable());
+        assert!(offer.set_versions("").is_empty());
+        assert!(!offer.is_usable());
     }
 }

@@ -32,7 +32,8 @@ fn members_check_each_others_hosts() {
     let member = |hosts| member("ann.pem", hosts);
     assert_eq!(dial(&member(LOCAL), &member(LOCAL), "localhost"), Ok(()));
     let error = dial(&member(LOCAL), &member(LOCAL), "zk1.example.com").unwrap_err();
-    assert!(error.contains("zk1.example.com") && error.contains("ssl.quorum.hostnameVerification=false"), "{error}");
+    assert!(error.contains("zk1.example.com"), "{error}");
+    assert!(error.contains("ssl.quorum.hostnameVerification=false"), "{error}");
     let other = &["zk1.example.com"][..];
     let error = dial(&member(LOCAL), &member(other), "localhost").unwrap_err();
     let expected = "its certificate matches none of the members' hosts; add its host to it, or set \
@@ -84,7 +85,8 @@ fn a_certificate_that_the_others_would_reject_is_not_loaded() {
         (only_ecdsa, "localhost", "leave ssl.quorum.ciphersuites unset"),
     ] {
         let error = load_as_member(options, Some(own)).unwrap_err();
-        assert!(error.contains("other members would reject this one: ") && error.contains(expected), "{error}");
+        assert!(error.contains("other members would reject this one: "), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }
 

@@ -69,7 +69,8 @@ fn a_wrong_or_missing_password_is_named_with_its_setting() {
     let mut missing = store("bob.jks");
     missing.password = Password::File(folder.join("nothing"));
     let error = missing.read().unwrap_err().to_string();
-    assert!(error.starts_with("ssl.keyStore.passwordPath: ") && error.ends_with(": there is no such file"), "{error}");
+    assert!(error.starts_with("ssl.keyStore.passwordPath: "), "{error}");
+    assert!(error.ends_with(": there is no such file"), "{error}");
     // Java reads the certificates of a JKS store without a password, too.
     let mut trust = store("trust.jks");
     trust.password = Password::None;

@@ -77,7 +77,8 @@ fn parts_are_written_together_and_go_on_where_they_stopped() {
             received.extend(&buffer[..size]);
         }
     }
-    assert!(received == expected && written == expected.len());
+    assert!(received == expected);
+    assert!(written == expected.len());
     server.socket_mut().capacity = usize::MAX;
     assert_eq!(server.write_vectored(&[IoSlice::new(b"ab"), IoSlice::new(b""), IoSlice::new(b"c")]).unwrap(), 3);
     assert_eq!(client.read(&mut buffer).unwrap(), 3);

@@ -93,7 +93,8 @@ fn a_client_checks_who_the_server_is() {
     assert_eq!(handshake(options("ca.pem"), "127.0.0.1"), Ok(()));
     assert_eq!(handshake(options("bob.pem"), "localhost"), Ok(()));
     let error = handshake(options("ca.pem"), "example.com").unwrap_err();
-    assert!(error.contains("example.com") && error.contains("zookeeper.ssl.hostnameVerification=false"), "{error}");
+    assert!(error.contains("example.com"), "{error}");
+    assert!(error.contains("zookeeper.ssl.hostnameVerification=false"), "{error}");
     let mut any_name = options("ca.pem");
     any_name.checks_name = false;
     assert_eq!(handshake(any_name, "example.com"), Ok(()));

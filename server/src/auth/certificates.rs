@@ -334,10 +334,12 @@ mod tests {
         // Regression: a certificate of a CA that nobody trusts was taken.
         copy("ann.pem", &own);
         watch.poll(&certificates, NOW);
-        assert!(certificates.report().is_reload_rejected && Arc::ptr_eq(&first, &certificates.config()));
+        assert!(certificates.report().is_reload_rejected);
+        assert!(Arc::ptr_eq(&first, &certificates.config()));
         copy("lab-ca.pem", &trust);
         watch.poll(&certificates, NOW);
-        assert!(!certificates.report().is_reload_rejected && certificates.own().0 == "CN=ann,O=Lab");
+        assert!(!certificates.report().is_reload_rejected);
+        assert!(certificates.own().0 == "CN=ann,O=Lab");
         copy("ca.pem", &trust);
         let second = certificates.config();
         watch.poll(&certificates, NOW);

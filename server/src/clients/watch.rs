@@ -504,7 +504,8 @@ mod tests {
         assert_eq!(watches.len(), 3);
         assert!(watches.fire(&change(EventType::NodeDataChanged, "/b")).is_empty());
         assert_eq!(watches.fire(&change(EventType::NodeDeleted, "/a")).as_slice(), [1, 2]);
-        assert!(watches.is_empty() && watches.watchers.is_empty());
+        assert!(watches.is_empty());
+        assert!(watches.watchers.is_empty());
     }
 
     #[test]
@@ -517,7 +518,9 @@ mod tests {
         assert!(watches.close(9, usize::MAX));
         assert_eq!(watches.len(), 1);
         assert_eq!(watches.fire(&change(EventType::NodeChildrenChanged, "/a")).as_slice(), [2]);
-        assert!(watches.index.is_empty() && watches.watched.is_empty() && watches.by_conn.is_empty());
+        assert!(watches.index.is_empty());
+        assert!(watches.watched.is_empty());
+        assert!(watches.by_conn.is_empty());
     }
 
     #[test]
@@ -538,7 +541,9 @@ mod tests {
             assert_eq!(fire(EventType::NodeDataChanged, "/"), [3]);
         }
         [1, 2, 3].into_iter().for_each(|slot| assert!(watches.close(slot, usize::MAX)));
-        assert!(watches.is_empty() && watches.recursive == 0 && watches.watchers.is_empty());
+        assert!(watches.is_empty());
+        assert!(watches.recursive == 0);
+        assert!(watches.watchers.is_empty());
     }
 
     /// Regression: all ancestors of a changed node were hashed, which takes the square of the length of its path.
@@ -571,7 +576,8 @@ mod tests {
             watches.add_persistent("/a", 1);
             watches.add_recursive("/a", 1);
             watches.add(WatchKind::Data, "/a", 2);
-            assert!(!watches.remove(3, "/a", removed) && watches.remove(1, "/a", removed), "{removed:?}");
+            assert!(!watches.remove(3, "/a", removed), "{removed:?}");
+            assert!(watches.remove(1, "/a", removed), "{removed:?}");
             assert!(!watches.remove(1, "/a", removed), "{removed:?} is gone");
             for what in [Children, Data, Any, Persistent, Recursive] {
                 assert_eq!(watches.has(1, "/a", what), left.contains(&what), "{what:?} after {removed:?}");
@@ -594,7 +600,8 @@ mod tests {
         (0..CLIENTS).for_each(|slot| watches.add_recursive("/a", slot));
         assert_eq!(watches.fire(&change(EventType::NodeCreated, "/a/b")).len(), CLIENTS as usize);
         (0..CLIENTS).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
-        assert!(watches.is_empty() && watches.watchers.is_empty());
+        assert!(watches.is_empty());
+        assert!(watches.watchers.is_empty());
     }
 
     /// Regression: an empty list counted as short, so notifying the recursive watchers of a path took quadratic time.
@@ -629,7 +636,9 @@ mod tests {
         }
         assert_eq!(watches.len(), (MANY * MANY) as usize);
         (0..MANY).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
-        assert!(watches.is_empty() && watches.watchers.is_empty() && watches.by_key.is_empty());
+        assert!(watches.is_empty());
+        assert!(watches.watchers.is_empty());
+        assert!(watches.by_key.is_empty());
     }
 
     /// Compares random calls with a plain list.

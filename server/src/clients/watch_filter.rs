@@ -258,7 +258,9 @@ mod tests {
             let changes = (0..10_000).map(|number| change(EventType::NodeDataChanged, &format!("/other/{number}")));
             changes.filter(|changes| filter.matching_cores(changes).contains(core)).count()
         };
-        assert!(matches(2) < 400 && matches(1) == 0 && matches(3) == 0, "{}", matches(2));
+        assert!(matches(2) < 400, "{}", matches(2));
+        assert!(matches(1) == 0, "{}", matches(2));
+        assert!(matches(3) == 0, "{}", matches(2));
     }
 
     #[test]
@@ -270,6 +272,7 @@ mod tests {
             assert!(filter.matching_cores(&change(EventType::NodeCreated, "/a")).contains(1));
             entries.remove(Scope::Data, "/a");
         }
-        assert!(is_clear(&filter) && entries.overflow.is_empty());
+        assert!(is_clear(&filter));
+        assert!(entries.overflow.is_empty());
     }
 }

@@ -104,7 +104,8 @@ mod tests {
     fn access_control_has_apaches_defaults() {
         assert_eq!(with(""), Ok((AccessOptions::default(), vec![])));
         let (access, warnings) = with("skipACL=yes").unwrap();
-        assert!(access.skip && warnings[0].starts_with("skipACL is yes: everybody"));
+        assert!(access.skip);
+        assert!(warnings[0].starts_with("skipACL is yes: everybody"));
         assert_eq!(with("DigestAuthenticationProvider.enabled=false").unwrap().0.digest, None);
         let text = format!("{SUPER_DIGEST}=super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
         let digest = DigestOptions { hash: Hash::Sha1, super_digest: Some(text[SUPER_DIGEST.len() + 1..].to_owned()) };

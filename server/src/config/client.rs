@@ -244,7 +244,8 @@ mod tests {
         let error = with("", "-Dzookeeper.client.secure=yes").unwrap_err();
         assert_eq!(error, "$CLIENT_JVMFLAGS: zookeeper.client.secure: \"yes\" is invalid; allowed: true or false");
         let (settings, warnings) = with("zookeeper.ssl.trustStore.location=/t", "").unwrap();
-        assert!(settings.tls.is_none() && warnings[0].contains("the connection is not encrypted"), "{warnings:?}");
+        assert!(settings.tls.is_none(), "{warnings:?}");
+        assert!(warnings[0].contains("the connection is not encrypted"), "{warnings:?}");
     }
 
     const SECURE: &str = "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location=/t.jks\n";

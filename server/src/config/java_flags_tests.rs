@@ -63,7 +63,8 @@ fn the_flags_are_those_that_the_shell_would_pass() {
             bash.env_clear().envs(&environment).args(["-c", &format!("{script}\necho $JVMFLAGS")]).output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
         let theirs: Vec<&str> = output.split_whitespace().filter(|word| word.starts_with("-D")).collect();
-        assert!(!theirs.is_empty() && ours == theirs, "{script}: {ours:?} {theirs:?}");
+        assert!(!theirs.is_empty(), "{script}: {ours:?} {theirs:?}");
+        assert!(ours == theirs, "{script}: {ours:?} {theirs:?}");
     }
 }
 
@@ -159,7 +160,8 @@ fn a_property_that_cannot_be_known_stops_the_start() {
     ] {
         let error = with_script(&script.replace('§', "-Dzookeeper.skipACL=secret"));
         let error = error.map(drop).unwrap_err();
-        assert!(error.starts_with(expected) && !error.contains("secret"), "{script}: {error}");
+        assert!(error.starts_with(expected), "{script}: {error}");
+        assert!(!error.contains("secret"), "{script}: {error}");
     }
     let error = load("", &[("java.env", b"A=f\xfcr")], &[]).unwrap_err();
     assert!(error.starts_with("java.env: cannot be read: line 1 is not UTF-8"), "{error}");

@@ -283,7 +283,9 @@ mod tests {
     #[test]
     fn srvr_is_always_answered() {
         let listed = FourLetterWords::Listed(BTreeSet::from(["ruok".to_owned()]));
-        assert!(listed.allows("ruok") && listed.allows("srvr") && !listed.allows("stat"));
+        assert!(listed.allows("ruok"));
+        assert!(listed.allows("srvr"));
+        assert!(!listed.allows("stat"));
         assert!(FourLetterWords::All.allows("stat"));
     }
 

@@ -171,9 +171,12 @@ mod tests {
         let options = ok(&format!("{MEMBERS}{STORES}{text}")).unwrap().options;
         assert_eq!(options.key_store.password, Password::Text("secret".into()));
         assert_eq!(options.trust_store.password, Password::File("/t.txt".into()));
-        assert!(options.checks_name && options.client_auth == ClientAuth::Need);
+        assert!(options.checks_name);
+        assert!(options.client_auth == ClientAuth::Need);
         let hosts = options.hosts.unwrap();
-        assert!(hosts.contains("zk2") && hosts.contains("10.0.0.3") && !hosts.contains("zk4"));
+        assert!(hosts.contains("zk2"));
+        assert!(hosts.contains("10.0.0.3"));
+        assert!(!hosts.contains("zk4"));
     }
 
     #[test]
@@ -222,7 +225,8 @@ mod tests {
             ssl.quorum.keyStore.location, the file with this server's key and certificate";
         assert_eq!(error, expected);
         let error = with("admin.forceHttps=true\nssl.quorum.keyStore.location=/k").unwrap_err();
-        assert!(error.starts_with("zoo.cfg:3: admin.forceHttps: ") && error.contains("ssl.quorum.trustStore.location"));
+        assert!(error.starts_with("zoo.cfg:3: admin.forceHttps: "));
+        assert!(error.contains("ssl.quorum.trustStore.location"));
         let (config, warnings) = with(&format!("{MEMBERS}{STORES}")).unwrap();
         assert!(config.peer_tls.is_none());
         let expected = "ignored, because neither sslQuorum nor portUnification is true: \

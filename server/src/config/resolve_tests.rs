@@ -60,7 +60,8 @@ clientPort=2181
     assert_eq!((config.max_client_cnxns, config.max_cnxns), (Some(60), None));
     assert_eq!((config.frame_bytes_max, config.outstanding_max), (1_048_575, 1000));
     assert_eq!((config.host.core_threads, config.host.replica_own_core, config.datadir_autocreate), (4, false, true));
-    assert!(config.words.allows("srvr") && !config.words.allows("ruok"));
+    assert!(config.words.allows("srvr"));
+    assert!(!config.words.allows("ruok"));
     let expected = LogConfig {
         io: Choice::Auto,
         sync: Choice::Auto,
@@ -302,8 +303,10 @@ fn four_letter_words_and_relative_paths() {
     assert_eq!(ok("4lw.commands.whitelist=ruok, *").words, FourLetterWords::All);
     assert_eq!(warnings("4lw.commands.whitelist=hist"), [""; 0]);
     let words = ok("4lw.commands.whitelist= stat, ruok ,").words;
-    assert!(["stat", "ruok", "srvr"].iter().all(|word| words.allows(word)) && !words.allows("mntr"));
-    assert!(ok("readonlymode.enabled=true").words.allows("isro") && !words.allows("isro"));
+    assert!(["stat", "ruok", "srvr"].iter().all(|word| words.allows(word)));
+    assert!(!words.allows("mntr"));
+    assert!(ok("readonlymode.enabled=true").words.allows("isro"));
+    assert!(!words.allows("isro"));
     let warning = "4lw.commands.whitelist: unknown four-letter word \"rouk\"";
     assert_eq!(warnings("4lw.commands.whitelist=rouk,stat"), [warning]);
     let warning = "dataLogDir: \"logs\" is relative. Prepend ./ to indicate that you're sure!";

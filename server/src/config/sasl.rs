@@ -111,9 +111,12 @@ mod tests {
             "no client could log in, because there is no JAAS file with users; allowed: true only with sasl.jaasFile";
         assert_eq!(error, format!("/conf/zoo.cfg:3: sessionRequireClientSASLAuth: {why}"));
         let (config, _) = with("sessionRequireClientSASLAuth=true\nsasl.jaasFile=/j").unwrap();
-        assert!(config.sasl.is_needed && config.sasl.section == "Server");
+        assert!(config.sasl.is_needed);
+        assert!(config.sasl.section == "Server");
         let (config, _) = with("sasl.serverconfig=Mine\nallowSaslFailedClients=true").unwrap();
-        assert!(config.sasl.is_needed && config.sasl.section == "Mine" && config.sasl.tolerates_failures);
+        assert!(config.sasl.is_needed);
+        assert!(config.sasl.section == "Mine");
+        assert!(config.sasl.tolerates_failures);
     }
 
     #[test]

@@ -439,7 +439,8 @@ mod tests {
             (ServerId(3), ServerId(3), 7, Some(2181))
         );
         assert_eq!(members.all[&ServerId(3)].election_address(), "[::1]:3888");
-        assert!(members.ensemble.is_voter(ServerId(2)) && !members.ensemble.is_voter(ServerId(9)));
+        assert!(members.ensemble.is_voter(ServerId(2)));
+        assert!(!members.ensemble.is_voter(ServerId(9)));
         assert_eq!(
             members.config_text,
             "server.1=a:2888:3888:participant\nserver.2=b:2888:3888:participant;0.0.0.0:2182\n\
@@ -461,7 +462,8 @@ mod tests {
             "server.1=a:1:2:PARTICIPANT;2181;2281\nserver.2=b:1:2:participant;[::1]:2181\nserver.3=c:1:2:Observer";
         let (config, warnings) = member("3", &format!("clientPort=1\n{two}\npeerType=Observer")).unwrap();
         let members = config.members.unwrap();
-        assert!(members.all[&ServerId(3)].is_observer && !members.all[&ServerId(1)].is_observer);
+        assert!(members.all[&ServerId(3)].is_observer);
+        assert!(!members.all[&ServerId(1)].is_observer);
         assert!(
             members
                 .config_text
@@ -469,7 +471,8 @@ mod tests {
         );
         assert!(warnings.iter().all(|warning| !warning.contains("peerType")), "{warnings:?}");
         let tls = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
-        assert!(!warnings.iter().any(|it| it == tls) && member("1", two).unwrap().1.iter().any(|it| it == tls));
+        assert!(!warnings.iter().any(|it| it == tls));
+        assert!(member("1", two).unwrap().1.iter().any(|it| it == tls));
         // Without effect, because there are two participants.
         assert!(member("1", &format!("{two}\nstandaloneEnabled=false")).is_ok());
         assert!(member("1", "server.1=a:1:2;2181\nstandaloneEnabled=false").unwrap().0.members.is_some());
@@ -484,9 +487,8 @@ mod tests {
     fn groups_and_weights() {
         let text = format!("{THREE}\ngroup.1=1:2\ngroup.2=3\nweight.2=0");
         let members = member("1", &text).unwrap().0.members.unwrap();
-        assert!(
-            members.ensemble.is_quorum(|id| id != ServerId(2)) && !members.ensemble.is_quorum(|id| id == ServerId(1))
-        );
+        assert!(members.ensemble.is_quorum(|id| id != ServerId(2)));
+        assert!(!members.ensemble.is_quorum(|id| id == ServerId(1)));
         assert!(
             members
                 .config_text

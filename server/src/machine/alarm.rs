@@ -119,7 +119,8 @@ mod tests {
             (Errno::IO, "make /log usable"),
         ] {
             let (problem, advice) = cause_of(errno);
-            assert!(problem == "the log cannot grow" && advice.contains(remedy), "{errno}: {advice}");
+            assert!(problem == "the log cannot grow", "{errno}: {advice}");
+            assert!(advice.contains(remedy), "{errno}: {advice}");
         }
     }
 }

@@ -503,7 +503,8 @@ mod tests {
         chunks.send(StreamChunk::End).unwrap();
         assert!(links.has_chunks());
         links.flush(link);
-        assert!(!links.has_chunks() && links.has_streamed(link));
+        assert!(!links.has_chunks());
+        assert!(links.has_streamed(link));
     }
 
     #[test]
@@ -515,11 +516,9 @@ mod tests {
             |session: u8, len| Message::with(PacketKind::Request, Zxid(-1), [vec![0; 7], vec![session; len]].concat());
         (0..3).for_each(|_| links.defer(large, request(1, 40_000)));
         (0..5).for_each(|_| links.defer(small, request(2, 10)));
-        assert!(
-            links.is_paused(large)
-                && links.has_deferred(small, SessionId(2))
-                && !links.has_deferred(small, SessionId(1))
-        );
+        assert!(links.is_paused(large));
+        assert!(links.has_deferred(small, SessionId(2)));
+        assert!(!links.has_deferred(small, SessionId(1)));
         links.links.get_mut(&large).unwrap().deferred.pop();
         let order: Vec<_> = std::iter::from_fn(|| links.next_deferred()).map(|(link, _)| link).collect();
         assert_eq!(order, [large, small, small, small, small, small, large]);

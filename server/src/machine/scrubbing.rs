@@ -354,7 +354,8 @@ mod tests {
         assert!(!scrubbing.found(corruption(SEGMENT), NOW), "the log continues in a new segment already");
         assert!(!scrubbing.wants_snapshot(Zxid(9)));
         scrubbing.renewed(Zxid(9));
-        assert!(!scrubbing.wants_snapshot(Zxid(8)) && scrubbing.wants_snapshot(Zxid(9)));
+        assert!(!scrubbing.wants_snapshot(Zxid(8)));
+        assert!(scrubbing.wants_snapshot(Zxid(9)));
         // A snapshot that began too early, one that fails, and then the right one.
         scrubbing.snapshot_begins(Zxid(8));
         scrubbing.snapshot_taken();

@@ -350,7 +350,9 @@ mod tests {
         outbound.write(&mut sent).unwrap();
         outbound.packet(Message::with(PacketKind::Inform, Zxid(7), &b"seven"[..]));
         outbound.write(&mut sent).unwrap();
-        assert!(sent.is_empty() && outbound.take_start_failure() && !outbound.take_start_failure());
+        assert!(sent.is_empty());
+        assert!(outbound.take_start_failure());
+        assert!(!outbound.take_start_failure());
         outbound.packet(Message::about(PacketKind::Snap, Zxid(9)));
         outbound.write(&mut sent).unwrap();
         assert_eq!(sent, Packet { kind: PacketKind::Snap, zxid: Zxid(9), data: None, auth: None }.to_vec());
@@ -391,7 +393,8 @@ mod tests {
                 outbound.wrote(now);
                 at += now;
             }
-            assert!(outbound.parts.is_empty() && outbound.held.held() == 0);
+            assert!(outbound.parts.is_empty());
+            assert!(outbound.held.held() == 0);
         }
     }
 }

@@ -142,7 +142,8 @@ mod tests {
     #[test]
     fn the_advice_names_the_processors_near_the_disk() {
         let advice = numa_advice("nvme0n1", 1, "4-7", &set_of([0, 1, 4])).unwrap();
-        assert!(advice.contains("nvme0n1 belongs to NUMA node 1") && advice.ends_with("from 4-7"), "{advice}");
+        assert!(advice.contains("nvme0n1 belongs to NUMA node 1"), "{advice}");
+        assert!(advice.ends_with("from 4-7"), "{advice}");
         let near = set_of([5]);
         assert_eq!((numa_advice("nvme0n1", 1, "4-7", &near), numa_advice("nvme0n1", 1, "", &near)), (None, None));
     }

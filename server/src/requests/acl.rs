@@ -249,7 +249,8 @@ mod tests {
         let grows =
             |room| AccessOptions::default().normalize_acl(&known, AclList::from_encoded(&bytes).unwrap(), room).is_ok();
         let entry = acl(1, "digest", "a:1").encoded_len();
-        assert!(grows(4 * entry) && !grows(4 * entry - 1));
+        assert!(grows(4 * entry));
+        assert!(!grows(4 * entry - 1));
     }
 
     #[test]
@@ -277,9 +278,12 @@ mod tests {
         assert_eq!((may(&cert), may(&root)), ([true, false, true, false], [true; 4]));
         let secret = list(&[super::tests::acl(31, "digest", "a:1")]);
         let secret = AclList::from_encoded(&secret).unwrap();
-        assert!(access.allows(&a, secret, 1) && !access.allows(&b, secret, 1) && access.allows(&root, secret, 1));
+        assert!(access.allows(&a, secret, 1));
+        assert!(!access.allows(&b, secret, 1));
+        assert!(access.allows(&root, secret, 1));
         let without_digest = AccessOptions { digest: None, ..access };
-        assert!(!without_digest.allows(&a, secret, 1) && without_digest.allows(&root, secret, 1));
+        assert!(!without_digest.allows(&a, secret, 1));
+        assert!(without_digest.allows(&root, secret, 1));
     }
 
     #[test]
@@ -304,7 +308,8 @@ mod tests {
         let users = [("ip", "10.1.2.3"), ("super", ""), ("digest", "super")];
         assert_eq!(access.client_infos(&root), encode_ids(users.into_iter()));
         let enforced = AccessOptions { enforced: vec![Scheme::Digest], ..access };
-        assert!(!enforced.is_authenticated(&begins) && enforced.is_authenticated(&root));
+        assert!(!enforced.is_authenticated(&begins));
+        assert!(enforced.is_authenticated(&root));
     }
 
     #[test]
@@ -329,8 +334,12 @@ mod tests {
             access.allows(who, AclList::from_encoded(&list(&[acl(1, "sasl", id)])).unwrap(), 1)
         };
         let own_super = client(&[("sasl", "super")]);
-        assert!(may(&access, &bob, "bob") && may(&access, &boss, "bob") && may(&access, &own_super, "bob"));
-        assert!(may(&access, &bob, "anybody") && !may(&access, &bob, "ann") && !may(&access, &client(&[]), "anybody"));
+        assert!(may(&access, &bob, "bob"));
+        assert!(may(&access, &boss, "bob"));
+        assert!(may(&access, &own_super, "bob"));
+        assert!(may(&access, &bob, "anybody"));
+        assert!(!may(&access, &bob, "ann"));
+        assert!(!may(&access, &client(&[]), "anybody"));
         let auth = list(&[acl(1, "auth", "")]);
         let fixed = access.normalize_acl(&bob, AclList::from_encoded(&auth).unwrap(), 1000).unwrap().into_owned();
         assert_eq!(fixed, list(&[acl(1, "sasl", "bob")]));

@@ -419,6 +419,7 @@ mod tests {
         outstanding.applied(Zxid(2));
         assert_eq!(version(&outstanding, &tree, "/a"), Some(3));
         outstanding.applied(Zxid(3));
-        assert!(outstanding.newest.is_empty() && outstanding.owned.is_empty());
+        assert!(outstanding.newest.is_empty());
+        assert!(outstanding.owned.is_empty());
     }
 }

@@ -320,9 +320,8 @@ mod tests {
         sessions.open(SessionId(1), secs(4), None, secs(1));
         sessions.open(SessionId(1), secs(8), Some(Owner::Learner(LinkId(1))), secs(1));
         assert!(sessions.expired(secs(9), 9).is_empty());
-        assert!(
-            sessions.learner_may_open(LinkId(1), SessionId(1)) && !sessions.learner_may_open(LinkId(2), SessionId(1))
-        );
+        assert!(sessions.learner_may_open(LinkId(1), SessionId(1)));
+        assert!(!sessions.learner_may_open(LinkId(2), SessionId(1)));
         assert_eq!(sessions.expired(secs(10), 9), [SessionId(1)]);
         sessions.close(SessionId(1));
         assert_eq!(sessions.deadline(), None);
@@ -349,10 +348,12 @@ mod tests {
         let mut sessions = Sessions::new(TICK);
         sessions.open(SessionId(1), secs(4), Some(at(1)), secs(0));
         assert_eq!(sessions.move_to(SessionId(1), secs(9), at(2), secs(1)), Some(Some(at(1))));
-        assert!(sessions.is_owned_by(conn(2), SessionId(1)) && !sessions.is_owned_by(conn(1), SessionId(1)));
+        assert!(sessions.is_owned_by(conn(2), SessionId(1)));
+        assert!(!sessions.is_owned_by(conn(1), SessionId(1)));
         assert_eq!(sessions.move_to(SessionId(9), secs(9), at(2), secs(1)), None);
         assert_eq!(sessions.close(SessionId(1)), Some(at(2)));
-        assert!(sessions.is_empty() && sessions.deadline().is_none());
+        assert!(sessions.is_empty());
+        assert!(sessions.deadline().is_none());
     }
 
     #[test]
@@ -381,7 +382,8 @@ mod tests {
     fn session_ids_contain_the_server_id_and_are_never_zero() {
         assert_eq!(first_id(3, 0x0123_4567_89ab).0 >> 56, 3);
         let first = first_id(255, 1000);
-        assert!(first.is_session() && first.0 >> 56 == -1);
+        assert!(first.is_session());
+        assert!(first.0 >> 56 == -1);
         let members = [1, 2, 257, 300, 513].map(ServerId);
         let first = |me: i64| first_id_among(ServerId(me), members, 0x0123_4567_89ab).0 as u64;
         // The lowest 40 bits of the clock are 23456789ab.

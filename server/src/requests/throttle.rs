@@ -157,7 +157,10 @@ mod tests {
         let early = (0..10_000).filter(|at| throttle.admits(false, ms(*at))).count();
         let late = (10_000..20_000).filter(|at| throttle.admits(false, ms(*at))).count();
         let share = throttle.state().random_share;
-        assert!(share > 0.9 && share < 1.0 && early > 100 && late > 100, "{share} {early} {late}");
+        assert!(share > 0.9, "{share} {early} {late}");
+        assert!(share < 1.0, "{share} {early} {late}");
+        assert!(early > 100, "{share} {early} {late}");
+        assert!(late > 100, "{share} {early} {late}");
         (20..1020).for_each(|second| _ = throttle.admits(false, ms(second * 1000)));
         assert_eq!(throttle.state().random_share, 0.0);
     }

@@ -316,7 +316,8 @@ mod tests {
         let all: f64 = Stage::ALL.into_iter().map(sum).sum();
         // The writes begin at 5 and 6 µs, and both are applied at 253 µs.
         assert!((all - 495.0).abs() < 5.0, "{all}");
-        assert!((sum(Stage::Log) - 300.0).abs() < 3.0 && (sum(Stage::Quorum) - 179.0).abs() < 2.0);
+        assert!((sum(Stage::Log) - 300.0).abs() < 3.0);
+        assert!((sum(Stage::Quorum) - 179.0).abs() < 2.0);
         assert!(timeline.writes.is_empty());
         assert_eq!((timeline.durable, timeline.committed), (0, 0));
     }

@@ -161,7 +161,8 @@ fn parse_metrics(text: &str) -> BTreeMap<String, (String, Samples)> {
     };
     while let Some(help) = lines.next() {
         let (name, help) = help.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')).expect(help);
-        assert!(is_name(name) && help.ends_with('.'), "{name}: {help}");
+        assert!(is_name(name), "{name}: {help}");
+        assert!(help.ends_with('.'), "{name}: {help}");
         let kind = lines.next().and_then(|line| line.strip_prefix("# TYPE ")?.strip_prefix(name)?.strip_prefix(' '));
         let kind = kind.unwrap_or_else(|| panic!("{name} has no type"));
         let mut samples = Samples::new();
@@ -229,11 +230,14 @@ fn metrics_follow_the_rules_of_prometheus() {
     assert_eq!(value("server_state", "server_state{value=\"standalone\"}"), 1.0);
     let (count, sum) =
         (value("log_write_seconds", "log_write_seconds_count"), value("log_write_seconds", "log_write_seconds_sum"));
-    assert!(count >= 50.0 && sum > 0.0 && sum < WAIT_MAX.as_secs_f64(), "{count} writes took {sum} s");
+    assert!(count >= 50.0, "{count} writes took {sum} s");
+    assert!(sum > 0.0, "{count} writes took {sum} s");
+    assert!(sum < WAIT_MAX.as_secs_f64(), "{count} writes took {sum} s");
     assert!(value("updatelatency", "updatelatency_count") >= 50.0);
     let (median, slowest) =
         (value("updatelatency", "updatelatency{quantile=\"0.5\"}"), value("max_latency", "max_latency"));
-    assert!(median > 0.0 && median <= slowest, "{median} ms of {slowest}");
+    assert!(median > 0.0, "{median} ms of {slowest}");
+    assert!(median <= slowest, "{median} ms of {slowest}");
     assert!(value("log_disk_bytes_left", "log_disk_bytes_left") > 1e6);
     assert!(value("process_resident_memory_bytes", "process_resident_memory_bytes") > 1e6);
 }

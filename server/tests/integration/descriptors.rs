@@ -49,7 +49,8 @@ fn connections(wanted: usize) {
     assert!(server.metric("zk_open_file_descriptor_count") > count as f64);
     assert_eq!(server.metric("zk_global_sessions"), count as f64);
     let log_text = server.log_text();
-    assert!(!log_text.contains("Too many connections") && !log_text.contains("cannot accept"), "{log_text}");
+    assert!(!log_text.contains("Too many connections"), "{log_text}");
+    assert!(!log_text.contains("cannot accept"), "{log_text}");
 }
 
 #[test]
@@ -97,5 +98,7 @@ fn leaked_connections_do_not_stop_segments_or_snapshots_with_many_cores() {
     let leaked = Vec::from_iter((0..600).map_while(leak));
     (0..100).for_each(|_| set(&mut client, "/", &[7; 30_000]).unwrap());
     let log = server.log_text();
-    assert!(leaked.len() > 100 && log.contains("the limit of open files") && !log.contains("ERROR"), "{log}");
+    assert!(leaked.len() > 100, "{log}");
+    assert!(log.contains("the limit of open files"), "{log}");
+    assert!(!log.contains("ERROR"), "{log}");
 }

@@ -62,7 +62,8 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
             assert_eq!(answer.status, 200, "{}", answer.text());
             assert_eq!(answer.header("snapshot_size"), answer.body.len().to_string());
             let zxid = Zxid(i64::from_str_radix(&answer.header("last_zxid")[2..], 16).unwrap());
-            assert!(zxid > last && answer.body.starts_with(&HEADER));
+            assert!(zxid > last);
+            assert!(answer.body.starts_with(&HEADER));
             last = zxid;
             let mut decoder = SnapshotDecoder::new(zxid, 1 << 20, 1);
             decoder.take_nodes(&answer.body[HEADER.len()..]).unwrap();

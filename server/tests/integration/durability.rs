@@ -46,7 +46,8 @@ fn a_torn_last_write_is_restored_completely_or_not_at_all() {
     create(&mut client, "/last", &last).unwrap();
     let after = end_of_log(dir.path());
     server.kill();
-    assert!(before.segment == after.segment && after.offset - before.offset >= 30_000);
+    assert!(before.segment == after.segment);
+    assert!(after.offset - before.offset >= 30_000);
     for seed in 0..24 {
         let mut random = SmallRng::seed_from_u64(seed);
         let cut = random.random_range(before.offset..after.offset);

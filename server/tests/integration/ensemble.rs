@@ -191,7 +191,8 @@ fn a_history_whose_zxids_were_reused_is_noticed() {
     ensemble.await_serving(1);
     fill(&ensemble, "third", 1);
     let (own, others) = (dump(ensemble.address(1)), dump(ensemble.address(2)));
-    assert!(!own.contains_key("/first0") && own.contains_key("/second149"), "{:?}", own.keys());
+    assert!(!own.contains_key("/first0"), "{:?}", own.keys());
+    assert!(own.contains_key("/second149"), "{:?}", own.keys());
     assert_eq!(own.keys().collect::<Vec<_>>(), others.keys().collect::<Vec<_>>());
     assert!(ensemble.log_text(1).contains("the leader does not have this server's data"), "{}", ensemble.log_text(1));
 }
@@ -214,7 +215,8 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     let log_text = ensemble.log_text(1);
     assert!(log_text.contains("the leader does not have this server's data"), "{log_text}");
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
-    assert!(log_text.contains(aside.to_str().unwrap()) && std::fs::read_dir(aside).unwrap().count() > 0, "{log_text}");
+    assert!(log_text.contains(aside.to_str().unwrap()), "{log_text}");
+    assert!(std::fs::read_dir(aside).unwrap().count() > 0, "{log_text}");
 
     let identity = |dir: &str| std::fs::read(ensemble.dir(1).join(dir).join("corral-identity")).unwrap();
     assert_eq!(identity("corral-snapshots"), identity("corral-log"));
@@ -306,7 +308,8 @@ fn truncate_committed_txns(settings: &str) {
     assert!(ensemble.log_text(1).contains("was committed: the other members have lost it"), "{}", ensemble.log_text(1));
     ensemble.await_serving(1);
     let tree = dump(ensemble.address(1));
-    assert!(tree.contains_key("/old49") && !tree.contains_key("/new0"), "{:?}", tree.keys());
+    assert!(tree.contains_key("/old49"), "{:?}", tree.keys());
+    assert!(!tree.contains_key("/new0"), "{:?}", tree.keys());
     let snapshots = ensemble.dir(1).join("corral-snapshots.given-up-1");
     let kept = corral_engine::history::restore::restore(&snapshots, &aside, 1, |_| ()).unwrap();
     assert!(kept.tree.find("/new49").is_some(), "the copy must have the truncated txns");
@@ -352,7 +355,8 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
     let promised = writers.finish();
     ensemble.check(&promised);
     let log_text = ensemble.log_text(damaged);
-    assert!(log_text.contains("is corrupt at offset 4") && log_text.contains("receiving a snapshot of"), "{log_text}");
+    assert!(log_text.contains("is corrupt at offset 4"), "{log_text}");
+    assert!(log_text.contains("receiving a snapshot of"), "{log_text}");
     let aside = ensemble.dir(damaged).join("corral-log.damaged-1");
     assert!(log_text.contains(&format!("quarantined as {}", aside.display())), "{log_text}");
     assert!(aside.join(oldest).exists(), "the damaged segment must be kept");
@@ -440,7 +444,8 @@ fn a_learner_that_is_far_behind_is_sent_the_log_on_disk() {
     let line = line.unwrap_or_else(|| panic!("nothing was sent from the log: {leader}"));
     let sent = line.split("DIFF, ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
     assert!(sent.is_some_and(|sent| sent > 2000), "{line}");
-    assert!(!late.contains("snapshot of") && !leader.contains("SNAP"), "{leader}\n{late}");
+    assert!(!late.contains("snapshot of"), "{leader}\n{late}");
+    assert!(!leader.contains("SNAP"), "{leader}\n{late}");
 }
 
 /// Regression test: each small write counted with the 4 KiB that it takes on the disk, so the whole tree was sent.
@@ -468,7 +473,8 @@ fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
 #[test]
 fn a_learner_that_is_far_behind_is_sent_a_snapshot_if_the_log_on_disk_is_disabled() {
     let (leader, late) = comes_back_after_long("snapshotSizeFactor=-1", |_, _| ());
-    assert!(late.contains("receiving a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
+    assert!(late.contains("receiving a snapshot of"), "{leader}\n{late}");
+    assert!(leader.contains("SNAP of"), "{leader}\n{late}");
     assert!(!leader.contains("the log"), "{leader}");
 }
 
@@ -481,7 +487,8 @@ fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
         segments.iter().for_each(|path| overwrite(path, 4096, &[0; 64]));
     });
     assert!(leader.contains("cannot be synchronized from the log"), "{leader}");
-    assert!(late.contains("receiving a snapshot of") && leader.contains("SNAP of"), "{leader}\n{late}");
+    assert!(late.contains("receiving a snapshot of"), "{leader}\n{late}");
+    assert!(leader.contains("SNAP of"), "{leader}\n{late}");
 }
 
 /// With this setting, a leader keeps its role while its followers or the whole machine are paused.
@@ -514,7 +521,8 @@ fn a_tail_that_no_quorum_has_is_truncated() {
     assert!(ensemble.log_text(leader).contains("the log was truncated to"), "{}", ensemble.log_text(leader));
     for id in 1..=3 {
         let tree = dump(ensemble.address(id));
-        assert!(tree.contains_key("/before") && !tree.contains_key("/never"), "{id}: {:?}", tree.keys());
+        assert!(tree.contains_key("/before"), "{id}: {:?}", tree.keys());
+        assert!(!tree.contains_key("/never"), "{id}: {:?}", tree.keys());
     }
 }
 

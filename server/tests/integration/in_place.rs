@@ -29,7 +29,9 @@ fn the_data_moves_to_corral_and_back_any_number_of_times() {
     for is_log_separate in [true, false] {
         let volumes = Volumes::of_zookeeper(is_log_separate);
         let mut tree = volumes.tree();
-        assert!(tree.len() > 1 && volumes.is_fenced() && volumes.has_zookeepers_files("version-2.imported-1"));
+        assert!(tree.len() > 1);
+        assert!(volumes.is_fenced());
+        assert!(volumes.has_zookeepers_files("version-2.imported-1"));
         for round in 1..3 {
             let server = volumes.start();
             assert_eq!(dump(server.address), tree);
@@ -38,7 +40,8 @@ fn the_data_moves_to_corral_and_back_any_number_of_times() {
             assert!(stderr(&volumes.revert()).contains("another server is using"));
             server.kill();
             (0..2).for_each(|_| assert!(volumes.revert().status.success()));
-            assert!(volumes.log.join("version-2").is_dir() && !volumes.log.join("corral-log").exists());
+            assert!(volumes.log.join("version-2").is_dir());
+            assert!(!volumes.log.join("corral-log").exists());
             assert!(volumes.log.join(format!("corral.reverted-{round}/corral-log")).is_dir());
         }
         assert!(volumes.has_zookeepers_files("version-2.imported-1"));
@@ -140,7 +143,8 @@ fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
 
     let empty = temp_dir();
     let output = command(empty.path(), &[]).arg("--revert").output().unwrap();
-    assert!(output.status.code() == Some(3) && stderr(&output).contains("no data to convert"), "{}", stderr(&output));
+    assert!(output.status.code() == Some(3), "{}", stderr(&output));
+    assert!(stderr(&output).contains("no data to convert"), "{}", stderr(&output));
 }
 
 #[test]

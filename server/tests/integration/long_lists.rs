@@ -80,7 +80,8 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
     };
     assert!(listed(word("wchc")) == [&paths[..], &paths].concat());
     let dump = word("dump");
-    assert!(dump.contains("Sessions with Ephemerals (3):") && listed(dump) == paths);
+    assert!(dump.contains("Sessions with Ephemerals (3):"));
+    assert!(listed(dump) == paths);
 }
 
 #[test]
@@ -101,5 +102,6 @@ fn long_replies_arrive_whole_with_tls() {
         client.pipeline(&requests, |_, _, body| bodies.push(body.to_vec())).unwrap();
         bodies
     });
-    assert!(plain == secure && plain[0].len() == 4 + COUNT * (4 + path(0).len() - "/queue/".len()));
+    assert!(plain == secure);
+    assert!(plain[0].len() == 4 + COUNT * (4 + path(0).len() - "/queue/".len()));
 }

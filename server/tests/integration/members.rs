@@ -135,7 +135,8 @@ fn the_data_of_another_member_is_refused() {
     let (code, stderr) = run_to_end(&data, &settings);
     let last = stderr.lines().last().unwrap();
     assert_eq!(code, Some(3), "{stderr}");
-    assert!(last.contains("this is the data of server 1") && last.contains("this is server 2"), "{stderr}");
+    assert!(last.contains("this is the data of server 1"), "{stderr}");
+    assert!(last.contains("this is server 2"), "{stderr}");
     // The line says how to start with a copy of another member's data.
     let files = [data.join("epochs"), dir.path().join("log/epochs")];
     assert!(files.iter().all(|file| last.contains(file.to_str().unwrap())), "{stderr}");
@@ -168,7 +169,8 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     files.iter().for_each(|file| fs::write(file, "").unwrap());
     let (code, stderr) = run_to_end(&data, &settings);
     let last = stderr.lines().last().unwrap();
-    assert!(code == Some(3) && last.contains(&format!("{} is corrupt", files[0].display())), "{stderr}");
+    assert!(code == Some(3), "{stderr}");
+    assert!(last.contains(&format!("{} is corrupt", files[0].display())), "{stderr}");
 }
 
 /// `corral-tool restore` leaves the note. Regression: the restored state was gone without a word.

@@ -53,7 +53,8 @@ fn a_pending_change_survives_two_restarts() {
     });
     let next = ensemble.beside_config(1, "dynamic.next");
     let pending = fs::read_to_string(&next).unwrap();
-    assert!(pending.contains(&joiner) && pending.contains("\nversion="), "{pending}");
+    assert!(pending.contains(&joiner), "{pending}");
+    assert!(pending.contains("\nversion="), "{pending}");
     for is_last in [false, true] {
         ensemble.start(1, &CORRAL);
         eventually("the member has started", || TcpStream::connect(ensemble.port(1, 3888)).ok());

@@ -144,7 +144,8 @@ fn a_log_moves_to_a_disk_of_its_own() {
         let setting = "log.acceptLoss=".to_owned() + &Identity::read(&dirs.data).unwrap().unwrap().to_string();
         for more in [&[][..], &[setting.as_str()]] {
             let stderr = dirs.refused_with(&[&settings, more].concat());
-            assert!(stderr.contains("is still in") && !stderr.contains("acceptLoss"), "{stderr}");
+            assert!(stderr.contains("is still in"), "{stderr}");
+            assert!(!stderr.contains("acceptLoss"), "{stderr}");
         }
         let stderr = dirs.refused_with(&settings);
         let command = &stderr[stderr.find("mkdir ").expect("the message has a command")..];
@@ -155,7 +156,8 @@ fn a_log_moves_to_a_disk_of_its_own() {
             assert!(get(&mut connect(&[server.address]), "/a").is_some());
             server.kill();
         }
-        assert!(!epochs().contains("lost") && epochs().is_empty() == members.is_empty(), "{}", epochs());
+        assert!(!epochs().contains("lost"), "{}", epochs());
+        assert!(epochs().is_empty() == members.is_empty(), "{}", epochs());
     }
 }
 
@@ -177,7 +179,8 @@ fn an_old_copy_of_the_log_is_not_taken_for_the_log() {
     dirs.refuses(&["the log is missing", "mounted"]);
     put_back(&away, &dirs.log);
     let server = dirs.start();
-    assert!(get(&mut server.client(), "/b").is_some() && !server.log_text().contains("old copy"));
+    assert!(get(&mut server.client(), "/b").is_some());
+    assert!(!server.log_text().contains("old copy"));
 }
 
 /// Regression test: people were told to start with an empty directory because of a small file that has copies.
@@ -325,7 +328,8 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         let setting = stderr.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).unwrap();
         let mut server = dirs.start_with(&[setting]);
         assert!(server.log_text().contains("accepts the loss"), "{}", server.log_text());
-        assert!(get(&mut server.client(), "/first").is_some() && get(&mut server.client(), "/second").is_none());
+        assert!(get(&mut server.client(), "/first").is_some());
+        assert!(get(&mut server.client(), "/second").is_none());
         server.paused(|| copy(&dirs.log, &old));
         create(&mut server.client(), "/after", b"").unwrap();
         server.terminate(libc::SIGTERM);

@@ -72,7 +72,8 @@ fn what_is_wrong_with_a_jaas_file_is_one_line() {
     let dir = temp_dir();
     let jaas = write_jaas(dir.path(), "Server {\n  a.B required x=y;\n};");
     let (code, stderr) = run_to_end(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
-    assert!(code == Some(1) && stderr.contains("jaas.conf:1: section Server: it has no users"), "{stderr}");
+    assert!(code == Some(1), "{stderr}");
+    assert!(stderr.contains("jaas.conf:1: section Server: it has no users"), "{stderr}");
 }
 
 #[test]
@@ -126,6 +127,7 @@ fn bad_logins_harm_nobody() {
     {
         assert!(log.contains(part), "{part}: {log}");
     }
-    assert!(!log.contains("hunter2") && !log.contains("bobsecret"));
+    assert!(!log.contains("hunter2"));
+    assert!(!log.contains("bobsecret"));
     assert!(log.matches("cannot log in").count() < 100, "the log has a rate limit: {log}");
 }

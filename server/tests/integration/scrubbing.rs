@@ -89,7 +89,8 @@ fn a_standalone_server_replaces_damaged_files() {
     let promised = writers.finish();
     let log_text = server.log_text();
     assert!(log_text.contains("log-0000000001 is corrupt at offset 4"), "{log_text}");
-    assert!(metric(server.address, "zk_scrub_passes") > 0 && metric(server.address, "zk_scrub_read_bytes") > 0);
+    assert!(metric(server.address, "zk_scrub_passes") > 0);
+    assert!(metric(server.address, "zk_scrub_read_bytes") > 0);
     server.kill();
     server = Server::start(dir.path(), &SETTINGS);
     promised.check(&dump(server.address));
@@ -141,12 +142,12 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
         for path in &damaged {
             let lines = log_text.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
             let lines: Vec<&str> = lines.collect();
-            assert!(
-                lines.len() == 1 && lines[0].contains("WARN") && lines[0].contains("Recovery does not need"),
-                "{log_text}"
-            );
+            assert!(lines.len() == 1, "{log_text}");
+            assert!(lines[0].contains("WARN"), "{log_text}");
+            assert!(lines[0].contains("Recovery does not need"), "{log_text}");
         }
-        assert!(!log_text.contains("ERROR") && metric(server.address, "zk_cnt_snapshottime") == 0, "{log_text}");
+        assert!(!log_text.contains("ERROR"), "{log_text}");
+        assert!(metric(server.address, "zk_cnt_snapshottime") == 0, "{log_text}");
         promised.check(&dump(server.address));
         server.kill();
     }

@@ -155,7 +155,8 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     wait_for_log(1, "its login is refused: ");
     assert_eq!(ensemble.mode(3), None);
     for id in 1..=3 {
-        assert!(!ensemble.log_text(id).contains("secret") && !ensemble.log_text(id).contains("guessed"));
+        assert!(!ensemble.log_text(id).contains("secret"));
+        assert!(!ensemble.log_text(id).contains("guessed"));
     }
 }
 

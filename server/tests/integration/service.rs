@@ -122,7 +122,8 @@ fn the_configuration_can_be_checked_without_a_start() {
     let lines: Vec<&str> = output.lines().collect();
     assert_eq!((code, lines.len()), (Some(2), 3), "{output}");
     for (line, word) in lines.iter().zip([":1: dataDir", ":2: clientPrt", ":3: tickTime"]) {
-        assert!(line.starts_with("error: ") && line.contains(word), "{output}");
+        assert!(line.starts_with("error: "), "{output}");
+        assert!(line.contains(word), "{output}");
     }
 }
 
@@ -130,9 +131,11 @@ fn the_configuration_can_be_checked_without_a_start() {
 #[test]
 fn a_data_directory_that_may_not_survive_a_restart_is_reported() {
     let unit = include_str!("../../packaging/debian/corral-server.corral.service");
-    assert!(!unit.contains("\nPrivateTmp=") && !unit.contains("\nProtectHome=yes"));
+    assert!(!unit.contains("\nPrivateTmp="));
+    assert!(!unit.contains("\nProtectHome=yes"));
     for (dir, why) in [("/tmp/zookeeper", "is temporary"), ("./data", "is relative"), ("/dev/shm/zk", "is in memory")] {
         let output = command(dir.as_ref(), &[]).arg("--check-config").output().unwrap();
-        assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains(why), "{output:?}");
+        assert!(output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(why), "{output:?}");
     }
 }

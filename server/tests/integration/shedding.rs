@@ -66,10 +66,8 @@ fn a_server_alone_keeps_its_clients() {
     let admin = server.admin.expect("the banner has the address");
     let mut client = server.client();
     let (status, reply) = half(admin);
-    assert!(
-        status == 409 && reply["error"] == "there is no other member for the clients to move to",
-        "{status} {reply}"
-    );
+    assert!(status == 409, "{status} {reply}");
+    assert!(reply["error"] == "there is no other member for the clients to move to", "{status} {reply}");
     for (header, body, status) in [
         ("", r#"{"percentage": 50}"#, 401),
         ("Authorization: foo bar\r\n", r#"{"percentage": 50}"#, 401),

@@ -38,7 +38,8 @@ fn a_stalled_client_delays_the_shutdown_but_no_session_expires_and_other_clients
     assert!(!server.log_text().contains(TIMED_OUT), "the client was kept until the end");
     assert_eq!(server.wait().code(), Some(0));
     let log = server.log_text();
-    assert!(log.contains(TIMED_OUT) && !log.contains("Expiring"), "{log}");
+    assert!(log.contains(TIMED_OUT), "{log}");
+    assert!(!log.contains("Expiring"), "{log}");
     let server = Server::start(dir.path(), &settings);
     assert!(get(&mut server.client(), "/lock").is_some());
 }

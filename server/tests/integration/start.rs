@@ -55,7 +55,9 @@ fn the_configuration_file_may_stand_without_its_option() {
         (&["no.cfg"], "no.cfg: cannot be read"),
     ] {
         let (code, text) = run(arguments);
-        assert!(code == Some(2) && text.contains(words) && text.lines().count() == 1, "{text}");
+        assert!(code == Some(2), "{text}");
+        assert!(text.contains(words), "{text}");
+        assert!(text.lines().count() == 1, "{text}");
     }
 }
 
@@ -190,12 +192,15 @@ fn a_four_letter_word_outside_the_whitelist_is_refused_as_by_apache() {
 fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server")).arg("--help").output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success() && help.contains("--config") && help.contains("key=value"), "{help}");
+    assert!(output.status.success(), "{help}");
+    assert!(help.contains("--config"), "{help}");
+    assert!(help.contains("key=value"), "{help}");
     let dir = temp_dir();
     let output = command(dir.path(), &[]).arg("--nonsense").output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
-    assert!(stderr.starts_with("corral-server: ") && stderr.contains("--nonsense"), "{stderr}");
+    assert!(stderr.starts_with("corral-server: "), "{stderr}");
+    assert!(stderr.contains("--nonsense"), "{stderr}");
 }
 
 /// Regression: recovery held all segments open at once. A log of more than 100 segments then exceeded a low

@@ -50,7 +50,8 @@ fn a_truncation_below_the_only_snapshot_loses_nothing() {
     ensemble.start(2, &CORRAL);
     ensemble.await_all();
     let log = ensemble.log_text(1);
-    assert!(log.contains("cannot be truncated") && !log.contains("was committed"), "{log}");
+    assert!(log.contains("cannot be truncated"), "{log}");
+    assert!(!log.contains("was committed"), "{log}");
     assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
 }
 

@@ -140,7 +140,8 @@ fn whoever_is_refused_is_told_why() {
         (refused(Some(&other.issue("eve")), &ca.path), "it does not accept this side's certificate"),
         (refused(Some(&ca.issue("bob")), &other.path), "its certificate is not signed by any CA in the trust store"),
     ] {
-        assert!(error.starts_with(&prefix) && error.contains(words), "{error}");
+        assert!(error.starts_with(&prefix), "{error}");
+        assert!(error.contains(words), "{error}");
     }
     let plain = BlockingClient::connect(secure(&server), Session::new(WAIT_MAX), WAIT_MAX).map(drop).unwrap_err();
     assert!(plain.to_string().ends_with("the server requires TLS on this port"), "{plain}");
@@ -253,7 +254,8 @@ fn operators_may_use_https() {
     assert!(server.banner.contains("https://"), "{}", server.banner);
     let admin = server.admin.unwrap();
     let page = https(admin, &bob, "/").unwrap();
-    assert!(page.contains("Strict-Transport-Security") && page.contains("CN=server,O=Lab, valid until 4000"));
+    assert!(page.contains("Strict-Transport-Security"));
+    assert!(page.contains("CN=server,O=Lab, valid until 4000"));
     let error = https(admin, &nobody, "/").unwrap_err().to_string();
     assert!(error.contains("it requires a client certificate"), "{error}");
     let mut plain = TcpStream::connect(admin).unwrap();
@@ -328,7 +330,9 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         let settings = settings(own, trusted);
         let (code, output) = run_to_end(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
         let last = output.lines().last().unwrap_or_default();
-        assert!(code == Some(1) && last.starts_with("corral-server: ") && last.contains(words), "{output}");
+        assert!(code == Some(1), "{output}");
+        assert!(last.starts_with("corral-server: "), "{output}");
+        assert!(last.contains(words), "{output}");
     };
     refused(&missing, &ca.path, &format!("ssl.keyStore.location: {}: there is no such file", missing.display()));
     refused(&old, &ca.path, "old.pem: the certificate of CN=old,O=Lab expired on 2001-01-01; renew it");
@@ -343,12 +347,12 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
         (code, without_data_report(output.as_bytes()))
     };
     let (code, output) = check(&ca.issue("server"));
-    assert!(
-        code == Some(0) && output.ends_with("\ncertificate: CN=server,O=Lab, valid until 4000-01-01\nok\n"),
-        "{output}"
-    );
+    assert!(code == Some(0), "{output}");
+    assert!(output.ends_with("\ncertificate: CN=server,O=Lab, valid until 4000-01-01\nok\n"), "{output}");
     let (code, output) = check(&ca.issue_for_clients_only("client"));
-    assert!(code == Some(2) && output.contains("clients would reject the certificate of CN=client,O=Lab"), "{output}");
+    assert!(code == Some(2), "{output}");
+    assert!(output.contains("clients would reject the certificate of CN=client,O=Lab"), "{output}");
     let (code, output) = check(&old);
-    assert!(code == Some(2) && output.starts_with("error: ssl.keyStore.location: "), "{output}");
+    assert!(code == Some(2), "{output}");
+    assert!(output.starts_with("error: ssl.keyStore.location: "), "{output}");
 }

@@ -30,13 +30,15 @@ fn the_version_begins_with_three_numbers() {
         let reply = self::word(&server, word);
         let version = reply.lines().find_map(|line| line.strip_prefix(before)).expect("the reply has a version");
         let numbers: Vec<&str> = version.split('-').next().expect("the version is not empty").split('.').collect();
-        assert!(numbers.len() == 3 && numbers.iter().all(|number| number.parse::<u32>().is_ok()), "{version}");
+        assert!(numbers.len() == 3, "{version}");
+        assert!(numbers.iter().all(|number| number.parse::<u32>().is_ok()), "{version}");
         let (of, built) = version.split_once(", built on ").unwrap_or((version, ""));
         assert!(of.ends_with(concat!("corral-", env!("CARGO_PKG_VERSION"))), "{version}");
         assert!(built.is_empty() || built.starts_with("20") && built.ends_with(" UTC"), "{version}");
     }
     let reply = word(&server, "envi");
-    assert!(reply.starts_with("Environment:\n") && reply.contains("\nos.name=Linux\n"), "{reply}");
+    assert!(reply.starts_with("Environment:\n"), "{reply}");
+    assert!(reply.contains("\nos.name=Linux\n"), "{reply}");
     assert!(reply.lines().skip(1).all(|line| line.contains('=')), "{reply}");
 }
 
@@ -133,7 +135,8 @@ fn srst_and_crst_reset_the_statistics() {
     };
     let reply = word(&server, "srvr");
     let latency = number(&reply, "Latency min/avg/max: ");
-    assert!(latency[0] <= latency[1] && latency[1] <= latency[2], "{reply}");
+    assert!(latency[0] <= latency[1], "{reply}");
+    assert!(latency[1] <= latency[2], "{reply}");
     assert!(number(&reply, "Received: ")[0] > 100.0, "{reply}");
     assert_eq!(word(&server, "srst"), "Server stats reset.\n");
     assert!(number(&word(&server, "srvr"), "Received: ")[0] < 10.0);
@@ -191,7 +194,8 @@ fn sessions_their_nodes_and_connections_are_dumped() {
         let words: Vec<&str> = date.split(' ').collect();
         words.len() == 6 && words[3].len() == 8 && words[4] == "UTC" && words[5].starts_with("20")
     };
-    assert!(is_date(lines[2]) && is_date(lines[10]), "{reply}");
+    assert!(is_date(lines[2]), "{reply}");
+    assert!(is_date(lines[10]), "{reply}");
     let (id, rest) = (format!("\t{session}"), [lines[2], lines[10]]);
     let ip = lines[11].strip_suffix(&format!(" sessionId: {session}")).expect("the session");
     assert!(ip.starts_with("\tip: /127.0.0.1:"), "{reply}");
@@ -224,7 +228,8 @@ fn hash_reports_the_tree_digest_of_every_128th_txn() {
     let reply = word(&server, "hash");
     let lines: Vec<(&str, &str)> = reply.lines().filter_map(|line| line.split_once(": ")).collect();
     assert_eq!(lines.iter().map(|line| line.0).collect::<Vec<_>>(), ["80", "100"], "{reply}");
-    assert!(lines.iter().all(|line| line.1.parse::<i64>().is_ok()) && lines[0].1 != lines[1].1, "{reply}");
+    assert!(lines.iter().all(|line| line.1.parse::<i64>().is_ok()), "{reply}");
+    assert!(lines[0].1 != lines[1].1, "{reply}");
     drop(client);
     drop(server);
     let again = Server::start(dir.path(), &[]);

@@ -374,5 +374,6 @@ fn revocation_is_judged_as_java_does() {
     pki.revoke("old-style", "revoked-old-style", false);
     let own = format!("ssl.crl.location={}", pki.at("lists.pem").display());
     let log = pki.compare(&ZOOKEEPER, P521, &own, "ssl.crl=true").log_text();
-    assert!(log.contains("it has no CRL signed by CN=no-list") && log.matches("it has no CRL").count() == 1, "{log}");
+    assert!(log.contains("it has no CRL signed by CN=no-list"), "{log}");
+    assert!(log.matches("it has no CRL").count() == 1, "{log}");
 }

@@ -72,7 +72,8 @@ fn assert_same_fields(ours: &BTreeSet<String>, theirs: &BTreeSet<String>) {
     };
     let missing: Vec<_> = theirs.difference(ours).filter(|field| !is_missing(field)).collect();
     let more: Vec<_> = ours.difference(theirs).filter(|field| !is_missing(field)).collect();
-    assert!(missing.is_empty() && more.is_empty(), "missing: {missing:?}, only ours: {more:?}");
+    assert!(missing.is_empty(), "missing: {missing:?}, only ours: {more:?}");
+    assert!(more.is_empty(), "missing: {missing:?}, only ours: {more:?}");
 }
 
 /// The first two have other fields in each release, and the others need arguments.
@@ -89,7 +90,8 @@ fn fields(admin: SocketAddr) -> BTreeSet<String> {
         if !NOT_COMPARED.contains(&name) {
             let (status, reply) = http::get(admin, &format!("/commands/{name}"));
             let reply: serde_json::Value = serde_json::from_str(&reply).expect("a command answers in JSON");
-            assert!(status == 200 && reply["error"].is_null(), "{name}: {reply}");
+            assert!(status == 200, "{name}: {reply}");
+            assert!(reply["error"].is_null(), "{name}: {reply}");
             add_fields(name, &reply, &mut all);
         }
     }
@@ -322,7 +324,8 @@ fn a_tail_that_no_quorum_has_is_truncated_by_either_leader() {
         assert_synced_by(&ensemble, [new, new, old], 3, SyncMode::Trunc, &before);
         for id in 1..=3 {
             let tree = dump(ensemble.address(id));
-            assert!(tree.contains_key("/before") && !tree.contains_key("/never"), "{id}: {:?}", tree.keys());
+            assert!(tree.contains_key("/before"), "{id}: {:?}", tree.keys());
+            assert!(!tree.contains_key("/never"), "{id}: {:?}", tree.keys());
         }
     }
 }
@@ -375,10 +378,8 @@ fn a_corral_member_that_lost_its_history_is_sent_apaches() {
     ensemble.start(1, &CORRAL);
     assert_eq!(ensemble.await_serving(1), "follower");
     let log_text = ensemble.log_text(1);
-    assert!(
-        log_text.contains("does not vote: its data is lost") && log_text.contains("receiving a snapshot of"),
-        "{log_text}"
-    );
+    assert!(log_text.contains("does not vote: its data is lost"), "{log_text}");
+    assert!(log_text.contains("receiving a snapshot of"), "{log_text}");
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);

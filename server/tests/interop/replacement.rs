@@ -94,6 +94,7 @@ fn replace(ensemble: &mut Ensemble, load: &Load, kind: &Implementation, old: usi
     load.await_more(RATE);
     let pause = load.take_longest_pause();
     let members = ensemble.configuration(new).text;
-    assert!(members.contains(&joining) && !members.contains(&format!("server.{old}=")), "{members}");
+    assert!(members.contains(&joining), "{members}");
+    assert!(!members.contains(&format!("server.{old}=")), "{members}");
     pause
 }

@@ -46,7 +46,8 @@ fn what_kerberos_needs_is_tried_at_the_start() {
     let mut command = corral_testkit::command(&dir.path().join("data"), &[&jaas]);
     let output = command.envs(kdc.environment()).stderr(std::process::Stdio::piped()).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(1) && stderr.contains("cannot write the replay cache"), "{stderr}");
+    assert!(output.status.code() == Some(1), "{stderr}");
+    assert!(stderr.contains("cannot write the replay cache"), "{stderr}");
 }
 
 /// ZooKeeper's shell, which logs in with the section `Client`.

@@ -39,7 +39,9 @@ fn the_page_fits_every_screen_and_follows_the_server() {
         let asked = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
         assert!(asked.into_iter().all(|(_, request)| request["request"]["url"] == *url), "it loads only itself");
     }
-    assert!(papers[0] == papers[2] && papers[1] == papers[3] && papers[0] != papers[1], "{papers:?}");
+    assert!(papers[0] == papers[2], "{papers:?}");
+    assert!(papers[1] == papers[3], "{papers:?}");
+    assert!(papers[0] != papers[1], "{papers:?}");
     create(&mut client, "/last", b"").unwrap();
     let nodes = "document.querySelector('.figures div:last-child dd').textContent";
     // The root counts twice, as with Apache, and there are three nodes below /zookeeper.

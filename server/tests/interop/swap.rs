@@ -87,7 +87,8 @@ fn an_uncommitted_tail_is_truncated_after_each_conversion() {
         ensemble.start(3, after);
         ensemble.await_all();
         let tree = dump(ensemble.address(3));
-        assert!(tree.contains_key("/committed") && tree == dump(ensemble.address(1)), "{:?}", tree.keys());
+        assert!(tree.contains_key("/committed"), "{:?}", tree.keys());
+        assert!(tree == dump(ensemble.address(1)), "{:?}", tree.keys());
         assert!(!ensemble.log_text(3).contains("the other members have lost it"));
     }
 }
@@ -124,5 +125,6 @@ fn assert_refuses(server: &mut Ensemble, kind: &Implementation, reason: &str) {
     let before = server.log_text(1).len();
     server.start(1, kind);
     let status = eventually("the server exits", || server.try_wait(1));
-    assert!(!status.success() && server.log_text(1)[before..].contains(reason), "{status}");
+    assert!(!status.success(), "{status}");
+    assert!(server.log_text(1)[before..].contains(reason), "{status}");
 }

@@ -162,7 +162,8 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     images[full - 1].fill(1 << 20);
     await_handover(&ensemble, full, &writers);
     let log_text = ensemble.log_text(full);
-    assert!(log_text.contains("its log disk is full") && log_text.contains("syncLimit"), "{log_text}");
+    assert!(log_text.contains("its log disk is full"), "{log_text}");
+    assert!(log_text.contains("syncLimit"), "{log_text}");
     // The member with the full disk must not be elected again after a restart of all members.
     (1..=3).for_each(|id| ensemble.kill(id));
     (1..=3).for_each(|id| ensemble.start(id, &Implementation::Corral));
@@ -221,9 +222,11 @@ fn writes_through_the_page_cache_are_not_called_direct() {
     assert!(mounted.unwrap().success());
     for location in [image.path(), memory.path()] {
         let server = Server::start(&location.join("auto"), &["preAllocSize=64"]);
-        assert!(server.banner.contains("pwrite") && server.banner.contains("page cache"), "{}", server.banner);
+        assert!(server.banner.contains("pwrite"), "{}", server.banner);
+        assert!(server.banner.contains("page cache"), "{}", server.banner);
         let (code, stderr) = run_to_end(&location.join("direct"), &["log.io=uring-direct"]);
-        assert!(code == Some(3) && stderr.contains("page cache"), "{stderr}");
+        assert!(code == Some(3), "{stderr}");
+        assert!(stderr.contains("page cache"), "{stderr}");
     }
     assert!(external("umount").arg("--lazy").arg(memory.path()).status().unwrap().success());
 }
@@ -385,7 +388,8 @@ fn single_writes_do_not_fill_a_small_disk() {
     // Each write takes two blocks. Together the writes need one and a half times the size of the disk.
     let data = [7; 5000];
     (0..12_000).for_each(|n| set(&mut client, "/value", &data).unwrap_or_else(|error| panic!("write {n}: {error}")));
-    assert!(server.metric("zk_log_written_bytes") > 96e6 && server.metric("zk_log_segment_failures") == 0.0);
+    assert!(server.metric("zk_log_written_bytes") > 96e6);
+    assert!(server.metric("zk_log_segment_failures") == 0.0);
 }
 
 /// A direct write cannot be smaller than a sector of the device. (The file system is so large that `mkfs.ext4` chooses
@@ -396,7 +400,8 @@ fn blocks_too_small_for_direct_writes_are_refused() {
     image.unmount();
     image.mount_with_sectors(4096);
     let (code, stderr) = run_to_end(&image.path().join("small"), &["log.io=uring-direct", "log.blockBytes=512"]);
-    assert!(code == Some(3) && stderr.contains("log.blockBytes=512 is too small: direct I/O needs 4096 B"), "{stderr}");
+    assert!(code == Some(3), "{stderr}");
+    assert!(stderr.contains("log.blockBytes=512 is too small: direct I/O needs 4096 B"), "{stderr}");
     let server = Server::start(&image.path().join("auto"), &[]);
     assert!(server.banner.contains("blocks of 4096 B: "), "{}", server.banner);
 }
@@ -422,10 +427,8 @@ fn a_full_data_disk_delays_snapshots_only() {
             .count()
     };
     let log_text = server.log_text();
-    assert!(
-        log_text.contains("no snapshot was taken") && log_text.contains(image.path().to_str().unwrap()),
-        "{log_text}"
-    );
+    assert!(log_text.contains("no snapshot was taken"), "{log_text}");
+    assert!(log_text.contains(image.path().to_str().unwrap()), "{log_text}");
     assert!(log.path().join("corral-log/log-0000000001").exists(), "the log must be kept");
     eventually("the server tries again without a write", || (failures() > 1.0).then_some(()));
     eventually("no unfinished snapshot is left", || (snapshots() == 0).then_some(()));
@@ -455,10 +458,8 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     ensemble.start(3, &Implementation::Corral);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
     let log_text = ensemble.log_text(3);
-    assert!(
-        log_text.contains("cannot write the snapshot") && log_text.contains("free up space on that disk"),
-        "{log_text}"
-    );
+    assert!(log_text.contains("cannot write the snapshot"), "{log_text}");
+    assert!(log_text.contains("free up space on that disk"), "{log_text}");
     std::fs::remove_file(ballast).unwrap();
     ensemble.await_serving(3);
     assert!(get(&mut connect(&[ensemble.address(3)]), "/n99").is_some());
@@ -513,7 +514,8 @@ fn a_member_with_a_full_data_disk_is_elected() {
     let server = Server::start(&data, &settings);
     eventually("it says what it waits for", || server.log_text().contains("takes no part").then_some(()));
     let log_text = server.log_text();
-    assert!(log_text.contains(data.to_str().unwrap()) && log_text.contains("free up space on that disk"), "{log_text}");
+    assert!(log_text.contains(data.to_str().unwrap()), "{log_text}");
+    assert!(log_text.contains("free up space on that disk"), "{log_text}");
     std::fs::remove_file(ballast).unwrap();
     assert!(serves(&server).is_err(), "it has the node");
 }
@@ -549,13 +551,15 @@ fn every_mode_works_or_is_refused(kind: &str) {
             let settings = [&settings[0], &settings[1], "preAllocSize=64", "snapCount=100"];
             if let Err(why) = WriteMode::choose(image.path(), wished, sync_wished, None) {
                 let (code, stderr) = run_to_end(&dir, &settings);
-                assert!(code == Some(3) && stderr.contains(&format!("log.io={io}")), "{why}: {stderr}");
+                assert!(code == Some(3), "{why}: {stderr}");
+                assert!(stderr.contains(&format!("log.io={io}")), "{why}: {stderr}");
                 continue;
             }
             let banner = write_and_find_again(&dir, &settings);
             assert!(banner.contains(kind), "{banner}");
             let named = |word: &str, chosen: &str| chosen == "auto" || banner.contains(word) && banner.contains(chosen);
-            assert!(named("log mode", &io) && named("log mode", &sync), "{banner}");
+            assert!(named("log mode", &io), "{banner}");
+            assert!(named("log mode", &sync), "{banner}");
             worked += 1;
         }
     }
@@ -586,10 +590,9 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
         assert_eq!(status.code(), Some(1), "{}", server.log_text());
         let log_text = server.log_text();
         let last = log_text.lines().last().unwrap();
-        assert!(
-            last.starts_with("corral-server: ") && last.contains("corral-log") && last.contains("os error 5"),
-            "{log_text}"
-        );
+        assert!(last.starts_with("corral-server: "), "{log_text}");
+        assert!(last.contains("corral-log"), "{log_text}");
+        assert!(last.contains("os error 5"), "{log_text}");
         drop(server);
         image.unmount();
         image.mount();

@@ -45,7 +45,8 @@ fn an_import_that_is_killed_at_any_step_loses_nothing() {
         assert!(is_untouched || volumes.is_fenced() || is_between_renames, "{step} {nth}");
         let is_complete = volumes.is_fenced() && !volumes.data.join("corral-import-1").exists();
         assert_eq!(volumes.tree(), tree, "{step} {nth}");
-        assert!(volumes.is_fenced() && volumes.has_zookeepers_files("version-2.imported-1"), "{step} {nth}");
+        assert!(volumes.is_fenced(), "{step} {nth}");
+        assert!(volumes.has_zookeepers_files("version-2.imported-1"), "{step} {nth}");
         assert!([&volumes.data, &volumes.log].iter().all(|dir| !dir.join("corral-import-1").exists()));
         is_killed && !is_complete
     });
@@ -65,7 +66,8 @@ fn a_revert_that_is_killed_at_any_step_loses_nothing() {
         // The operator tries again, or stays with Corral.
         if nth % 2 == 0 {
             let output = volumes.revert();
-            assert!(output.status.success() && volumes.data.join("version-2").is_dir(), "{output:?}");
+            assert!(output.status.success(), "{output:?}");
+            assert!(volumes.data.join("version-2").is_dir(), "{output:?}");
         }
         assert_eq!(volumes.tree(), tree, "{step} {nth}");
         is_killed

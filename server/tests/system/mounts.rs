@@ -114,7 +114,8 @@ fn a_disk_mounted_over_the_log_stops_the_server_and_loses_nothing() {
     assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
     assert!(server.log_text().lines().last().unwrap().contains("was a disk mounted over it"), "{}", server.log_text());
     let stderr = refused(data.path(), log.path());
-    assert!(stderr.contains("the log is missing from this directory") && stderr.contains("up to 0x"), "{stderr}");
+    assert!(stderr.contains("the log is missing from this directory"), "{stderr}");
+    assert!(stderr.contains("up to 0x"), "{stderr}");
     log.unmount();
     assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
 }
@@ -158,7 +159,8 @@ fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
     drop(server);
     let stderr = refused(data.path(), log.path());
-    assert!(stderr.contains(path) && stderr.contains("os error 30"), "{stderr}");
+    assert!(stderr.contains(path), "{stderr}");
+    assert!(stderr.contains("os error 30"), "{stderr}");
     data.unmount();
     data.mount();
     let server = start(data.path(), log.path());

@@ -107,17 +107,17 @@ fn each_call_fails_once(dir: &Path, server: &Command, is_sound: impl Fn(&str)) {
                     let last = output.lines().last().unwrap_or_default();
                     assert!(matches!(code, Some(1..=3)), "{what}: {code:?} {output}");
                     assert!(last.contains("(os error") || last.contains("cannot"), "{what}: {output}");
-                    assert!(
-                        !output.contains("damaged") && !output.contains("corrupt") && !output.contains("panicked"),
-                        "{what}: {output}"
-                    );
+                    assert!(!output.contains("damaged"), "{what}: {output}");
+                    assert!(!output.contains("corrupt"), "{what}: {output}");
+                    assert!(!output.contains("panicked"), "{what}: {output}");
                 }
             }
             is_sound(&what);
         }
     }
     println!("{starts} starts, {refusals} of them refused");
-    assert!(starts > 20 && refusals > 5, "too few calls to prove anything");
+    assert!(starts > 20, "too few calls to prove anything");
+    assert!(refusals > 5, "too few calls to prove anything");
 }
 
 /// Settings that give several snapshots and a log behind them.

@@ -27,7 +27,8 @@ fn fails_with_one_line(mut server: Command, why: &str) {
     child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
     let last = stderr.lines().last().unwrap_or_default();
     assert!(matches!(status.code(), Some(1 | 3)), "{status}: {stderr}");
-    assert!(last.starts_with("corral-server: ") && last.contains(why), "{stderr}");
+    assert!(last.starts_with("corral-server: "), "{stderr}");
+    assert!(last.contains(why), "{stderr}");
     assert!(!stderr.contains("panicked"), "{stderr}");
 }
 

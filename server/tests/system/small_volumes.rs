@@ -20,7 +20,8 @@ fn snapshots_are_taken_early_and_fewer_are_retained() {
     (0..20).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 100_000]).unwrap());
     (0..=255).for_each(|n| set(&mut client, "/n0", &[n; 200_000]).unwrap());
     let log = server.log_text();
-    assert!(log.contains("taking a snapshot early") && log.contains("disk space is short"), "{log}");
+    assert!(log.contains("taking a snapshot early"), "{log}");
+    assert!(log.contains("disk space is short"), "{log}");
     server.kill();
     assert_eq!(get(&mut Server::start(image.path(), &settings).client(), "/n0"), Some(vec![255; 200_000]));
     assert!(Server::start(image.path(), &["preAllocSize=4096"]).log_text().contains("so writes may block"));

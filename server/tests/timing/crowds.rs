@@ -87,7 +87,8 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
     });
     crowd.ask(&Request::Ping);
     let log_text = server.log_text();
-    assert!(!log_text.contains("ERROR") && !log_text.contains("no snapshot was taken"), "{log_text}");
+    assert!(!log_text.contains("ERROR"), "{log_text}");
+    assert!(!log_text.contains("no snapshot was taken"), "{log_text}");
     eprintln!("{count} clients with {limit} descriptors, {spent:?} of CPU time per second when full");
     // Closed connections make room for new ones.
     crowd.clients.truncate(count - 10);

@@ -125,10 +125,14 @@ mod tests {
             history.push(Zxid(zxid), &zxid.to_be_bytes());
         }
         let zxids: Vec<i64> = history.iter().map(|(zxid, _)| zxid.0).collect();
-        assert!(zxids.len() >= KEEP && zxids.len() < 2 * KEEP && zxids.is_sorted() && zxids.ends_with(&[2599, 2600]));
+        assert!(zxids.len() >= KEEP);
+        assert!(zxids.len() < 2 * KEEP);
+        assert!(zxids.is_sorted());
+        assert!(zxids.ends_with(&[2599, 2600]));
         assert!(history.iter().all(|(zxid, record)| **record == zxid.0.to_be_bytes()));
         assert_eq!(history.bytes, 8 * zxids.len());
-        assert!(history.has_room_for(1 << 20) && !history.has_room_for(2 << 20), "of 8 bytes each");
+        assert!(history.has_room_for(1 << 20), "of 8 bytes each");
+        assert!(!history.has_room_for(2 << 20), "of 8 bytes each");
         history.cut(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));
         history.forget();
@@ -142,6 +146,7 @@ mod tests {
         // The large transactions follow many small ones.
         (1..=900).for_each(|zxid| history.push(Zxid(zxid), &record[..64 << 10]));
         (901..=1100).for_each(|zxid| history.push(Zxid(zxid), &record));
-        assert!(history.bytes <= BYTES_MAX && history.iter().count() == 64);
+        assert!(history.bytes <= BYTES_MAX);
+        assert!(history.iter().count() == 64);
     }
 }

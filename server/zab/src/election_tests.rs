@@ -212,7 +212,8 @@ fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
     let old = vote(2, Zxid::new(4, 7).0, 4);
     deliver(&mut newcomer, 3, notification(Following, old, 1));
     newcomer.set_needs_all(ServerId(2), true);
-    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some() && newcomer.may_count());
+    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some());
+    assert!(newcomer.may_count());
 }
 
 /// Regression: an ensemble that needed a new server for its quorum lost this race in one round after the other.
@@ -224,7 +225,8 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
     [Looking, Following, Following]
         .into_iter()
         .for_each(|state| _ = deliver(&mut newcomer, 3, notification(state, old, 1)));
-    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some() && newcomer.may_count());
+    assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some());
+    assert!(newcomer.may_count());
 }
 
 /// Member 1 has a new disk. Member 3 has led since its vote of round 1, and member 2 was away then.

@@ -185,7 +185,8 @@ mod tests {
         let ensemble = Ensemble::new(voters, [ServerId(3)]).unwrap();
         let contradiction = |id, is_observer| ensemble.contradiction(ServerId(id), is_observer).unwrap_or_default();
         assert_eq!([contradiction(2, false), contradiction(3, true)], [""; 2]);
-        assert!(contradiction(2, true).ends_with("as a voter") && contradiction(3, false).ends_with("as an observer"));
+        assert!(contradiction(2, true).ends_with("as a voter"));
+        assert!(contradiction(3, false).ends_with("as an observer"));
         assert!(
             [contradiction(4, false), contradiction(4, true)]
                 .iter()
@@ -199,7 +200,9 @@ mod tests {
         let ensemble = Ensemble::new(voters, [ServerId(5), ServerId(6)]).unwrap();
         check(&ensemble, &[1, 2, 5, 6], false);
         check(&ensemble, &[1, 2, 3], true);
-        assert!(ensemble.is_member(ServerId(5)) && !ensemble.is_voter(ServerId(5)) && !ensemble.may_lead(ServerId(5)));
+        assert!(ensemble.is_member(ServerId(5)));
+        assert!(!ensemble.is_voter(ServerId(5)));
+        assert!(!ensemble.may_lead(ServerId(5)));
         check(&Ensemble::of_equals([ServerId(1)]), &[1], true);
     }
 
@@ -214,7 +217,8 @@ mod tests {
         let ensemble = grouped(&[(1, 1, 1), (2, 3, 1), (3, 0, 2)]).unwrap();
         check(&ensemble, &[2], true);
         check(&ensemble, &[1, 3], false);
-        assert!(!ensemble.may_lead(ServerId(3)) && ensemble.is_voter(ServerId(3)));
+        assert!(!ensemble.may_lead(ServerId(3)));
+        assert!(ensemble.is_voter(ServerId(3)));
     }
 
     /// Voters with weight zero counted for the quorum, but they could not lead and did not vote for the one

@@ -189,7 +189,8 @@ fn a_new_follower_gets_outstanding_proposals_and_an_observer_gets_them_when_comm
     rig.on_message(A, about(PacketKind::Ack, one));
     let actions = rig.durable(one);
     let inform = Message { kind: PacketKind::Inform, ..proposal(one) };
-    assert!(actions.contains(&Send(observer, inform)) && actions.contains(&Send(B, about(PacketKind::Commit, one))));
+    assert!(actions.contains(&Send(observer, inform)));
+    assert!(actions.contains(&Send(B, about(PacketKind::Commit, one))));
 }
 
 /// Found by the simulation. The voter truncates what it had acknowledged before, so that does not count until
@@ -306,7 +307,9 @@ fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
         actions.iter().any(|action| matches!(action, SendLogRange(..)))
     };
     let (early, late) = (Zxid::new(1, 5), Zxid::new(1, 6));
-    assert!(from_log(late, Some(early)) && from_log(early, Some(early)) && from_log(Zxid::new(2, 0), Some(early)));
+    assert!(from_log(late, Some(early)));
+    assert!(from_log(early, Some(early)));
+    assert!(from_log(Zxid::new(2, 0), Some(early)));
     assert!(!from_log(early, Some(late)), "the log starts later");
     assert!(!from_log(early, None), "the log is not offered");
     assert!(!from_log(Zxid::new(2, 1), Some(early)), "memory is enough");
@@ -513,7 +516,8 @@ fn an_invalid_packet_closes_the_link_and_has_no_other_effect() {
         rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
         let actions = rig.on_message(B, message.clone());
         assert!(matches!(&actions[..], [Drop(B, _)]), "{message:?}: {actions:?}");
-        assert!(rig.0.is_established() && rig.on_message(B, message).is_empty(), "the link is gone");
+        assert!(rig.0.is_established(), "the link is gone");
+        assert!(rig.on_message(B, message).is_empty(), "the link is gone");
     }
     rig.0.connected(B);
     let actions = rig.on_message(B, info(PacketKind::FollowerInfo, 2, u32::MAX));

@@ -211,7 +211,8 @@ mod tests {
             let mut walk = LogRangeWalk::new(range, z(1, 4));
             let steps: Result<Vec<Step>, String> = log.iter().map(|zxid| walk.next(*zxid, &[])).collect();
             let steps = steps?;
-            assert!(steps.iter().all(|step| step.first.is_none()) && walk.end() == Ok(None));
+            assert!(steps.iter().all(|step| step.first.is_none()));
+            assert!(walk.end() == Ok(None));
             Ok::<_, String>(steps.iter().map(|step| step.send).collect::<Vec<_>>())
         };
         assert_eq!(sent(z(1, 5)), Ok(vec![false, true, true]));

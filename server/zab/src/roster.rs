@@ -361,9 +361,11 @@ mod tests {
         original.renew(ID, Renewal::Takeover);
         (0..3).for_each(|_| clone.renew(ID, Renewal::Incumbent));
         clone.roster.merge(&original.roster);
-        assert!(clone.is_displaced(ID) && clone.roster.is_holder(ID, original.incarnation));
+        assert!(clone.is_displaced(ID));
+        assert!(clone.roster.is_holder(ID, original.incarnation));
         original.roster.merge(&leaders);
-        assert!(original.is_displaced(ID) && !original.roster.is_holder(ID, successor));
+        assert!(original.is_displaced(ID));
+        assert!(!original.roster.is_holder(ID, successor));
         assert_eq!(original.roster.appointed(ID), Some(successor));
     }
 

@@ -211,7 +211,8 @@ impl Simulation {
                 let leader = self.cluster.peers().find(|(_, peer)| peer.accepts_proposals());
                 leader.map(|(id, _)| Step::Propose(id)).into_iter().for_each(|step| self.take(step));
             }
-            assert!(self.cluster.now < deadline && steps < 100_000, "the ensemble does not recover");
+            assert!(self.cluster.now < deadline, "the ensemble does not recover");
+            assert!(steps < 100_000, "the ensemble does not recover");
             self.step();
         }
         for pair in self.cluster.configurations.windows(2) {

@@ -117,7 +117,8 @@ fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
         let RequestTimes { requested, answered } = run.requests[&x(1)];
         answered.expect("the write is answered") - requested
     }
-    assert!(latency::<TwoPhase>() > 100 && latency::<ThreePhase>() > 200);
+    assert!(latency::<TwoPhase>() > 100);
+    assert!(latency::<ThreePhase>() > 200);
     assert_eq!([latency::<Paxos>(), latency::<Raft>(), latency::<Zab>()], [25; 3]);
 }
 

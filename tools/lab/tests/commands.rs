@@ -50,22 +50,27 @@ fn a_run_is_drawn_as_text_and_as_a_page() {
     let (dir, same) = (temp_dir(), ["run", "3pc", "--scenario", "partition"]);
     let file = dir.path().join("run.html");
     let text = lab(&[&same[..], &["--html", file.to_str().unwrap()]].concat()).unwrap();
-    assert!(text.contains("PRE-COMMIT x=1 (lost)") && text.contains("violated: 1 commits x=1, 3 aborts x=1"));
+    assert!(text.contains("PRE-COMMIT x=1 (lost)"));
+    assert!(text.contains("violated: 1 commits x=1, 3 aborts x=1"));
     assert_eq!(lab(&same).unwrap(), text, "a seed gives the same run each time");
     let page = std::fs::read_to_string(file).unwrap();
-    assert!(page.contains("</line>") && page.contains("violated: 1 commits x=1") && !page.contains("<script"));
+    assert!(page.contains("</line>"));
+    assert!(page.contains("violated: 1 commits x=1"));
+    assert!(!page.contains("<script"));
 }
 
 #[test]
 fn a_comparison_counts_and_measures() {
     let dir = temp_dir();
     let counted = lab(&["compare"]).unwrap();
-    assert!(counted.contains("3pc") && !counted.contains("p50"), "{counted}");
+    assert!(counted.contains("3pc"), "{counted}");
+    assert!(!counted.contains("p50"), "{counted}");
     let measured = lab(&["compare", dir.path().to_str().unwrap(), "--time", "20", "--json"]).unwrap();
     let rows: serde_json::Value = serde_json::from_str(&measured).unwrap();
     assert_eq!(rows.as_array().unwrap().len(), 5);
     for row in rows.as_array().unwrap() {
-        assert!(row["delays"].as_u64().unwrap() >= 2 && row["p50Us"].as_f64().unwrap() > 0.0, "{row}");
+        assert!(row["delays"].as_u64().unwrap() >= 2, "{row}");
+        assert!(row["p50Us"].as_f64().unwrap() > 0.0, "{row}");
     }
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the logs are deleted");
 }

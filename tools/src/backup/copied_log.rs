@@ -303,6 +303,8 @@ mod tests {
         });
         assert_eq!(lens, [4 << 20, 10, 10 << 20, 1000, 4 << 20, 20 << 20, 5, 6]);
         let recovered = recovered.unwrap();
-        assert!(recovered.unused.is_empty() && recovered.torn.is_none() && recovered.last == Zxid(START.0 + 8));
+        assert!(recovered.unused.is_empty());
+        assert!(recovered.torn.is_none());
+        assert!(recovered.last == Zxid(START.0 + 8));
     }
 }

@@ -471,7 +471,8 @@ mod tests {
         }
         for words in [["--port", "2181"], ["--servers", "5"], ["--option", "tickTime=2000"]] {
             let refused = refuse_other(&parse(&words), &all).unwrap_err().to_string();
-            assert!(refused.starts_with(words[0]) && refused.contains("3 members starting at port 2191"), "{refused}");
+            assert!(refused.starts_with(words[0]), "{refused}");
+            assert!(refused.contains("3 members starting at port 2191"), "{refused}");
         }
         std::fs::write(dir.path().join("2/server.log"), "one\ncorral-server: the address is in use\n\n").unwrap();
         let why = all[1].why_stopped();

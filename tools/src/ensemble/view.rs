@@ -179,6 +179,7 @@ mod tests {
         let why = missing("zk_synced_followers\t1\nzk_synced_observers\t0\n").unwrap();
         assert_eq!(why, "leads, and only 0 of its 1 observers are synchronized");
         let refused = Counts::parse("mntr is not executed because it is not in the whitelist.\n");
-        assert!(!refused.are_known() && refused.missing(&members).is_none());
+        assert!(!refused.are_known());
+        assert!(refused.missing(&members).is_none());
     }
 }

@@ -421,7 +421,8 @@ mod tests {
         let found = findings("", &java, "");
         assert_eq!(found.len(), 2, "{found:#?}");
         assert_eq!((found[0].0, &*found[0].2), (Severity::Change, "add jute.maxbuffer=2000000 to zoo.cfg"));
-        assert!(found[1].0 == Severity::Blocks && found[1].1.starts_with("Java property ssl.ocsp: "), "{found:#?}");
+        assert!(found[1].0 == Severity::Blocks, "{found:#?}");
+        assert!(found[1].1.starts_with("Java property ssl.ocsp: "), "{found:#?}");
         let found = findings("sessionRequireClientSASLAuth=true", &[("java.security.auth.login.config", "/j")], "");
         assert_eq!((found.len(), &*found[0].2), (1, "add sasl.jaasFile=/j to zoo.cfg"), "{found:#?}");
         let found = findings("", &[("zookeeper.ssl.keyStore.password", "secret")], "");

@@ -121,7 +121,9 @@ mod tests {
     fn options_end_where_the_command_begins() {
         let options = parse("-server a:1,b -timeout 500 -r --json get -s /a").unwrap();
         assert_eq!((options.server.as_str(), options.timeout.as_millis()), ("a:1,b", 500));
-        assert!(options.read_only && options.json && !options.waits);
+        assert!(options.read_only);
+        assert!(options.json);
+        assert!(!options.waits);
         assert_eq!(options.command, ["get", "-s", "/a"]);
         let options = parse("localhost:2181/app -timeout 500 ls /a:b").unwrap();
         assert_eq!((options.server.as_str(), options.timeout.as_millis()), ("localhost:2181/app", 500));
@@ -138,6 +140,7 @@ mod tests {
         assert_eq!(target.hosts, ["a:2181", "[::1]:2181", "b:1", "[::2]:3"]);
         assert_eq!(target.root, "/app/x");
         assert_eq!(options.target("a/").unwrap().root, "");
-        assert!(options.target("/a").is_err() && options.target("a/b/").is_err());
+        assert!(options.target("/a").is_err());
+        assert!(options.target("a/b/").is_err());
     }
 }

@@ -309,7 +309,8 @@ mod tests {
         ] {
             assert_eq!(check(path).unwrap_err().to_string(), why);
         }
-        assert!(check("/").is_ok() && check("/a b/é").is_ok());
+        assert!(check("/").is_ok());
+        assert!(check("/a b/é").is_ok());
     }
 
     #[test]

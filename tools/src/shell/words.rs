@@ -126,13 +126,16 @@ mod tests {
     fn flags_may_stand_anywhere() {
         let parse = |line: &str| Arguments::parse(&words(line), &["s", "w", "v:", "members:"]);
         let found = parse("-sw /a -v5 -members x -- -s").unwrap();
-        assert!(found.has("s") && found.has("w") && !found.has("members:"));
+        assert!(found.has("s"));
+        assert!(found.has("w"));
+        assert!(!found.has("members:"));
         assert_eq!(found.number::<i32>("v").unwrap(), Some(5));
         assert_eq!(found.value("members"), Some("x"));
         assert_eq!(found.words, ["/a", "-s"]);
         assert_eq!(parse("-v -1 -7 -").unwrap().words, ["-7", "-"]);
         assert_eq!(parse("-v -1").unwrap().number::<i32>("v").unwrap(), Some(-1));
         assert!(parse("-v x").unwrap().number::<i32>("v").is_err());
-        assert!(parse("-sq").is_err() && parse("/a -v").is_err());
+        assert!(parse("-sq").is_err());
+        assert!(parse("/a -v").is_err());
     }
 }

@@ -346,11 +346,15 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let used = Scratch::new_in(parent.path()).unwrap();
         let other = Scratch::new_in(parent.path()).unwrap();
-        assert!(used.path().is_dir() && other.path().is_dir());
+        assert!(used.path().is_dir());
+        assert!(other.path().is_dir());
         // As after a killed process: the lock is gone, and the directory is not.
         let left = parent.path().join("corral-simulation-left");
         fs::create_dir(&left).unwrap();
         let last = Scratch::new_in(parent.path()).unwrap();
-        assert!(!left.exists() && used.path().is_dir() && other.path().is_dir() && last.path().is_dir());
+        assert!(!left.exists());
+        assert!(used.path().is_dir());
+        assert!(other.path().is_dir());
+        assert!(last.path().is_dir());
     }
 }

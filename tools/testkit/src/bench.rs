@@ -181,7 +181,8 @@ impl Capture {
         let lines =
             text.lines().skip(1).map(|line| line.split_once(' ').unwrap().1.rsplit_once(' ').unwrap().0.to_owned());
         let lines: Vec<String> = lines.collect();
-        assert!(summary.len() == 1 && summary[0].contains(&format!(" has {} records of ", lines.len())), "{summary:?}");
+        assert!(summary.len() == 1, "{summary:?}");
+        assert!(summary[0].contains(&format!(" has {} records of ", lines.len())), "{summary:?}");
         lines
     }
 }

@@ -71,7 +71,8 @@ pub fn no_change_loses_the_quorum(kind: Kind) {
 
     // Three of the four voters are needed, and the leader does not count an observer.
     let promoted = ensemble.tool(&["add", "4"]).unwrap();
-    assert!(promoted.contains("removing member 4") && promoted.ends_with("has voters 1, 2, 3, 4\n"), "{promoted}");
+    assert!(promoted.contains("removing member 4"), "{promoted}");
+    assert!(promoted.ends_with("has voters 1, 2, 3, 4\n"), "{promoted}");
     ensemble.tool(&["replace", dead, dead]).unwrap();
     assert_eq!(ensemble.with_mode("follower").len(), 3);
     // With all members up, a role changes in one step.
@@ -128,7 +129,8 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
     let config = ensemble.config(5);
     assert!(config.lines().any(|line| line.starts_with("server.5=") && line.contains(":observer;")), "{config}");
     assert_has(&config, &format!("server.{}", ensemble.line(old, 5)));
-    assert!(config.contains("server.4=") && !config.contains(&format!("server.{leader}=")), "{config}");
+    assert!(config.contains("server.4="), "{config}");
+    assert!(!config.contains(&format!("server.{leader}=")), "{config}");
 }
 
 /// Starts server `id` below `dir`, on the ports of member `place`, with the lines that the tool has printed.

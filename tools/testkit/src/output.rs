@@ -14,7 +14,8 @@ impl Run {
     /// Asserts success and an empty stderr. Returns stdout.
     #[track_caller]
     pub fn expect_success(self) -> String {
-        assert!(self.code == Some(0) && self.err.is_empty(), "{self:#?}");
+        assert!(self.code == Some(0), "{self:#?}");
+        assert!(self.err.is_empty(), "{self:#?}");
         self.out
     }
 

@@ -103,10 +103,8 @@ fn write(index: usize, mut servers: Vec<Endpoint>, stop: &AtomicBool, done: &Ato
             create_if_missing(&mut client, &counter)?;
             client.request(&Request::Sync(Some(&counter)))?;
             let found = read(&mut client, &counter)?;
-            assert!(
-                found >= acknowledged && found <= tried,
-                "{counter} is {found} after a sync, but {acknowledged} was acknowledged"
-            );
+            assert!(found >= acknowledged, "{counter} is {found} after a sync, but {acknowledged} was acknowledged");
+            assert!(found <= tried, "{counter} is {found} after a sync, but {acknowledged} was acknowledged");
             while !stop.load(Ordering::Relaxed) {
                 tried += 1;
                 let text = tried.to_string();

@@ -58,7 +58,8 @@ fn every_key_that_a_message_names_exists() {
             }
         }
     }
-    assert!(unknown.is_empty() && count > 100, "of {count} keys, these do not exist:\n{}", unknown.join("\n"));
+    assert!(unknown.is_empty(), "of {count} keys, these do not exist:\n{}", unknown.join("\n"));
+    assert!(count > 100, "of {count} keys, these do not exist:\n{}", unknown.join("\n"));
 }
 
 #[test]

@@ -133,7 +133,8 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
         let (time, timed) = (entry.header.time_ms.to_string(), dir.path().join(format!("{zxid}-time")));
         tool(&["restore", "--time", &time], &[&backup, &timed]).expect_success();
         let last = restored(&timed).last_applied();
-        assert!(last >= zxid && last.0 < zxid.0 + 100, "{last} {zxid}");
+        assert!(last >= zxid, "{last} {zxid}");
+        assert!(last.0 < zxid.0 + 100, "{last} {zxid}");
         fs::remove_dir_all(&new).unwrap();
         fs::remove_dir_all(&timed).unwrap();
     }
@@ -175,8 +176,10 @@ fn a_moment_is_found_although_the_clock_went_back() {
     assert!(out.contains("up to transaction 0x4 of 1970-01-01T00:00:00.200Z"), "{out}");
     // It was ahead for a while.
     let run = at(&[100, 9000, 9001, 200, 300], 250);
-    assert!(run.code == Some(0) && run.out.contains("up to transaction 0x4"), "{run:?}");
-    assert!(run.err.lines().count() == 1 && run.err.contains("0x1 (1970-01-01T00:00:00.100Z)"), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.out.contains("up to transaction 0x4"), "{run:?}");
+    assert!(run.err.lines().count() == 1, "{run:?}");
+    assert!(run.err.contains("0x1 (1970-01-01T00:00:00.100Z)"), "{run:?}");
     assert!(run.err.contains("--zxid"), "{run:?}");
     let early = at(&[100, 200], 50);
     assert!(early.expect_exit(1).contains("the backup begins at 1970-01-01T00:00:00.100Z"), "{early:?}");
@@ -190,9 +193,11 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     write_backup(&backup, &[(0x2_0000_0001, 100), (0x2_0000_0002, 200)]);
     let run = tool(&["restore"], &[&backup, &new]);
-    assert!(run.code == Some(0) && run.err.lines().count() == 1, "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.err.lines().count() == 1, "{run:?}");
     let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", backup.display());
-    assert!(run.err.contains("stop all members") && run.err.contains(&command), "{run:?}");
+    assert!(run.err.contains("stop all members"), "{run:?}");
+    assert!(run.err.contains(&command), "{run:?}");
     assert_eq!(from_backup::read(&new), Some(Zxid::new(2, 2)), "the server says it, too");
 }
 
@@ -205,7 +210,8 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
         for _ in 0..3 {
             more(4000);
             let run = tool(&["backup"], &[&data, &backup]);
-            assert!(run.code == Some(0) && run.out.contains("a complete copy"), "{run:?}");
+            assert!(run.code == Some(0), "{run:?}");
+            assert!(run.out.contains("a complete copy"), "{run:?}");
         }
     });
     server.stop().unwrap();
@@ -261,12 +267,15 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     for _ in 0..2 {
         let run = backup(&data, &copies);
         let error = run.expect_exit(1);
-        assert!(error.contains("is incomplete") && error.contains(segment.to_str().unwrap()), "{error}");
-        assert!(error.contains("is corrupt at offset") && error.contains("snapshot?streaming=false"), "{error}");
+        assert!(error.contains("is incomplete"), "{error}");
+        assert!(error.contains(segment.to_str().unwrap()), "{error}");
+        assert!(error.contains("is corrupt at offset"), "{error}");
+        assert!(error.contains("snapshot?streaming=false"), "{error}");
     }
     let [base] = &bases(&copies)[..] else { panic!("one base") };
     let copied = restored(base).last_applied();
-    assert!(copied > Zxid::ZERO && copied < whole);
+    assert!(copied > Zxid::ZERO);
+    assert!(copied < whole);
     tool(&["restore"], &[&copies, &new]).expect_success();
     assert_eq!(restored(&new).last_applied(), copied);
 
@@ -276,7 +285,8 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     common::flip(&second, 20);
     let run = backup(&data, &copies);
     assert!(run.expect_exit(1).contains(&format!("{} is corrupt at offset 0", second.display())), "{run:?}");
-    assert!(!run.err.contains("start empty") && restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
+    assert!(!run.err.contains("start empty"), "{run:?}");
+    assert!(restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
     common::flip(&second, 20);
     assert!(backup(&data, &copies).expect_success().contains(" added"));
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
@@ -303,7 +313,8 @@ fn a_later_snapshot_replaces_what_cannot_be_copied() {
     server.stop().unwrap();
     common::flip(&segment, 3 * 4096 + 80);
     let run = backup(&data, &copies);
-    assert!(run.code == Some(0) && run.err.contains("starting a new base backup"), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.err.contains("starting a new base backup"), "{run:?}");
     assert_eq!(bases(&copies).len(), 2);
     common::flip(&segment, 3 * 4096 + 80);
     assert_eq!(dump(&restored(&bases(&copies)[1])), dump(&restored(&data)));
@@ -357,7 +368,8 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
         assert!(run.expect_exit(1).contains("the backup begins with transaction 0x4"), "{run:?}");
     }
     let run = tool(&["restore", "--zxid", "4"], &[&backup, &new]);
-    assert!(run.code == Some(0) && run.err.is_empty(), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.err.is_empty(), "{run:?}");
     let tree = restored(&base);
     assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
 }
@@ -405,7 +417,8 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     fs::remove_file(segments(&data).into_iter().rfind(|path| *path < last).unwrap()).unwrap();
     fs::remove_file(data.join("corral-log-end")).unwrap();
     let run = backup(&data, &copies);
-    assert!(run.expect_exit(1).contains("is incomplete") && run.err.contains("this segment is missing"), "{run:?}");
+    assert!(run.expect_exit(1).contains("is incomplete"), "{run:?}");
+    assert!(run.err.contains("this segment is missing"), "{run:?}");
 }
 
 #[test]
@@ -427,7 +440,8 @@ fn only_the_log_that_the_server_writes_is_copied() {
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&tree));
 
     let listed = |dir: &Path| tool(&["log", "dump"], &[dir]).expect_success();
-    assert!(listed(&data) == listed(&fast) && listed(&data) != listed(&data.join("corral-log")));
+    assert!(listed(&data) == listed(&fast));
+    assert!(listed(&data) != listed(&data.join("corral-log")));
 
     let named = |what: &str, log: &Path| tool(&[what, "--log-dir", log.to_str().unwrap()], &[&data, &new]);
     for what in ["backup", "export"] {
@@ -436,7 +450,8 @@ fn only_the_log_that_the_server_writes_is_copied() {
         let words = [log.to_str().unwrap(), "is a copy of the log", fast.to_str().unwrap(), "--log-dir"];
         assert!(words.iter().all(|words| stale.expect_exit(2).contains(words)), "{stale:?}");
         assert!(foreign.expect_exit(2).contains("does not belong to"), "{foreign:?}");
-        assert!(foreign.err.contains(other.to_str().unwrap()) && foreign.err.contains("--log-dir"), "{foreign:?}");
+        assert!(foreign.err.contains(other.to_str().unwrap()), "{foreign:?}");
+        assert!(foreign.err.contains("--log-dir"), "{foreign:?}");
         assert!(!new.exists());
     }
     // Earlier servers did not note where their log is.
@@ -557,7 +572,8 @@ fn of_two_first_backups_at_the_same_time_one_waits_or_is_refused() {
         });
         // If the first one has ended, the second one finds nothing new.
         let is_right = |run: &Run| run.code == Some(0) || run.expect_exit(1).contains("another backup or restore");
-        assert!(runs.iter().all(is_right) && runs.iter().any(|run| run.code == Some(0)), "{runs:?}");
+        assert!(runs.iter().all(is_right), "{runs:?}");
+        assert!(runs.iter().any(|run| run.code == Some(0)), "{runs:?}");
         let [base] = &bases(&copies)[..] else { panic!("one base") };
         assert_eq!(dump(&restored(base)), dump(&restored(&data)));
     }
@@ -582,7 +598,8 @@ fn frequent_copies_write_only_what_is_new() {
         fs::write(base.join("corral-log/log-0000000002.new"), [7; 5000]).unwrap();
     }
     server.stop().unwrap();
-    assert!(ends.is_sorted() && ends[29] <= ends[0] + 29 * 8192, "{ends:?}");
+    assert!(ends.is_sorted(), "{ends:?}");
+    assert!(ends[29] <= ends[0] + 29 * 8192, "{ends:?}");
     // What was copied is not read again, on neither side.
     common::flip(&segments(&data)[0], 4096 + 80);
     assert!(backup(&data, &copies).expect_success().contains(" added"));

@@ -131,7 +131,8 @@ fn an_empty_backup_gets_the_snapshot_that_the_server_has_adopted_since() {
     rig.back_up().expect_success();
     rig.adopt(9);
     let run = rig.back_up();
-    assert!(run.code == Some(0) && run.out.contains("a complete copy, up to transaction 0x9"), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.out.contains("a complete copy, up to transaction 0x9"), "{run:?}");
 }
 
 /// Regression: an empty base counted as a complete copy, and a restore took it for the newest state.
@@ -142,7 +143,8 @@ fn a_corrupt_snapshot_with_an_empty_log_adds_nothing_to_a_backup() {
     rig.back_up().expect_success();
     flip(&rig.adopt(9), 20);
     let run = rig.back_up();
-    assert!(run.code == Some(1) && run.err.contains("nothing was copied"), "{run:?}");
+    assert!(run.code == Some(1), "{run:?}");
+    assert!(run.err.contains("nothing was copied"), "{run:?}");
     assert!(rig.restore().expect_success().contains("up to transaction 0x5"));
 }
 
@@ -180,7 +182,8 @@ fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
     let covering = rig.take_snapshot(30);
     for dir in [&rig.data, &rig.log] {
         let out = run_on_dir("verify", dir, &[]).expect_success();
-        assert!(out.starts_with("gap: ") && out.contains("recovers 10 transactions up to 0x28"), "{out}");
+        assert!(out.starts_with("gap: "), "{out}");
+        assert!(out.contains("recovers 10 transactions up to 0x28"), "{out}");
     }
     assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 30).len(), 10);
     flip(&covering, 20);
@@ -197,7 +200,8 @@ fn a_log_that_ends_before_the_snapshot_does_not_verify() {
     rig.take_snapshot(41);
     assert!(run_on_dir("verify", &rig.data, &[]).expect_exit(1).contains("ends with transaction 0x28"));
     let run = corral_tool(&["snapshot", "verify", "--log"], &[&rig.data, &rig.data]);
-    assert!(run.code == Some(1) && run.out.contains("ends with transaction 0x28"), "{run:?}");
+    assert!(run.code == Some(1), "{run:?}");
+    assert!(run.out.contains("ends with transaction 0x28"), "{run:?}");
 }
 
 /// Regression: the repair ended at corruption that a snapshot covered, and advised moving that snapshot away.
@@ -213,7 +217,8 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
             rig.take_snapshot(20);
             corrupt.iter().for_each(|zxid| rig.corrupt(*zxid, offset));
             let (new, out) = repair(&rig.data, &into, &[]);
-            assert!(!out.contains("move away:") && !out.contains("no snapshot fits"), "{out}");
+            assert!(!out.contains("move away:"), "{out}");
+            assert!(!out.contains("no snapshot fits"), "{out}");
             let restored = restore(&rig.snapshots.dir, &new, 1, |_| ()).expect(&out);
             assert_eq!(restored.tree.last_applied(), Zxid(last), "{out}");
         }
@@ -264,7 +269,8 @@ fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
     flip(&ahead, 20);
     rig.corrupt(25, 200);
     let (new, out) = repair(&rig.data, &into, &[]);
-    assert!(out.matches("move away:").count() == 1 && out.contains(ahead.to_str().unwrap()), "{out}");
+    assert!(out.matches("move away:").count() == 1, "{out}");
+    assert!(out.contains(ahead.to_str().unwrap()), "{out}");
     fs::remove_file(ahead).unwrap();
     assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
 }

@@ -52,5 +52,6 @@ fn the_messages_in_troubleshooting_are_those_of_the_programs() {
     let is_printed =
         |message: &str| sources.iter().any(|code| message.split('…').all(|part| code.contains(part.trim())));
     let stale = Vec::from_iter(messages.iter().filter(|message| !is_printed(message)));
-    assert!(messages.len() > 30 && stale.is_empty(), "{stale:#?}");
+    assert!(messages.len() > 30, "{stale:#?}");
+    assert!(stale.is_empty(), "{stale:#?}");
 }

@@ -21,7 +21,8 @@ fn an_ensemble_elects_a_new_leader_after_a_kill() {
     // If the old leader came back before the others have elected, it might lead again.
     wait_until("two of three members elect a leader", || !ensemble.with_mode("leader").is_empty());
     let table = tool(&["start"], &ensemble.dir).unwrap();
-    assert!(leader(&table) != first && !table.contains("down"), "{table}");
+    assert!(leader(&table) != first, "{table}");
+    assert!(!table.contains("down"), "{table}");
     let refused = tool(&["stop", "7"], &ensemble.dir).unwrap_err();
     assert_eq!(refused, "corral-tool: there is no member 7; the ensemble has 1, 2, 3\n");
     let table = tool(&["stop"], &ensemble.dir).unwrap();

@@ -42,7 +42,8 @@ fn a_log_that_is_cut_off_anywhere_gives_the_transactions_before() {
     for len in 0..LOG.len() {
         for zeros in [0, 4096] {
             let (zxids, notes) = read(&[&LOG[..len], &vec![0; zeros]].concat()).unwrap();
-            assert!(all.0.starts_with(&zxids) && zxids.len() < 16, "{len}: {zxids:x?}");
+            assert!(all.0.starts_with(&zxids), "{len}: {zxids:x?}");
+            assert!(zxids.len() < 16, "{len}: {zxids:x?}");
             assert!(notes.len() <= 1, "{len}: {notes:?}");
             assert!(len < LAST || zxids.len() == 15, "{len}: {zxids:x?}");
         }
@@ -55,7 +56,8 @@ fn a_damaged_byte_before_the_last_record_is_an_error_and_never_a_shorter_log() {
         let mut bytes = LOG.to_vec();
         bytes[at] ^= 0x11;
         let error = read(&bytes).expect_err(&format!("byte {at}"));
-        assert!(error.contains("is corrupt at offset") && error.lines().count() == 1, "{at}: {error}");
+        assert!(error.contains("is corrupt at offset"), "{at}: {error}");
+        assert!(error.lines().count() == 1, "{at}: {error}");
     }
 }
 
@@ -75,7 +77,8 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     let [old, new, back] = ["old", "new", "back"].map(|name| dir.path().join(name));
     apache(&old, LOG);
     let out = tool(&["import"], &old, &new).expect_success();
-    assert!(out.contains("up to transaction 0x100000010") && out.contains("12809881777"), "{out}");
+    assert!(out.contains("up to transaction 0x100000010"), "{out}");
+    assert!(out.contains("12809881777"), "{out}");
     assert!(fs::read_to_string(new.join("epochs")).unwrap().starts_with("accepted=2\ncurrent=1\n"));
     tool(&["export"], &new, &back).expect_success();
     for file in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
@@ -116,11 +119,13 @@ fn a_log_without_a_snapshot_is_imported_if_it_begins_with_the_first_transaction(
         tool(&["import"], &old, &new)
     };
     let whole = import(LOG).expect_success();
-    assert!(whole.contains("there was no snapshot") && whole.contains("12809881777"), "{whole}");
+    assert!(whole.contains("there was no snapshot"), "{whole}");
+    assert!(whole.contains("12809881777"), "{whole}");
     let old_one = import(&as_of_3_4(0..16, 1)).expect_success();
     let nodes = |out: &str| out.split(" node").next().unwrap().to_owned();
     assert_eq!(nodes(&old_one), nodes(&whole));
-    assert!(old_one.contains("complete from its beginning") && old_one.contains("no digest"), "{old_one}");
+    assert!(old_one.contains("complete from its beginning"), "{old_one}");
+    assert!(old_one.contains("no digest"), "{old_one}");
     // The first one here changes a node that an earlier one has created. The second one creates a node beside earlier ones.
     for log in [as_of_3_4(7..8, 5), as_of_3_4(12..15, 5), [&LOG[..16], &LOG[LAST..]].concat()] {
         let run = import(&log);
@@ -202,7 +207,8 @@ fn a_single_snapshot_says_what_it_is_worth() {
         assert!(import(&[], "snapshot.bin", &old).expect_exit(2).contains("name it snapshot.N"));
         // It began before some of the transactions that it shows.
         let run = import(&[], "snapshot.100000008", &old);
-        assert!(run.expect_exit(1).contains("clients wrote") && run.err.contains("--without-log"), "{run:?}");
+        assert!(run.expect_exit(1).contains("clients wrote"), "{run:?}");
+        assert!(run.err.contains("--without-log"), "{run:?}");
         let out = import(&["--without-log"], "snapshot.100000008", &old).expect_success();
         assert!(out.contains("up to transaction 0x100000010; clients wrote"), "{out}");
     }
@@ -234,8 +240,10 @@ fn a_member_that_stopped_while_it_joined_a_leader_keeps_its_epoch() {
     apache(&old, LOG);
     fs::write(old.join("version-2/currentEpoch"), "0").unwrap();
     let run = tool(&["import"], &old, &new);
-    assert!(run.code == Some(0) && run.out.contains("up to transaction 0x100000010"), "{run:?}");
-    assert!(run.err.lines().count() == 1 && run.err.contains("Another member may have more"), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.out.contains("up to transaction 0x100000010"), "{run:?}");
+    assert!(run.err.lines().count() == 1, "{run:?}");
+    assert!(run.err.contains("Another member may have more"), "{run:?}");
     assert!(fs::read_to_string(new.join("epochs")).unwrap().starts_with("accepted=2\ncurrent=0\n"));
     fs::remove_dir_all(&new).unwrap();
     // It had everything, and only the name of the new file is missing.
@@ -270,7 +278,8 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();
     let run = tool(&["import"], &old, &new);
-    assert!(run.code == Some(1) && run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
+    assert!(run.code == Some(1), "{run:?}");
+    assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
 
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));

@@ -47,7 +47,9 @@ fn ls_shows_every_segment_and_a_total() {
     assert_eq!(rows[4][0..6], ["total", "3", "segments", "196608", "29", &total]);
     assert_eq!(rows.len(), 5);
     let salt = rows[1][3];
-    assert!(salt.len() == 16 && salt != rows[2][3] && salt.chars().all(|digit| digit.is_ascii_hexdigit()));
+    assert!(salt.len() == 16);
+    assert!(salt != rows[2][3]);
+    assert!(salt.chars().all(|digit| digit.is_ascii_hexdigit()));
 }
 
 #[test]
@@ -110,7 +112,9 @@ fn dump_shows_data_only_on_demand() {
     sample(dir.path());
     assert!(!run_on_dir("dump", dir.path(), &[]).expect_success().contains("hello"));
     let out = run_on_dir("dump", dir.path(), &["--json"]).expect_success();
-    assert!(!out.contains("hello") && !out.contains("dataBase64") && out.contains("\"dataLength\":5"));
+    assert!(!out.contains("hello"));
+    assert!(!out.contains("dataBase64"));
+    assert!(out.contains("\"dataLength\":5"));
 }
 
 /// The fields of a transaction as the engine decodes them, in the shape of the tool's JSON.

@@ -67,8 +67,10 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         let records = sample(dir.path());
         overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
         let out = run_on_dir("verify", dir.path(), &[]).expect_success();
-        assert!(out.contains(expected) && out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
-        assert!(out.contains("torn tail: ") && out.contains("offset 36864: after transaction 0x73"), "{out}");
+        assert!(out.contains(expected), "{out}");
+        assert!(out.contains("ok: a server recovers 115 transactions up to 0x73"), "{out}");
+        assert!(out.contains("torn tail: "), "{out}");
+        assert!(out.contains("offset 36864: after transaction 0x73"), "{out}");
         assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "torn tail".into()));
         let run = run_on_dir("dump", dir.path(), &[]);
         assert_eq!(run.out.lines().count(), 115);
@@ -106,7 +108,8 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
 
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
-    assert!(out.contains(&damage) && out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
+    assert!(out.contains(&damage), "{out}");
+    assert!(out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
     assert!(out.contains("not copied: 97 transactions after the corruption, although readable (0x18..0x78)"), "{out}");
     assert!(out.contains("snapshots that hold transactions after 0x16 do not match the new log"), "{out}");
     assert!(out.contains("wrote 22 transactions 0x1..0x16 to "), "{out}");
@@ -192,7 +195,8 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
         let run = run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]);
         assert!(run.expect_exit(2).contains(expected), "{run:?}");
     }
-    assert!(contents(dir.path()) == before && !inside.exists());
+    assert!(contents(dir.path()) == before);
+    assert!(!inside.exists());
     fs::create_dir(into.path().join("empty")).unwrap();
     run_on_dir("repair", dir.path(), &["--to", into.path().join("empty").to_str().unwrap()]).expect_success();
 }
@@ -208,10 +212,12 @@ fn a_log_may_begin_after_a_snapshot() {
         life.log.release(Zxid(zxid - 20), Released::Reused);
     }
     drop(life);
-    assert!(!file(dir.path(), 4).exists() && file(dir.path(), 6).exists());
+    assert!(!file(dir.path(), 4).exists());
+    assert!(file(dir.path(), 6).exists());
     let (_, analysis) = Analysis::of(dir.path(), None).unwrap();
     let after = analysis.begin.after.0;
-    assert!(after >= 60 && after % 15 == 0);
+    assert!(after >= 60);
+    assert!(after % 15 == 0);
     let records = batches[after as usize..].concat();
 
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
@@ -256,11 +262,13 @@ fn a_log_may_begin_or_continue_after_a_snapshot() {
     write_after(5);
     for log in [dir.path(), &repair(dir.path(), &into, &[]).0] {
         let out = run_on_dir("verify", log, &[]).expect_success();
-        assert!(out.contains("begins after transaction 0x5") && out.ends_with("up to 0x6\n"), "{out}");
+        assert!(out.contains("begins after transaction 0x5"), "{out}");
+        assert!(out.ends_with("up to 0x6\n"), "{out}");
     }
     write_after(9);
     let error = run_on_dir("verify", dir.path(), &[]).err;
-    assert!(error.contains("follows transaction 0x9") && error.contains("--after"), "{error}");
+    assert!(error.contains("follows transaction 0x9"), "{error}");
+    assert!(error.contains("--after"), "{error}");
     run_on_dir("verify", dir.path(), &["--after", "9"]).expect_success();
 }
 

@@ -66,7 +66,8 @@ fn late_writes_of_a_killed_process_are_not_history() {
     let expected = [set(1, 20), set(2, 30), set(3, 30)];
     assert_eq!(read_back(dir.path(), 0), expected);
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
-    assert!(out.contains("ok: ") && !out.contains("left over"), "{out}");
+    assert!(out.contains("ok: "), "{out}");
+    assert!(!out.contains("left over"), "{out}");
     assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "intact".into()));
     assert_eq!(run_on_dir("dump", dir.path(), &[]).expect_success().lines().count(), 3);
     let (new, _) = repair(dir.path(), &into, &["--salvage"]);

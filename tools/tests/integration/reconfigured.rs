@@ -76,7 +76,8 @@ fn an_old_backup_keeps_the_present_members() {
     ensemble.tool(&["start"]).unwrap();
     for id in [2, 3] {
         assert_eq!(ensemble.config(id), members);
-        assert!(ensemble.exists(id, "/early") && !ensemble.exists(id, "/late"));
+        assert!(ensemble.exists(id, "/early"));
+        assert!(!ensemble.exists(id, "/late"));
     }
     assert!(ensemble.tool(&["add"]).unwrap().ends_with("has voters 2, 3, 4\n"));
 }

@@ -45,7 +45,9 @@ fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
             _ => seen.nodes.push(line.to_owned()),
         }
     }
-    assert!(seen.sessions.len() == 2 && seen.zxid > Zxid::ZERO && seen.nodes.len() > 30, "{seen:?}");
+    assert!(seen.sessions.len() == 2, "{seen:?}");
+    assert!(seen.zxid > Zxid::ZERO, "{seen:?}");
+    assert!(seen.nodes.len() > 30, "{seen:?}");
     (dir.join(release), seen)
 }
 
@@ -117,7 +119,8 @@ fn check(release: &str) {
     fs::write(&newest, log).unwrap();
     let torn = dir.path().join("torn");
     let run = import(&old, &torn);
-    assert!(run.code == Some(0) && run.err.contains("the last write was torn by a crash"), "{run:?}");
+    assert!(run.code == Some(0), "{run:?}");
+    assert!(run.err.contains("the last write was torn by a crash"), "{run:?}");
     assert!(run.out.contains(&format!("up to transaction {};", Zxid(seen.zxid.0 - 1))), "{run:?}");
     // The last transaction changed the data of this node.
     changed.push("/multi");

@@ -34,7 +34,8 @@ fn a_client_writes_on_and_keeps_its_session() {
     );
     let restarts: Vec<&str> = steps(&output).into_iter().filter(|step| step.ends_with(": restart")).collect();
     let leader = 1 + before.iter().position(|(_, role)| role == "leader").unwrap();
-    assert!(restarts.len() == 3 && restarts[2] == format!("member {leader} (leader): restart"), "{output}");
+    assert!(restarts.len() == 3, "{output}");
+    assert!(restarts[2] == format!("member {leader} (leader): restart"), "{output}");
     assert!(steps(&output).iter().any(|step| step.starts_with("restarted 3 members in ")), "{output}");
 
     writer.create("/last", 0);
@@ -93,7 +94,8 @@ fn a_roll_stops_before_it_costs_the_quorum() {
 
     ensemble.tool(&["stop", "3"]).unwrap();
     let refused = ensemble.tool(&["roll", "1"]).unwrap_err();
-    assert!(refused.starts_with("corral-tool: nothing was restarted, because ") && refused.lines().count() == 1);
+    assert!(refused.starts_with("corral-tool: nothing was restarted, because "));
+    assert!(refused.lines().count() == 1);
     assert!(refused.contains("member 3 is down"), "{refused}");
     assert_eq!(ensemble.processes()[0].0, now[0].0);
 }
@@ -117,7 +119,8 @@ fn members_are_asked_over_tls() {
     assert_eq!(restarted, [0, 1, 2].map(|member| member == follower));
     let refused = ensemble.roll_hosts("false", &["--client-configuration", stranger.to_str().unwrap()]);
     let output = refused.expect_exit(1);
-    assert!(output.contains("nothing was restarted") && output.contains("certificate"), "{output}");
+    assert!(output.contains("nothing was restarted"), "{output}");
+    assert!(output.contains("certificate"), "{output}");
     let output =
         ensemble.remote(&["spread", "--admin-port", &ensemble.spare_port().to_string()], &client).expect_success();
     assert!(steps(&output)[0].starts_with("clients of "), "{output}");

@@ -11,18 +11,23 @@ fn sim(args: &[&str]) -> Run {
 fn the_command_reports_runs_and_wrong_arguments() {
     let run = ["--seed", "4", "--steps", "2000"];
     let quiet = sim(&run).expect_success();
-    assert!(quiet.starts_with("seed 4: ") && quiet.ends_with("nothing violated\n"), "{quiet}");
+    assert!(quiet.starts_with("seed 4: "), "{quiet}");
+    assert!(quiet.ends_with("nothing violated\n"), "{quiet}");
     let traced = sim(&[&run[..], &["--trace"]].concat()).expect_success();
-    assert!(traced.contains("leads: epoch ") && traced.ends_with(&quiet), "{traced}");
+    assert!(traced.contains("leads: epoch "), "{traced}");
+    assert!(traced.ends_with(&quiet), "{traced}");
     let without = sim(&[&run[..], &["--faults", "none"]].concat()).expect_success();
-    assert!(without.contains(" 0 faults, ") && without.contains(" 0 aimed crashes"), "{without}");
+    assert!(without.contains(" 0 faults, "), "{without}");
+    assert!(without.contains(" 0 aimed crashes"), "{without}");
     let many = sim(&["--seed", "1", "--seeds", "4", "--steps", "1000"]).expect_success();
     assert!(many.starts_with("seeds 1 to 4: "), "{many}");
     assert!(many.contains("\nprobes that no seed has reached: "), "{many}");
     let hits = sim(&[&run[..], &["--probes"]].concat()).expect_success();
-    assert!(hits.starts_with(&quiet) && hits.contains(" SyncByDiff\n"), "{hits}");
+    assert!(hits.starts_with(&quiet), "{hits}");
+    assert!(hits.contains(" SyncByDiff\n"), "{hits}");
     let case = sim(&["--enumerate", "--case", "100"]).expect_success();
-    assert!(case.starts_with("case 100: ") && case.contains(" 1 aimed crashes"), "{case}");
+    assert!(case.starts_with("case 100: "), "{case}");
+    assert!(case.contains(" 1 aimed crashes"), "{case}");
     for (wrong, why) in [
         (&["--servers", "0"][..], "0 is not in 1..=9"),
         (&["--faults", "one"], "all, none, or numbers"),

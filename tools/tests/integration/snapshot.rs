@@ -68,13 +68,15 @@ fn ls_and_verify_list_snapshots_newest_first() {
     assert_eq!(rows[1][2..], [&(base + 4).to_string(), "1", "0x5..0x5", "lz4", "2026-11-21T23:34:18.120Z", "intact"]);
     assert_eq!(rows[2][2..6], [&(base + 2).to_string(), "1", "0x3..0x3", "zstd"]);
     let out = snapshot(&["verify", text(&dir)]).expect_success();
-    assert!(out.lines().next().unwrap().starts_with(text(&new)) && out.contains("transactions up to 0x5"), "{out}");
+    assert!(out.lines().next().unwrap().starts_with(text(&new)), "{out}");
+    assert!(out.contains("transactions up to 0x5"), "{out}");
 
     let end = fs::metadata(&new).unwrap().len();
     flip(&new, end / 2);
     let run = snapshot(&["verify", text(&dir)]);
     assert!(run.expect_exit(1).contains("1 of 2 snapshots"), "{run:?}");
-    assert!(run.out.contains(text(&new)) && run.out.contains("offset"), "{run:?}");
+    assert!(run.out.contains(text(&new)), "{run:?}");
+    assert!(run.out.contains("offset"), "{run:?}");
     assert!(snapshot(&["ls", text(&dir)]).expect_success().contains("corrupt at "));
     flip(&old, 40);
     assert!(snapshot(&["verify", text(&dir)]).expect_exit(1).contains("any of them"));
@@ -87,12 +89,12 @@ fn dump_has_the_same_content_as_text_and_as_json() {
     let plain = snapshot(&["dump", text(&file)]).expect_success();
     assert!(plain.contains(&format!("session {SESSION} timeout=10000ms\n")), "{plain}");
     let line = plain.lines().find(|line| line.starts_with("/a/e ")).unwrap();
-    assert!(
-        line.contains(&format!("ephemeralOwner={SESSION}")) && line.ends_with("acl=world:anyone:cdrwa dataLength=0")
-    );
+    assert!(line.contains(&format!("ephemeralOwner={SESSION}")));
+    assert!(line.ends_with("acl=world:anyone:cdrwa dataLength=0"));
     assert!(plain.lines().any(|line| line.starts_with("\"/two words\" ")), "{plain}");
     let data = snapshot(&["dump", text(&file), "--data", "--path", "/a", "--path", "/two words"]).expect_success();
-    assert!(data.contains("dataLength=5 data=\"hello\"") && data.contains("data=\"\\x00\\n\""), "{data}");
+    assert!(data.contains("dataLength=5 data=\"hello\""), "{data}");
+    assert!(data.contains("data=\"\\x00\\n\""), "{data}");
     assert_eq!(data.lines().count(), 4, "only the selected nodes: {data}");
     let lines = snapshot(&["dump", text(&file), "--json", "--data"]).expect_success();
     let values: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -108,7 +110,8 @@ fn dump_of_a_damaged_snapshot_says_that_it_is_incomplete() {
     let end = fs::metadata(&file).unwrap().len();
     flip(&file, end - 1);
     let run = snapshot(&["dump", text(&file)]);
-    assert!(run.expect_exit(1).contains("a part of the snapshot") && run.out.contains("/a/b "), "{run:?}");
+    assert!(run.expect_exit(1).contains("a part of the snapshot"), "{run:?}");
+    assert!(run.out.contains("/a/b "), "{run:?}");
 }
 
 #[test]
@@ -134,7 +137,9 @@ fn containers_and_ttl_nodes_are_not_ephemeral() {
     let out = snapshot(&["stat", text(&file), "--depth", "0"]).expect_success();
     assert_eq!(out.lines().nth(1).unwrap().split_whitespace().nth(1), Some("1"), "only /a/e is ephemeral: {out}");
     let out = snapshot(&["dump", text(&file), "--path", "/c", "--path", "/t"]).expect_success();
-    assert!(out.contains(" container acl=") && out.contains(" ttlMs=1000 acl=") && !out.contains("Owner"), "{out}");
+    assert!(out.contains(" container acl="), "{out}");
+    assert!(out.contains(" ttlMs=1000 acl="), "{out}");
+    assert!(!out.contains("Owner"), "{out}");
 }
 
 #[test]
@@ -147,7 +152,8 @@ fn verify_reports_a_damaged_log() {
     // Damage the batch of the third transaction.
     flip(&file(log.path(), 1), 3 * 4096 + 100);
     let run = snapshot(&arguments);
-    assert!(run.expect_exit(1).contains("no server can start with it") && run.out.contains("is corrupt at"), "{run:?}");
+    assert!(run.expect_exit(1).contains("no server can start with it"), "{run:?}");
+    assert!(run.out.contains("is corrupt at"), "{run:?}");
 }
 
 #[test]
@@ -161,8 +167,10 @@ fn diff_lists_differences_and_replays_a_log_onto_both() {
     let run = snapshot(&["diff", text(&old), text(&new)]);
     assert!(run.expect_exit(1).contains("1 only in A, 1 only in B, 2 changed"), "{run:?}");
     let lines: Vec<&str> = run.out.lines().collect();
-    assert!(lines[0].starts_with("~ / created: 2 -> 3") && lines[1].starts_with("~ /a "), "{lines:?}");
-    assert!(lines[1].contains("dataLength: 5 -> 10") && lines[1].contains("mzxid: \"0x2\" -> \"0x6\""), "{lines:?}");
+    assert!(lines[0].starts_with("~ / created: 2 -> 3"), "{lines:?}");
+    assert!(lines[1].starts_with("~ /a "), "{lines:?}");
+    assert!(lines[1].contains("dataLength: 5 -> 10"), "{lines:?}");
+    assert!(lines[1].contains("mzxid: \"0x2\" -> \"0x6\""), "{lines:?}");
     assert_eq!(lines[2..], ["- /a/b", "+ /c"]);
     let json = snapshot(&["diff", "--json", text(&old), text(&new)]).out;
     let first: Value = serde_json::from_str(json.lines().next().unwrap()).unwrap();

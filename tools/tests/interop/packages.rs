@@ -94,7 +94,8 @@ fn assert_pages(dir: &Path) {
     pages.push(dir.join("engine/README.md"));
     assert_links(&pages);
     let notices = fs::read_to_string(dir.join("notices.txt")).unwrap();
-    assert!(notices.contains("\nbytes 1.") && notices.contains("Permission is hereby granted"));
+    assert!(notices.contains("\nbytes 1."));
+    assert!(notices.contains("Permission is hereby granted"));
 }
 
 /// Checks that each program has a man page, whose name ends with `suffix`, and that bash completes its options.
@@ -109,7 +110,8 @@ fn assert_manuals(share: &Path, suffix: &str) {
     ] {
         let page =
             run(external("zcat").arg("-f").arg(share.join(format!("man/man1/{program}.1{suffix}")))).expect_success();
-        assert!(page.contains(".SH OPTIONS") && page.replace('\\', "").contains(completed), "{page}");
+        assert!(page.contains(".SH OPTIONS"), "{page}");
+        assert!(page.replace('\\', "").contains(completed), "{page}");
         let script = share.join("bash-completion/completions").join(program);
         let output = run(external("bash").args(["-c", complete]).arg(script).args([program, typed]));
         assert_eq!(output.out.trim(), completed, "{output:?}");
@@ -132,7 +134,9 @@ fn the_archive_answers_in_an_empty_system() {
     fs::write(system.path().join("etc/hosts"), "127.0.0.1 corral.test\n").unwrap();
     let name = folder.file_name().unwrap().as_ref();
     let output = run(&mut shell(IN_AN_EMPTY_SYSTEM, &[("SYSTEM", system.path()), ("FOLDER", name)]));
-    assert!(output.code == Some(0) && output.out.contains("floor") && output.out.ends_with("hello\n"), "{output:#?}");
+    assert!(output.code == Some(0), "{output:#?}");
+    assert!(output.out.contains("floor"), "{output:#?}");
+    assert!(output.out.ends_with("hello\n"), "{output:#?}");
     assert!(output.out.contains("\n* "), "`disks` has no verdict: {output:#?}");
 }
 
@@ -167,5 +171,7 @@ fn debian_installs_the_server() {
     let script = format!("{COPY}\ncp \"$PACKAGE\" \"$MEMORY/system/corral.deb\"\n{install}");
     let output = run(&mut shell(&script, &[("MEMORY", &memory), ("PACKAGE", &package)]));
     let kept = "The data in /var/lib/corral is kept. Delete it yourself if nobody needs it.\n";
-    assert!(output.code == Some(0) && output.out.contains("\nhello\n") && output.out.contains(kept), "{output:#?}");
+    assert!(output.code == Some(0), "{output:#?}");
+    assert!(output.out.contains("\nhello\n"), "{output:#?}");
+    assert!(output.out.contains(kept), "{output:#?}");
 }

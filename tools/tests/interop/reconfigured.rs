@@ -29,7 +29,8 @@ fn data_and_members_move_to_corral_and_back() {
     ensemble.tool(&["add"]).unwrap();
     ensemble.create(2, "/apache");
     let file = migrate(2, &[]);
-    assert!(!file.contains("clientPort") && file.contains("2 participants"), "{file}");
+    assert!(!file.contains("clientPort"), "{file}");
+    assert!(file.contains("2 participants"), "{file}");
     assert!(ensemble.exists(1, "/apache"));
     let members = ensemble.config(1);
     ensemble.tool(&["stop"]).unwrap();
@@ -49,5 +50,6 @@ fn data_and_members_move_to_corral_and_back() {
     ensemble.exchange_data("2", "export", None).expect_success();
     ensemble.tool(&["start"]).unwrap();
     assert_eq!(ensemble.config(2), members);
-    assert!(ensemble.exists(2, "/apache") && ensemble.exists(2, "/corral"));
+    assert!(ensemble.exists(2, "/apache"));
+    assert!(ensemble.exists(2, "/corral"));
 }

@@ -15,7 +15,8 @@ fn apaches_servers_are_restarted_by_a_command() {
     let now = ensemble.processes();
     assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{output}{now:?}");
     let restarts: Vec<&str> = steps(&output).into_iter().filter(|step| step.ends_with(": restart")).collect();
-    assert!(restarts.len() == 3 && restarts[2].ends_with(" (leader): restart"), "{output}");
+    assert!(restarts.len() == 3, "{output}");
+    assert!(restarts[2].ends_with(" (leader): restart"), "{output}");
 
     // The new leader shows the zxid with which its epoch begins. Back as a follower, it shows that of the last txn, which is
     // older.

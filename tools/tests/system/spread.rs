@@ -80,8 +80,10 @@ fn clients_are_spread_over_the_members_again() {
     let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
     let (rolled, left) = (rolled.unwrap(), left.unwrap());
     assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
-    assert!(rolled.contains("  clients of 1, 2, 3: ") && rolled.contains(" before the restarts, "), "{rolled}");
-    assert!(!is_even(&after_left) && !left.contains("clients of"), "{left}{after_left:?}");
+    assert!(rolled.contains("  clients of 1, 2, 3: "), "{rolled}");
+    assert!(rolled.contains(" before the restarts, "), "{rolled}");
+    assert!(!is_even(&after_left), "{left}{after_left:?}");
+    assert!(!left.contains("clients of"), "{left}{after_left:?}");
     let refused = refused.expect_success();
     assert!(refused.contains("the clients were not rebalanced, because member 127.0.0.1:"), "{refused}");
     assert!(refused.contains("--admin-via 'ssh -W localhost:"), "{refused}");

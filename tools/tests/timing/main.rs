@@ -33,5 +33,6 @@ fn disks_has_a_verdict_when_interrupted_after_25_seconds() {
     let (dir, mut disks) = (temp_dir(), Command::new("timeout"));
     disks.args(["--foreground", "--signal", "INT", "25"]).arg(built("corral-bench")).args(["disks", "."]);
     let output = run(disks.current_dir(dir.path()));
-    assert!(matches!(output.code, Some(0 | 124)) && output.out.contains("\n* "), "{output:#?}");
+    assert!(matches!(output.code, Some(0 | 124)), "{output:#?}");
+    assert!(output.out.contains("\n* "), "{output:#?}");
 }

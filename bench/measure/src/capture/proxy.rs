@@ -336,7 +336,8 @@ mod tests {
             assert_eq!(ended, [true; CLIENTS as usize]);
         });
         for proxy in [inner, outer] {
-            assert!(proxy.links.is_empty() && proxy.book.kept == 0, "nothing is left of ended connections");
+            assert!(proxy.links.is_empty(), "nothing is left of ended connections");
+            assert!(proxy.book.kept == 0, "nothing is left of ended connections");
         }
     }
 }

@@ -109,7 +109,8 @@ mod tests {
         let count = || std::iter::repeat_with(|| written(me)).flatten().next().unwrap();
         let before = count();
         fs::write(dir.path().join("file"), [7; 4096]).unwrap();
-        assert!(before.starts_with("write_bytes") && before != count());
+        assert!(before.starts_with("write_bytes"));
+        assert!(before != count());
         assert!(completed(Path::new("/no/such/disk")).is_some(), "what cannot be seen does not block");
     }
 

@@ -56,10 +56,13 @@ mod tests {
     fn figures_without_enough_latencies_do_not_exist() {
         let mut latencies = histogram();
         let json = |latencies: &_| serde_json::to_value(Latency::of(latencies)).unwrap();
-        assert!(json(&latencies)["p50"].is_null() && json(&latencies)["max"].is_null());
+        assert!(json(&latencies)["p50"].is_null());
+        assert!(json(&latencies)["max"].is_null());
         latencies.record_n(1_000, 99).unwrap();
-        assert!(json(&latencies)["p99"].is_null() && json(&latencies)["p90"].is_number());
+        assert!(json(&latencies)["p99"].is_null());
+        assert!(json(&latencies)["p90"].is_number());
         latencies.record(5_000).unwrap();
-        assert!(json(&latencies)["p99"].is_number() && json(&latencies)["p99_9"].is_null());
+        assert!(json(&latencies)["p99"].is_number());
+        assert!(json(&latencies)["p99_9"].is_null());
     }
 }

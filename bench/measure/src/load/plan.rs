@@ -223,7 +223,8 @@ mod tests {
         for rate in [5_000.0, 123_456.0] {
             let (mut count, mut last) = (0, 0);
             open(Arrivals::Constant, rate, 0, 1, 0).backlog(SECOND, |at, size| {
-                assert!(at >= last && at < SECOND);
+                assert!(at >= last);
+                assert!(at < SECOND);
                 (count, last) = (count + size, at);
             });
             assert!(count.abs_diff(rate as u64) <= 1, "{count}");

@@ -282,7 +282,8 @@ mod tests {
         let per_s = |connections| run(&times, 1, Load::Closed { connections, outstanding: 1 }, 1).per_s;
         let (one, many) = (per_s(1), per_s(16));
         // Without batches, the disk would do 10,000 writes a second.
-        assert!(one < 10_000.0 && many > 40_000.0, "{one} and {many}");
+        assert!(one < 10_000.0, "{one} and {many}");
+        assert!(many > 40_000.0, "{one} and {many}");
     }
 
     #[test]
@@ -293,7 +294,8 @@ mod tests {
         let same = |a: &Measured, b: &Measured| a.latencies == b.latencies && a.per_s == b.per_s;
         for servers in [1, 3] {
             let [one, again, other] = [1, 1, 2].map(|seed| run(&times, servers, Load::Open(9_000.0), seed));
-            assert!(same(&one, &again) && !same(&one, &other), "{servers} servers");
+            assert!(same(&one, &again), "{servers} servers");
+            assert!(!same(&one, &other), "{servers} servers");
         }
     }
 }

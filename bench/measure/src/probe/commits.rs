@@ -191,6 +191,7 @@ mod tests {
             assert_eq!(until.is_over(commits, Duration::from_millis(ms)), is_over, "{commits} in {ms} ms");
         }
         let warm_up = Until { time: Duration::ZERO, commits: 4 };
-        assert!(!warm_up.is_over(3, Duration::from_secs(9)) && warm_up.is_over(4, Duration::ZERO));
+        assert!(!warm_up.is_over(3, Duration::from_secs(9)));
+        assert!(warm_up.is_over(4, Duration::ZERO));
     }
 }

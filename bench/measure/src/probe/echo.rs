@@ -96,7 +96,9 @@ mod tests {
     fn messages_come_back() {
         let should_continue = AtomicBool::new(false);
         let sample = measure(Duration::from_millis(20), None, &should_continue).unwrap();
-        assert!(!sample.latencies.is_empty() && sample.latencies.min() > 0 && sample.seconds >= 0.02, "{sample:?}");
+        assert!(!sample.latencies.is_empty(), "{sample:?}");
+        assert!(sample.latencies.min() > 0, "{sample:?}");
+        assert!(sample.seconds >= 0.02, "{sample:?}");
         // The round trips follow each other without a gap, so their latencies add up to the measured time.
         let sum_s = sample.latencies.mean() * sample.latencies.len() as f64 / 1e9;
         assert!((sum_s / sample.seconds - 1.0).abs() < 0.002, "{sample:?}");

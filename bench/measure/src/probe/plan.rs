@@ -318,9 +318,8 @@ mod tests {
             assert!(cell.depth == 1 || (cell.io != LogIo::Pwrite && cell.state.is_written()), "{cell}");
         }
         assert!(survey(Extent::Default).iter().chain(&survey(Extent::Quick)).all(|cell| full.contains(cell)));
-        assert!(
-            full[0].to_string().ends_with(", 512 B, grow file") && full.last().unwrap().to_string().contains("depth 8")
-        );
+        assert!(full[0].to_string().ends_with(", 512 B, grow file"));
+        assert!(full.last().unwrap().to_string().contains("depth 8"));
     }
 
     #[test]
@@ -335,7 +334,8 @@ mod tests {
             }
             for mode in MAIN {
                 let floor = one_at_a_time(mode, FLOOR_BYTES);
-                assert!(cells.contains(&floor) && cells.contains(&Cell { state: State::Recycled, ..floor }));
+                assert!(cells.contains(&floor));
+                assert!(cells.contains(&Cell { state: State::Recycled, ..floor }));
             }
             let last = Plan::last(extent, &cells[..FINALISTS]);
             let length = survey.len() as f64 * survey.time.as_secs_f64() + last.len() as f64 * last.time.as_secs_f64();

@@ -228,7 +228,9 @@ mod tests {
             let numbers = [0, CHANGE, 2 * CHANGE].map(|at| u64::from_be_bytes(text[at..at + 8].try_into().unwrap()));
             assert_eq!(numbers, [0, 256, 512], "{program:?}");
             log.at = log.bytes - CHANGE as u64;
-            assert!(log.has_capacity() && log.change().is_ok() && !log.has_capacity(), "{program:?}");
+            assert!(log.has_capacity(), "{program:?}");
+            assert!(log.change().is_ok(), "{program:?}");
+            assert!(!log.has_capacity(), "{program:?}");
         }
     }
 

@@ -208,7 +208,8 @@ mod tests {
         let latencies = ask(b"corral-probe\0\x01", u64::MAX).unwrap();
         assert_eq!(latencies.len(), ITEMS.len());
         for latencies in &latencies {
-            assert!(latencies.count >= ROUNDS as u64 * ROUND_TRIPS_MIN && latencies.p50_us() > 0.0);
+            assert!(latencies.count >= ROUNDS as u64 * ROUND_TRIPS_MIN);
+            assert!(latencies.p50_us() > 0.0);
         }
     }
 
@@ -222,7 +223,8 @@ mod tests {
             (refused(b"corral-probe\0\x01", 7), "has closed the connection"),
             (measure::<()>(&nobody, ROUND, 1).err().unwrap(), "cannot connect to 127.0.0.1:"),
         ] {
-            assert!(why.contains(words) && why.lines().count() == 1, "{why}");
+            assert!(why.contains(words), "{why}");
+            assert!(why.lines().count() == 1, "{why}");
         }
     }
 }

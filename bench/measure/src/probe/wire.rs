@@ -150,7 +150,8 @@ mod tests {
         assert_eq!(answer(&mut sent.as_slice(), &mut answers, || true), Ok(2));
         let mut from = answers.as_slice();
         assert_eq!(answers.len(), 2 * ANSWER_BYTES);
-        assert!(read_answer(&mut from, 5).is_ok() && read_answer(&mut from, 7).is_err());
+        assert!(read_answer(&mut from, 5).is_ok());
+        assert!(read_answer(&mut from, 7).is_err());
     }
 
     #[test]
@@ -160,7 +161,8 @@ mod tests {
         assert!(handshake(b"corral-probe\x01\x02").starts_with("has version 258 "));
         assert_eq!(handshake(b"corral"), "has closed the connection");
         let facts = |bytes: &[u8]| read_facts::<String>(&mut &*bytes).unwrap_err();
-        assert!(facts(&[0xff; 9]).contains("limit of 65536") && facts(b"\0\0\0\x02{]").contains("cannot be read"));
+        assert!(facts(&[0xff; 9]).contains("limit of 65536"));
+        assert!(facts(b"\0\0\0\x02{]").contains("cannot be read"));
         assert_eq!(facts(b"\0\0\0\x09{}"), "has closed the connection");
         let answered =
             |bytes: &[u8], should_continue| answer(&mut &*bytes, &mut Vec::new(), || should_continue).unwrap_err();

@@ -111,7 +111,10 @@ mod tests {
         let contains = |change: &Change| change.interval.is_some_and(|(low, high)| low <= 1.1 && 1.1 <= high);
         assert!(share(1.1, 8, contains) >= 0.94);
         let change = Change::between(&[100.0], &[110.0]).unwrap();
-        assert!((change.ratio - 1.1).abs() < 1e-9 && change.interval.is_none() && !change.is_certain());
-        assert!(Change::between(&[], &[1.0]).is_none() && Change::between(&[1.0], &[0.0]).is_none());
+        assert!((change.ratio - 1.1).abs() < 1e-9);
+        assert!(change.interval.is_none());
+        assert!(!change.is_certain());
+        assert!(Change::between(&[], &[1.0]).is_none());
+        assert!(Change::between(&[1.0], &[0.0]).is_none());
     }
 }

@@ -230,10 +230,8 @@ mod tests {
             for seed in 0..20 {
                 let found = of(levels, seed);
                 let is_near = |(found, expected): (&usize, &usize)| found.abs_diff(*expected) <= 6;
-                assert!(
-                    found.len() == expected.len() && found.iter().zip(expected).all(is_near),
-                    "{levels:?}, seed {seed}: {found:?}"
-                );
+                assert!(found.len() == expected.len(), "{levels:?}, seed {seed}: {found:?}");
+                assert!(found.iter().zip(expected).all(is_near), "{levels:?}, seed {seed}: {found:?}");
             }
         }
     }
@@ -251,7 +249,8 @@ mod tests {
 
     #[test]
     fn strange_series_are_no_error() {
-        assert!(change_points(&[], 1.3).is_empty() && change_points(&[1.0; 7], 1.3).is_empty());
+        assert!(change_points(&[], 1.3).is_empty());
+        assert!(change_points(&[1.0; 7], 1.3).is_empty());
         assert!(change_points(&[5.0; 100], 1.0).is_empty());
         // An outage: nothing was answered from then on.
         let outage = [vec![100.0; 20], vec![0.0; 20]].concat();

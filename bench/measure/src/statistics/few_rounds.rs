@@ -119,14 +119,11 @@ mod tests {
         let noisy: [&[f64]; 3] =
             [&[100.0, 104.0, 99.0, 101.0], &[100.0, 97.0, 103.0, 99.0], &[98.0, 101.0, 100.0, 104.0]];
         let after = |rounds: usize| margin(&noisy.map(|times| &times[..rounds])).unwrap();
-        assert!(
-            after(2) > after(3) && after(3) > after(4) && after(4) < 0.08,
-            "{} {} {}",
-            after(2),
-            after(3),
-            after(4)
-        );
+        assert!(after(2) > after(3), "{} {} {}", after(2), after(3), after(4));
+        assert!(after(3) > after(4), "{} {} {}", after(2), after(3), after(4));
+        assert!(after(4) < 0.08, "{} {} {}", after(2), after(3), after(4));
         assert!(FewRounds::of(&noisy.map(|times| &times[..1]), 0.025).is_none(), "one round");
-        assert!(FewRounds::of(&noisy[..1], 0.025).is_none() && FewRounds::of(&[], 0.025).is_none());
+        assert!(FewRounds::of(&noisy[..1], 0.025).is_none());
+        assert!(FewRounds::of(&[], 0.025).is_none());
     }
 }

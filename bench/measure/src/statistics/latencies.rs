@@ -312,7 +312,8 @@ mod tests {
         let mut rounds = vec![round(&[(1_000, 2_000)]); 5];
         rounds.push(round(&(2..900).map(|ms| (ms * 1_000, 1)).chain([(1_000, 1_100)]).collect::<Vec<_>>()));
         let (low, high) = all(&rounds).interval_us(0.999).unwrap();
-        assert!(low < 1_001.0 && high > 890_000.0, "{low} to {high}");
+        assert!(low < 1_001.0, "{low} to {high}");
+        assert!(high > 890_000.0, "{low} to {high}");
     }
 
     #[test]
@@ -321,7 +322,8 @@ mod tests {
         let mut rounds = vec![good; 9];
         rounds.push(round(&[(100, 38), (90_000, 5)]));
         let few = all(&rounds);
-        assert!(few.percentile_us(0.95).is_some() && few.percentile_us(0.99).is_none(), "five requests are the p99");
+        assert!(few.percentile_us(0.95).is_some(), "five requests are the p99");
+        assert!(few.percentile_us(0.99).is_none(), "five requests are the p99");
         assert_eq!(few.curve_us().keys().next_back().map(String::as_str), Some("98"));
         rounds.push(round(&[(100, 380), (90_000, 50)]));
         assert!(all(&rounds).percentile_us(0.99) > Some(89_000.0));
@@ -337,7 +339,8 @@ mod tests {
         let one_stall = all(&rounds);
         assert!(one_stall.percentile_us(0.99) > Some(59_000.0));
         let (low, high) = one_stall.interval_us(0.99).unwrap();
-        assert!(low < 201.0 && high > 59_000.0, "another run may have no stall: {low} to {high}");
+        assert!(low < 201.0, "another run may have no stall: {low} to {high}");
+        assert!(high > 59_000.0, "another run may have no stall: {low} to {high}");
         assert_eq!(all(&rounds[..3]).interval_us(0.99), None);
         for (freedom, known) in [(3.0, 3.182), (9.0, 2.262), (60.0, 2.0)] {
             assert!((deviations(freedom) / known - 1.0_f64).abs() < 0.01, "from printed tables");

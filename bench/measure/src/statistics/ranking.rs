@@ -182,18 +182,24 @@ mod tests {
         let to: Vec<f64> = (1..=10).map(|round| f64::from(round) * 100.0).collect();
         let slower: Vec<f64> = to.iter().map(|time| time * 1.25).collect();
         let Ranking { best, ratios } = rank(&[(true, &slower), (true, &to)]).unwrap();
-        assert!(best == 1 && !ratios[1].is_slower() && ratios[0].is_slower());
+        assert!(best == 1);
+        assert!(!ratios[1].is_slower());
+        assert!(ratios[0].is_slower());
         let (low, high) = ratios[0].interval.unwrap();
         assert!([ratios[0].ratio, low, high].iter().all(|ratio| (ratio - 1.25).abs() < 1e-9), "the drift is gone");
         let few = rank(&[(true, &slower[..3]), (true, &to[..3])]).unwrap();
-        assert!(few.ratios[0].is_slower() && !few.ratios[1].is_slower(), "all three rounds say the same: {few:?}");
+        assert!(few.ratios[0].is_slower(), "all three rounds say the same: {few:?}");
+        assert!(!few.ratios[1].is_slower(), "all three rounds say the same: {few:?}");
         let one = rank(&[(true, &slower[..1]), (true, &to[..1])]).unwrap();
-        assert!(one.ratios[0].interval.is_none() && !one.ratios[0].is_slower());
+        assert!(one.ratios[0].interval.is_none());
+        assert!(!one.ratios[0].is_slower());
         // The one with the lower median over all rounds can be slower in most of them.
         let [mut often_faster, steady] = [to.clone(), to.iter().map(|time| time * 1.02).collect::<Vec<f64>>()];
         often_faster[4..6].iter_mut().for_each(|time| *time *= 3.0);
         let Ranking { best, ratios } = rank(&[(true, &steady), (true, &often_faster)]).unwrap();
-        assert!(median(often_faster) > median(steady) && best == 1 && ratios[0].ratio > 1.0, "{ratios:?}");
+        assert!(median(often_faster) > median(steady), "{ratios:?}");
+        assert!(best == 1, "{ratios:?}");
+        assert!(ratios[0].ratio > 1.0, "{ratios:?}");
         let unsafe_one = rank(&[(false, &to), (true, &slower)]).unwrap();
         assert_eq!((unsafe_one.best, rank(&[(false, &to)]), rank(&[])), (1, None, None));
     }

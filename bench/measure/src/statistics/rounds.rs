@@ -33,7 +33,8 @@ mod tests {
         let items: Vec<usize> = (0..24).collect();
         let rounds = shuffled(&items, 3, 1);
         assert_eq!(rounds, shuffled(&items, 3, 1));
-        assert!(rounds != shuffled(&items, 3, 2) && rounds[0] != rounds[1]);
+        assert!(rounds != shuffled(&items, 3, 2));
+        assert!(rounds[0] != rounds[1]);
         for mut round in rounds {
             round.sort_unstable();
             assert_eq!(round, items);

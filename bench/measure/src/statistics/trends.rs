@@ -81,7 +81,8 @@ mod tests {
             };
             (0..100).filter(is_found).count()
         };
-        assert!(found(0.6) >= 97 && found(1.0) <= 1, "{} and {}", found(0.6), found(1.0));
+        assert!(found(0.6) >= 97, "{} and {}", found(0.6), found(1.0));
+        assert!(found(1.0) <= 1, "{} and {}", found(0.6), found(1.0));
         assert_eq!([drift(&[], 1.3), drift(&[0.0; 50], 1.3), drift(&[f64::NAN; 50], 1.3)], [None; 3]);
     }
 

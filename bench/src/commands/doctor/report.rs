@@ -286,7 +286,8 @@ mod tests {
         assert_eq!(json["findings"][1], expected);
         assert_eq!((&json["findings"][0]["severity"], &json["benchmark"]), (&"loss".into(), &"doctor".into()));
         assert_eq!(json["measured"]["floor"]["p50_us"], 100.0);
-        assert!(json["log"]["space"]["free_bytes"].is_u64() && json["host"]["system"]["kernel"].is_string());
+        assert!(json["log"]["space"]["free_bytes"].is_u64());
+        assert!(json["host"]["system"]["kernel"].is_string());
     }
 
     #[test]

@@ -93,8 +93,7 @@ mod tests {
     fn a_batch_of_many_writes_is_not_split() {
         let parts = parts(130.0, &inside(20));
         assert_eq!((parts.len(), parts[2].part.as_str(), parts[2].us), (3, "log_and_device", 100.0));
-        assert!(
-            super::parts(130.0, &ServerTimings::default()).is_empty() && super::parts(90.0, &inside(20)).is_empty()
-        );
+        assert!(super::parts(130.0, &ServerTimings::default()).is_empty());
+        assert!(super::parts(90.0, &inside(20)).is_empty());
     }
 }

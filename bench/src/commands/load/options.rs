@@ -481,8 +481,11 @@ mod tests {
 
     #[test]
     fn shares_and_paths_have_limits() {
-        assert!(parse_ratio("1.01").is_err() && parse_ratio("1") == Ok(1.0));
-        assert!(parse_root("/").is_err() && parse_root("a").is_err() && parse_root("/a//b").is_err());
+        assert!(parse_ratio("1.01").is_err());
+        assert!(parse_ratio("1") == Ok(1.0));
+        assert!(parse_root("/").is_err());
+        assert!(parse_root("a").is_err());
+        assert!(parse_root("/a//b").is_err());
         assert!(parse_root("/a/b").is_ok());
     }
 }

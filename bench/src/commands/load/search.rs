@@ -77,7 +77,9 @@ mod tests {
         for limit in [3.0, 999.0, 1000.0, 12_345.0, 916_000.0] {
             let (steps, (low, high)) = search(limit, &[]);
             let (low, high) = (low.unwrap(), high.unwrap());
-            assert!(low <= limit && limit < high && high / low <= PRECISION, "{steps:?}");
+            assert!(low <= limit, "{steps:?}");
+            assert!(limit < high, "{steps:?}");
+            assert!(high / low <= PRECISION, "{steps:?}");
             assert!(steps.len() <= 30, "{} steps", steps.len());
         }
     }
@@ -86,7 +88,8 @@ mod tests {
     fn one_disturbed_step_changes_nothing() {
         for disturbed in 0..12 {
             let (steps, found) = search(12_345.0, &[disturbed]);
-            assert!(found.0.unwrap() <= 12_345.0 && 12_345.0 < found.1.unwrap(), "{steps:?}");
+            assert!(found.0.unwrap() <= 12_345.0, "{steps:?}");
+            assert!(12_345.0 < found.1.unwrap(), "{steps:?}");
         }
     }
 

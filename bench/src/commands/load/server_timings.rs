@@ -176,7 +176,8 @@ mod tests {
         assert_eq!(inside.stages[1].p50, 0.08, "sub-microsecond stages are not rounded away");
         assert_eq!((inside.other.len(), inside.other[0].unit.as_str(), inside.other[0].count), (1, "records", 3));
         let table = inside.table();
-        assert!(table.contains("apply") && table.contains("0.08"), "{table}");
+        assert!(table.contains("apply"), "{table}");
+        assert!(table.contains("0.08"), "{table}");
         let records = table.lines().find(|line| line.starts_with("log batch records")).unwrap();
         assert_eq!(records.split_whitespace().skip(3).take(3).collect::<Vec<_>>(), ["3", "1.67", "2"]);
     }
@@ -185,7 +186,8 @@ mod tests {
     fn a_server_without_histograms_is_not_listed() {
         let none =
             ServerTimings::between(&parse(""), &parse("hist is not executed because it is not in the whitelist.\n"));
-        assert!(none.is_empty() && none.table().is_empty());
+        assert!(none.is_empty());
+        assert!(none.table().is_empty());
     }
 
     #[test]

@@ -129,13 +129,15 @@ pub(crate) mod tests {
         let table = table(&found);
         assert_eq!(table.lines().count(), 1 + SHOWN);
         assert!(table.lines().skip(1).all(|line| line.ends_with("segment")), "{table}");
-        assert!(table.contains("3020.5") && table.lines().all(|line| line.len() == 112), "{table}");
+        assert!(table.contains("3020.5"), "{table}");
+        assert!(table.lines().all(|line| line.len() == 112), "{table}");
     }
 
     #[test]
     fn a_server_without_the_word_has_no_slow_writes() {
         for reply in ["", "slow is not executed because it is not in the whitelist.\n", "a\tb\n1\t2\n"] {
-            assert!(between(&[], &parse(reply)).is_empty() && table(&[]).is_empty());
+            assert!(between(&[], &parse(reply)).is_empty());
+            assert!(table(&[]).is_empty());
         }
         assert!(parse(&(HEAD.to_owned() + "2026\tNaN\n")).is_empty());
     }

@@ -277,7 +277,8 @@ mod tests {
         }
         for other in [&b"my file"[..], &[0; 8192]] {
             fs::write(&path, other).unwrap();
-            assert!(read().unwrap_err().contains("specify another file") && AckLog::open(&path).is_err());
+            assert!(read().unwrap_err().contains("specify another file"));
+            assert!(AckLog::open(&path).is_err());
             assert_eq!(fs::read(&path).unwrap(), other, "it stays as it is");
         }
     }

@@ -64,7 +64,8 @@ mod tests {
         fs::remove_dir(&dir).unwrap();
         assert_eq!(Location::of(&dir), location);
         let other = Location::of(&other);
-        assert!(other.dir != location.dir && other.mount == location.mount);
+        assert!(other.dir != location.dir);
+        assert!(other.mount == location.mount);
         assert_ne!(Location::of(Path::new("/proc")).mount, location.mount);
     }
 }

@@ -90,7 +90,9 @@ mod tests {
         let before = set;
         set.add(1);
         assert_eq!((set.low, set.count()), (4, 6));
-        assert!(before.is_within(set) && !set.is_within(before) && set.is_within(set));
+        assert!(before.is_within(set));
+        assert!(!set.is_within(before));
+        assert!(set.is_within(set));
         (4..63).for_each(|write| set.add(write));
         assert_eq!(set, Acknowledged { low: 65, above: 0 });
         let mut full = Acknowledged { low: u64::MAX, above: u64::MAX };

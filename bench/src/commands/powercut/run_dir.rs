@@ -333,7 +333,8 @@ mod tests {
                 claimed => return claimed,
             }
         };
-        assert!(claim_when_idle().unwrap_err().contains("--verify") && run_dir.has_stopped());
+        assert!(claim_when_idle().unwrap_err().contains("--verify"));
+        assert!(run_dir.has_stopped());
         run_dir.mark_checked().unwrap();
         let claim = claim_when_idle().unwrap();
         assert_eq!((run_dir.contents(), run_dir.has_stopped()), (Contents::Nothing, false));

@@ -50,7 +50,9 @@ fn cut(seed: u64, lies: f64) -> Verdict {
 fn a_disk_that_keeps_its_word_passes_every_power_cut() {
     for seed in 0..5 {
         let verdict = cut(seed, 0.0);
-        assert!(verdict.is_good() && verdict.checked >= 1024 && verdict.recorded >= WRITES, "{verdict:?}");
+        assert!(verdict.is_good(), "{verdict:?}");
+        assert!(verdict.checked >= 1024, "{verdict:?}");
+        assert!(verdict.recorded >= WRITES, "{verdict:?}");
     }
 }
 
@@ -58,7 +60,9 @@ fn a_disk_that_keeps_its_word_passes_every_power_cut() {
 fn a_disk_that_lies_is_caught() {
     for seed in 0..3 {
         let verdict = cut(seed, 1.0);
-        assert!(verdict.gone > 100 && verdict.torn > 100 && verdict.disordered > 100, "{verdict:?}");
+        assert!(verdict.gone > 100, "{verdict:?}");
+        assert!(verdict.torn > 100, "{verdict:?}");
+        assert!(verdict.disordered > 100, "{verdict:?}");
         let rarely = cut(seed, 0.05);
         assert!((1..200).contains(&(rarely.gone + rarely.torn)), "{rarely:?}");
     }

@@ -139,7 +139,8 @@ mod tests {
     fn writes_that_no_other_can_have_replaced_must_be_there() {
         let checked = |recorded| {
             let verdict = verdict(recorded, |_| None);
-            assert!(verdict.is_good() && verdict.text("pwrite/dsync").starts_with("KEPT"), "{verdict:?}");
+            assert!(verdict.is_good(), "{verdict:?}");
+            assert!(verdict.text("pwrite/dsync").starts_with("KEPT"), "{verdict:?}");
             verdict.checked
         };
         assert_eq!([0, 1, 100, BLOCKS - AHEAD].map(checked), [0, 1, 100, BLOCKS - AHEAD]);
@@ -166,9 +167,8 @@ mod tests {
         assert!(
             verdict(9, |_| None).text("pwrite/dsync").contains("9 of 9 acknowledged writes survived (pwrite/dsync)")
         );
-        assert!(
-            text.contains("A server on this disk can lose data") && hole.text("pwrite/none").contains("to be expected")
-        );
+        assert!(text.contains("A server on this disk can lose data"));
+        assert!(hole.text("pwrite/none").contains("to be expected"));
     }
 
     #[test]

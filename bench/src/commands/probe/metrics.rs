@@ -232,6 +232,7 @@ pub(crate) mod tests {
         let (slower, faster) = (repeats(&[102; 8], 9), repeats(&[100; 8], 9));
         let (best, ratios) = best(&[(default, &slower), (other, &faster)]).unwrap();
         assert_eq!(best, other);
-        assert!(ratios[0].1.is_slower() && !ratios[1].1.is_slower(), "{ratios:?}");
+        assert!(ratios[0].1.is_slower(), "{ratios:?}");
+        assert!(!ratios[1].1.is_slower(), "{ratios:?}");
     }
 }

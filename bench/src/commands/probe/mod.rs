@@ -313,8 +313,11 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (report, _) = probe(dir.path(), Extent::Quick, "quick", 1, &AtomicBool::new(false)).unwrap();
         assert_eq!(report.cells.len() + report.refused.len(), Plan::survey(Extent::Quick).items.len());
-        assert!(report.floor.p50_us > 0.0 && report.echo_p50_us > Some(0.0) && report.flush_p50_us > Some(0.0));
-        assert!(report.floor.paced_p50_us > Some(0.0) && report.engine_p50_us > Some(0.0));
+        assert!(report.floor.p50_us > 0.0);
+        assert!(report.echo_p50_us > Some(0.0));
+        assert!(report.flush_p50_us > Some(0.0));
+        assert!(report.floor.paced_p50_us > Some(0.0));
+        assert!(report.engine_p50_us > Some(0.0));
         assert!(report.table().contains(&report.floor.mode), "{}", report.table());
         assert!(report.file_system.is_some());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -328,7 +331,9 @@ mod tests {
         (0..2).for_each(|seed| rounds.add(dir.path(), seed, &AtomicBool::new(false)).unwrap());
         let (floor, echo_us) = rounds.floor().unwrap();
         assert!(echo_us > 0.0);
-        assert!(floor.bytes == 65_536 && floor.p50_us > 0.0 && floor.paced_p50_us > Some(0.0), "{floor:?}");
+        assert!(floor.bytes == 65_536, "{floor:?}");
+        assert!(floor.p50_us > 0.0, "{floor:?}");
+        assert!(floor.paced_p50_us > Some(0.0), "{floor:?}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 

@@ -514,7 +514,8 @@ mod tests {
         for (name, value) in [("p50_us", 190.0), ("p50_to_baseline", 0.95), ("cpu_us_per_commit", 40.0)] {
             assert_eq!(cell[name], value, "{name}");
         }
-        assert!(cell["max_us"].is_number() && cell["commits_per_s"].is_number());
+        assert!(cell["max_us"].is_number());
+        assert!(cell["commits_per_s"].is_number());
         assert_eq!(json["refused"][0]["bytes"], 512);
         assert_eq!(json["block_device"]["below"][0]["logical_block_bytes"], 4096);
         assert_eq!(json["file_system"]["file_system"], "tmpfs");
@@ -553,7 +554,8 @@ mod tests {
         let width = |start: &str| {
             let rows = table.lines().skip_while(|line| !line.starts_with(start)).take_while(|line| !line.is_empty());
             let widths: Vec<usize> = rows.map(|row| row.len()).collect();
-            assert!(widths.iter().all(|width| *width == widths[0]) && widths.len() > 2, "{start}:\n{table}");
+            assert!(widths.iter().all(|width| *width == widths[0]), "{start}:\n{table}");
+            assert!(widths.len() > 2, "{start}:\n{table}");
         };
         width("4 KiB, zeroed file, one at a time");
         width("4 KiB, the fastest");

@@ -237,7 +237,8 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
-        assert!(!text.contains("noise") && !text.contains("VOLATILE"), "{text}");
+        assert!(!text.contains("noise"), "{text}");
+        assert!(!text.contains("VOLATILE"), "{text}");
     }
 
     #[test]
@@ -248,10 +249,12 @@ mod tests {
         let device = stack_of(BlockDevice { write_cache: Some("write through".into()), ..BlockDevice::default() });
         assert!(text(&facts(&plp, &flush, &device)).contains(&format!("{free} (the device reports")));
         let skipped = text(&facts(&skips, &flush, &device));
-        assert!(!skipped.contains(free) && skipped.contains("costs 380.0 us"), "{skipped}");
+        assert!(!skipped.contains(free), "{skipped}");
+        assert!(skipped.contains("costs 380.0 us"), "{skipped}");
         let memory = Facts { why_volatile: Some("tmpfs is in memory"), ..facts(&plp, &flush, &device) };
         let memory = text(&memory);
-        assert!(memory.starts_with("VOLATILE") && memory.contains(&format!("{free} (here: not durable)")), "{memory}");
+        assert!(memory.starts_with("VOLATILE"), "{memory}");
+        assert!(memory.contains(&format!("{free} (here: not durable)")), "{memory}");
     }
 
     #[test]

@@ -99,11 +99,13 @@ mod tests {
         let condition: Condition = "p99 > 10%".parse().unwrap();
         let change = |ratio, interval| Change { ratio, interval, wide_interval: interval };
         assert!(condition.holds(&change(1.2, Some((1.05, 1.3)))));
-        assert!(!condition.holds(&change(1.2, Some((0.9, 1.5)))) && !condition.holds(&change(1.05, Some((1.01, 1.1)))));
+        assert!(!condition.holds(&change(1.2, Some((0.9, 1.5)))));
+        assert!(!condition.holds(&change(1.05, Some((1.01, 1.1)))));
         assert!(!condition.holds(&change(9.0, None)), "without repeats, any change can be chance");
         let half: Condition = "ops < -50%".parse().unwrap();
         assert_eq!([0.3, 0.2].map(|ratio| half.tolerates(ratio)), [true, false]);
         let less: Condition = "ops < -5%".parse().unwrap();
-        assert!(less.holds(&change(0.9, Some((0.8, 0.95)))) && !less.holds(&change(1.1, Some((1.05, 1.2)))));
+        assert!(less.holds(&change(0.9, Some((0.8, 0.95)))));
+        assert!(!less.holds(&change(1.1, Some((1.05, 1.2)))));
     }
 }

@@ -128,7 +128,8 @@ mod tests {
                 {
                     assert!(strange.iter().all(|value| (0.0..=1.0).contains(&axis.at(*value))), "{axis:?}");
                     let ticks = axis.ticks(5);
-                    assert!(ticks.len() <= 5 && ticks.iter().all(|tick| tick.is_finite()), "{axis:?} {ticks:?}");
+                    assert!(ticks.len() <= 5, "{axis:?} {ticks:?}");
+                    assert!(ticks.iter().all(|tick| tick.is_finite()), "{axis:?} {ticks:?}");
                 }
             }
         }

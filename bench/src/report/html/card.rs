@@ -110,7 +110,9 @@ mod tests {
         ] {
             assert!(svg.contains(part), "{part} is not in\n{svg}");
         }
-        assert!(svg.starts_with("<svg xmlns=") && !svg.contains("<b>") && !svg.contains('\u{7}'), "{svg}");
+        assert!(svg.starts_with("<svg xmlns="), "{svg}");
+        assert!(!svg.contains("<b>"), "{svg}");
+        assert!(!svg.contains('\u{7}'), "{svg}");
         assert_eq!((svg.matches("class=\"floor\"").count(), svg.matches("class=\"bar\"").count()), (1, 0));
         assert_eq!((plain("abcdef", 4), plain("abcd", 4)), ("abc…".to_owned(), "abcd".to_owned()));
     }

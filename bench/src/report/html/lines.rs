@@ -180,15 +180,16 @@ mod tests {
         let chart = chart(&[50.0, 51.0, 49.0, 100.0]);
         assert_eq!(chart.points(&chart.lines[0]), "0,1000 1000,500");
         let mut positions = chart.name_positions();
-        assert!(
-            positions[3] < positions[1] && positions[1] < positions[0] && positions[0] < positions[2],
-            "{positions:?}"
-        );
+        assert!(positions[3] < positions[1], "{positions:?}");
+        assert!(positions[1] < positions[0], "{positions:?}");
+        assert!(positions[0] < positions[2], "{positions:?}");
         positions.sort_by(f64::total_cmp);
         assert!(positions.windows(2).all(|pair| pair[1] - pair[0] >= NAME_HEIGHT - 1.0), "{positions:?}");
         let svg = chart.draw().into_string();
-        assert!(svg.contains("&lt;election&gt;") && !svg.contains("a < b"), "{svg}");
-        assert!(svg.matches("line class=\"event\"").count() == 2 && !svg.contains("too close"), "{svg}");
+        assert!(svg.contains("&lt;election&gt;"), "{svg}");
+        assert!(!svg.contains("a < b"), "{svg}");
+        assert!(svg.matches("line class=\"event\"").count() == 2, "{svg}");
+        assert!(!svg.contains("too close"), "{svg}");
         assert!(svg.contains("<rect x=\"50.00%\" width=\"50.00%\""), "{svg}");
     }
 }

@@ -100,11 +100,10 @@ mod tests {
         ];
         let section = |items: &[Item]| section("16 × 64 writes at once", items);
         let html = section(&items).unwrap().chart.into_string();
-        assert!(html.contains("io / sync") && !html.contains("fixed"), "{html}");
-        assert!(
-            html.contains("p50 write latency. 16 × 64 writes at once") && !html.contains("one write at a time"),
-            "{html}"
-        );
+        assert!(html.contains("io / sync"), "{html}");
+        assert!(!html.contains("fixed"), "{html}");
+        assert!(html.contains("p50 write latency. 16 × 64 writes at once"), "{html}");
+        assert!(!html.contains("one write at a time"), "{html}");
         assert_eq!((html.matches("--heat").count(), html.matches('–').count()), (3, 1), "{html}");
         let with_other = [&items[..], &[item(&[("io", "other")], 50.0)]].concat();
         assert_eq!(
@@ -112,6 +111,7 @@ mod tests {
             html,
             "a server without these settings is left out"
         );
-        assert!(section(&items[..2]).is_none() && section(&[]).is_none(), "one setting is no matrix");
+        assert!(section(&items[..2]).is_none(), "one setting is no matrix");
+        assert!(section(&[]).is_none(), "one setting is no matrix");
     }
 }

@@ -198,7 +198,8 @@ mod tests {
             });
             report["benchmark"] = benchmark;
             let page = page(&report);
-            assert!(page.contains("&lt;script&gt;") && !page.contains("<script"), "{page}");
+            assert!(page.contains("&lt;script&gt;"), "{page}");
+            assert!(!page.contains("<script"), "{page}");
         }
     }
 
@@ -216,7 +217,8 @@ mod tests {
         let table = report["tables"][0].clone();
         report["tables"] = ["1x1", "4x1", "10x1", "16x64"].map(|load| numbered(&table, "load", json!(load))).into();
         let page = page(&report);
-        assert!(page.len() < 500_000 && page.contains("slowest"), "{} bytes", page.len());
+        assert!(page.len() < 500_000, "{} bytes", page.len());
+        assert!(page.contains("slowest"), "{} bytes", page.len());
     }
 
     #[test]
@@ -230,7 +232,9 @@ mod tests {
                     }
                 });
                 let page = page(&strange);
-                assert!(!page.contains("NaN") && !page.contains("inf\"") && !page.contains("inf%"), "{number}: {page}");
+                assert!(!page.contains("NaN"), "{number}: {page}");
+                assert!(!page.contains("inf\""), "{number}: {page}");
+                assert!(!page.contains("inf%"), "{number}: {page}");
             }
         }
     }

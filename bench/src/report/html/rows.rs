@@ -255,9 +255,11 @@ mod tests {
         let axis = Axis::log([10.0, 1000.0]);
         let marks = vec![Spread { middle: 100.0, low: 10.0, high: 1000.0 }];
         let chart = dots(&[row(marks)], &["p50"], &axis, time, Some((10.0, "floor".into()))).into_string();
-        assert!(chart.contains("cx=\"50.00%\"") && chart.contains("x1=\"0.00%\" x2=\"100.00%\""), "{chart}");
+        assert!(chart.contains("cx=\"50.00%\""), "{chart}");
+        assert!(chart.contains("x1=\"0.00%\" x2=\"100.00%\""), "{chart}");
         assert!(chart.contains("<text x=\"50.00%\" y=\"12\" text-anchor=\"middle\">p50</text>"), "{chart}");
-        assert!(chart.contains("&lt;a&gt; &amp; b") && !chart.contains("<a>"), "{chart}");
+        assert!(chart.contains("&lt;a&gt; &amp; b"), "{chart}");
+        assert!(!chart.contains("<a>"), "{chart}");
         assert!(chart.contains("<div class=\"value main\">100\u{202f}µs</div>"), "{chart}");
     }
 

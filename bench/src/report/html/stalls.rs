@@ -84,7 +84,9 @@ mod tests {
         let section = section("This load. ", &stalls).unwrap();
         let about = section.about.into_string();
         let expected = "device: the disk was slow although few requests were in flight; CPU steal: the hypervisor";
-        assert!(about.starts_with("This load. ") && about.contains(expected) && !about.contains("queue:"), "{about}");
+        assert!(about.starts_with("This load. "), "{about}");
+        assert!(about.contains(expected), "{about}");
+        assert!(!about.contains("queue:"), "{about}");
         assert_eq!(section.numbers.unwrap().rows[1].1[..3], ["1.50", "50.0", "CPU steal"]);
         assert!(super::section("", &[]).is_none());
     }

@@ -123,14 +123,15 @@ mod tests {
     fn text_is_escaped_and_the_hottest_cell_has_the_highest_value() {
         let table = Table { caption: "<c>".into(), head: vec!["<h>".into()], rows: vec![(true, vec!["<n>".into()])] };
         let html = table.draw().into_string();
-        assert!(html.contains("&lt;c&gt;") && html.contains("&lt;h&gt;") && html.contains("&lt;n&gt;"), "{html}");
+        assert!(html.contains("&lt;c&gt;"), "{html}");
+        assert!(html.contains("&lt;h&gt;"), "{html}");
+        assert!(html.contains("&lt;n&gt;"), "{html}");
         let cell = |value| Some(Cell { value, text: format!("{value}"), is_best: false });
         let rows = vec![("r".to_owned(), vec![cell(100.0), cell(1000.0), None])];
         let map = HeatMap { caption: "c".into(), corner: "x".into(), columns: vec!["a".into()], rows };
         let html = map.draw().into_string();
-        assert!(
-            html.contains("--heat:0%\">100") && html.contains("--heat:100%\">1000") && html.contains('–'),
-            "{html}"
-        );
+        assert!(html.contains("--heat:0%\">100"), "{html}");
+        assert!(html.contains("--heat:100%\">1000"), "{html}");
+        assert!(html.contains('–'), "{html}");
     }
 }

@@ -202,7 +202,8 @@ mod tests {
         let event = Event { at_s: 720.0, server: String::new(), what: "7.5 times slower".into() };
         let section = section("Over time", "About.".into(), &intervals, &[event]).unwrap();
         let chart = section.chart.into_string();
-        assert!(chart.contains(">10 min</text>") && chart.contains(">7.5 times slower</text>"), "{chart}");
+        assert!(chart.contains(">10 min</text>"), "{chart}");
+        assert!(chart.contains(">7.5 times slower</text>"), "{chart}");
         assert!(chart.contains("12 min: 4,000 per second"), "{chart}");
         let rows = section.numbers.unwrap().rows;
         assert_eq!((rows.len(), rows[71].1[6].as_str(), rows[72].1[6].as_str()), (180, "7.5 times slower", NONE));

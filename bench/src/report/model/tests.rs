@@ -134,7 +134,8 @@ fn a_slow_disk_on_one_host_rules_out_its_directory_unless_the_others_are_as_slow
         "/b commits a write in 120 us (p99 125 us), and /a is ruled out: host zk2 has a slow disk",
     );
     let text = text(&with(9_000.0).concluded());
-    assert!(text.starts_with("/a commits") && text.contains("|Even with this choice, host zk2"), "{text}");
+    assert!(text.starts_with("/a commits"), "{text}");
+    assert!(text.contains("|Even with this choice, host zk2"), "{text}");
 }
 
 #[test]

@@ -123,7 +123,8 @@ mod tests {
         let text = serde_json::to_string_pretty(&report).unwrap();
         let plain = Saved::parse(text.as_bytes()).unwrap().json;
         let is_same = |saved: Vec<u8>| Saved::parse(&saved).unwrap().json == plain;
-        assert!(plain["note"] == "f\u{fc}r alle" && editors::saved(&text).into_iter().all(is_same));
+        assert!(plain["note"] == "f\u{fc}r alle");
+        assert!(editors::saved(&text).into_iter().all(is_same));
     }
 
     #[test]
@@ -141,7 +142,8 @@ mod tests {
             ("{\"benchmark\": \"disks\", \"schema\": 1, \"cells\": 5}", "is not a complete report"),
         ] {
             let why = Saved::parse(text.as_bytes()).unwrap_err();
-            assert!(why.contains(words) && why.lines().count() == 1, "{why}");
+            assert!(why.contains(words), "{why}");
+            assert!(why.lines().count() == 1, "{why}");
         }
         let mut disks = serde_json::to_value(crate::commands::disks::example()).unwrap();
         disks["tables"][0]["winner"] = 99.into();
@@ -175,7 +177,8 @@ mod tests {
             [(load, include_str!("early_release/json-load.txt")), (disks, include_str!("early_release/json-disks.txt"))]
         {
             let old = released(&json, "", &names.lines().collect::<Vec<_>>());
-            assert!(old["schema"].is_u64() && old != json, "{old:#}");
+            assert!(old["schema"].is_u64(), "{old:#}");
+            assert!(old != json, "{old:#}");
             Saved::parse(old.to_string().as_bytes()).unwrap();
         }
     }

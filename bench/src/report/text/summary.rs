@@ -241,7 +241,8 @@ mod tests {
     /// The summary, which must fit on one screen.
     fn summary(report: &DisksReport) -> String {
         let text = render(report, false, Some("report.html".as_ref()));
-        assert!(text.lines().count() <= 30 && text.lines().all(|line| line.chars().count() <= 100), "{text}");
+        assert!(text.lines().count() <= 30, "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(text.ends_with("\npage       report.html\n"), "{text}");
         text
     }
@@ -262,7 +263,8 @@ mod tests {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
         let verbose = render(&report(), true, None);
-        assert!(verbose.lines().next() == text.lines().next() && verbose.contains("\nwinner (*) "), "{verbose}");
+        assert!(verbose.lines().next() == text.lines().next(), "{verbose}");
+        assert!(verbose.contains("\nwinner (*) "), "{verbose}");
     }
 
     #[test]
@@ -294,7 +296,8 @@ mod tests {
             for warnings in [0, 20] {
                 report.warnings = vec![format!("a\nb {} {}", "word ".repeat(30), "x".repeat(300)); warnings];
                 let text = summary(&report);
-                assert!(text.contains("\n* Corral in A ") && text.contains("\n  ZooKeeper in A "), "{text}");
+                assert!(text.contains("\n* Corral in A "), "{text}");
+                assert!(text.contains("\n  ZooKeeper in A "), "{text}");
                 assert_eq!(text.contains(" more; see --verbose"), warnings > 0, "{text}");
                 assert_eq!(text.contains(" more rows"), loads > 1 || warnings > 0, "{text}");
             }

@@ -235,8 +235,10 @@ mod tests {
         let event = |from_ms, until_ms, label: &str| Event { from_ms, until_ms, label: label.to_owned() };
         let events = [event(0, 50_000, ""), event(50_000, 90_000, "both"), event(3_619_000, 3_619_500, "x < y")];
         let lane = axis.lane("stalls", events.into_iter()).into_string();
-        assert!(lane.contains("<rect x=\"3570\" width=\"30\"") && lane.contains("01:00:19 UTC: x &lt; y"), "{lane}");
-        assert!(lane.contains("<rect x=\"0\" width=\"70\"") && lane.contains("2 stalls"), "{lane}");
+        assert!(lane.contains("<rect x=\"3570\" width=\"30\""), "{lane}");
+        assert!(lane.contains("01:00:19 UTC: x &lt; y"), "{lane}");
+        assert!(lane.contains("<rect x=\"0\" width=\"70\""), "{lane}");
+        assert!(lane.contains("2 stalls"), "{lane}");
     }
 
     /// Regression test: after two minutes, everything was in the last twentieth of the picture.

@@ -159,7 +159,8 @@ mod tests {
         time_series.add(&report(15_000, core.clone()));
         let busy = time_series.samples().back().unwrap();
         assert_eq!((busy.from_ms, busy.rate, busy.has_election), (10_000, 10.0, true));
-        assert!((2475..=2525).contains(&busy.snapshot_ms) && (500..=512).contains(&busy.stall_ms), "{busy:?}");
+        assert!((2475..=2525).contains(&busy.snapshot_ms), "{busy:?}");
+        assert!((500..=512).contains(&busy.stall_ms), "{busy:?}");
         assert!((188..=200).contains(&busy.p99_us.unwrap()), "{busy:?}");
 
         // Nothing of that is repeated. The counters of requests were reset, and a write hangs.

@@ -79,7 +79,9 @@ fn the_table_is_consistent() {
         match key.support {
             KeySupport::Supported { default, doc } => {
                 assert!(default.contains('(') || key.kind.wrong(default).is_none(), "{}: {default}", key.name);
-                assert!(!doc.is_empty() && !doc.contains('\n') && !doc.ends_with('.'), "{}: {doc}", key.name);
+                assert!(!doc.is_empty(), "{}: {doc}", key.name);
+                assert!(!doc.contains('\n'), "{}: {doc}", key.name);
+                assert!(!doc.ends_with('.'), "{}: {doc}", key.name);
             }
             KeySupport::Refused { except: Some(value), .. } => {
                 assert_eq!(key.kind.wrong(value), None, "{}", key.name)
@@ -91,7 +93,9 @@ fn the_table_is_consistent() {
 
 #[test]
 fn a_family_needs_a_suffix_and_an_exact_key_takes_precedence() {
-    assert!(find("server.").is_none() && find("server").is_none() && find("ssl.").is_none());
+    assert!(find("server.").is_none());
+    assert!(find("server").is_none());
+    assert!(find("ssl.").is_none());
     assert_eq!(find("server.12").unwrap().name, "server.*");
     assert_eq!(find("metricsProvider.other").unwrap().name, "metricsProvider.*");
     assert_eq!(find("metricsProvider.maxQueueSize").unwrap().name, "metricsProvider.maxQueueSize");

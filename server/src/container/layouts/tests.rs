@@ -77,7 +77,8 @@ fn one_of_bitnamis_servers_is_standalone_unless_that_is_disabled() {
         let plan = plan(&format!("ALLOW_ANONYMOUS_LOGIN=yes|ZOO_SERVERS=a:1:2::1|{more}"), &[]).unwrap();
         settings(&plan).contains(&"server.1=a:1:2;2181".to_owned())
     };
-    assert!(!has_line("") && has_line("ZOO_CFG_standaloneEnabled=false"));
+    assert!(!has_line(""));
+    assert!(has_line("ZOO_CFG_standaloneEnabled=false"));
 }
 
 #[test]

@@ -116,7 +116,8 @@ mod tests {
         assert_eq!(step("", "CLUSTER_SIZE=2"), Promotion::Add);
         assert_eq!(step(&pod.line("participant"), "CLUSTER_SIZE=1"), Promotion::Done);
         assert_eq!(step("", "CLUSTER_SIZE=1"), Promotion::Retired);
-        assert!(Pod::new(VARIABLES, "zk").is_err() && Pod::new("", "zk-0").is_err());
+        assert!(Pod::new(VARIABLES, "zk").is_err());
+        assert!(Pod::new("", "zk-0").is_err());
     }
 
     #[test]

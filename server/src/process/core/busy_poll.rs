@@ -52,8 +52,10 @@ mod tests {
     fn a_core_polls_until_the_limit_or_its_deadline() {
         let mut polling = BusyPoll::new(us(50));
         assert!(polling.begin(us(1000), us(9000)));
-        assert!(polling.should_continue(us(1048), us(1049)) && !polling.should_continue(us(1049), us(1050)));
-        assert!(polling.begin(us(2000), us(2010)) && !polling.should_continue(us(2009), us(2010)), "a timer is due");
+        assert!(polling.should_continue(us(1048), us(1049)));
+        assert!(!polling.should_continue(us(1049), us(1050)));
+        assert!(polling.begin(us(2000), us(2010)), "a timer is due");
+        assert!(!polling.should_continue(us(2009), us(2010)), "a timer is due");
         assert!(!polling.begin(us(3000), us(3000)));
         assert!(!BusyPoll::new(us(0)).begin(us(1000), us(9000)), "it is off");
     }
@@ -61,7 +63,8 @@ mod tests {
     #[test]
     fn a_core_that_shares_its_processor_sleeps() {
         let mut polling = BusyPoll::new(us(5000));
-        assert!(polling.begin(us(0), us(9000)) && polling.should_continue(us(100), us(299)));
+        assert!(polling.begin(us(0), us(9000)));
+        assert!(polling.should_continue(us(100), us(299)));
         assert!(!polling.should_continue(us(300), us(300) + TAKEN));
         let later = us(300) + TAKEN + PAUSE;
         assert!(!polling.begin(later - us(1), later + us(9000)));

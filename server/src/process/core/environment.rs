@@ -469,7 +469,8 @@ mod tests {
                 members.iter().zip(values).map(|(key, value)| format!("{key}={value}")).collect();
             first_session(&load(None, &settings, &Defaults { cores: 1 }).unwrap().0, 5000)
         };
-        assert!(first(0) != first(1) && first(0) != first(256));
+        assert!(first(0) != first(1));
+        assert!(first(0) != first(256));
         let alone = load(None, &[], &Defaults { cores: 1 }).unwrap().0;
         assert_eq!(first_session(&alone, 5000), first(1));
     }

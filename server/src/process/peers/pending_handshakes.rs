@@ -185,7 +185,8 @@ mod tests {
         let mut flood = |now| Vec::from_iter((0..100).filter_map(|_| pending.admit(now, host(2), false)));
         let (first, second, third) = (flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE));
         assert_eq!([first.len(), second.len(), third.len()], [PER_ADDRESS, PER_ADDRESS, 0]);
-        assert!(first.iter().all(|flag| flag.load(Ordering::Relaxed)) && !other.load(Ordering::Relaxed));
+        assert!(first.iter().all(|flag| flag.load(Ordering::Relaxed)));
+        assert!(!other.load(Ordering::Relaxed));
         // The cancelled threads end.
         drop(first);
         assert_eq!(flood(2 * GRACE).len(), PER_ADDRESS);
@@ -199,6 +200,7 @@ mod tests {
         let mut flood = |now| Vec::from_iter((10..250).filter_map(|number| pending.admit(now, host(number), false)));
         let strangers = [flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE)];
         assert_eq!(strangers.each_ref().map(Vec::len), [MAX_NON_MEMBER_HANDSHAKES, MAX_NON_MEMBER_HANDSHAKES, 0]);
-        assert!(pending.admit(2 * GRACE, host(2), true).is_some() && !early.load(Ordering::Relaxed));
+        assert!(pending.admit(2 * GRACE, host(2), true).is_some());
+        assert!(!early.load(Ordering::Relaxed));
     }
 }

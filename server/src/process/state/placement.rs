@@ -87,7 +87,8 @@ mod tests {
             let mut utilizations = [others; 16];
             utilizations[0] = 0;
             let conns = place(&utilizations, false, 20);
-            assert!(conns[0] == 3 && conns[1..].iter().all(|count| (1..=2).contains(count)), "{conns:?}");
+            assert!(conns[0] == 3, "{conns:?}");
+            assert!(conns[1..].iter().all(|count| (1..=2).contains(count)), "{conns:?}");
         }
     }
 

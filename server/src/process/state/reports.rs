@@ -238,7 +238,8 @@ mod tests {
         assert_eq!([publish(2, &first), publish(0, &first)], [None, None]);
         let second = reports.want(&[], Some(0));
         assert_eq!(publish(1, &second), Some(vec![0, 2]));
-        assert!(reports.are_complete(&first) && !reports.are_complete(&second));
+        assert!(reports.are_complete(&first));
+        assert!(!reports.are_complete(&second));
         assert_eq!([publish(0, &second), publish(2, &second)], [None, Some(vec![0])]);
     }
 

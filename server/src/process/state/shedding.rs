@@ -256,7 +256,8 @@ mod tests {
         assert_eq!(closed, [1, 3, 5, 7, 9]);
         assert!(took > IDLE_WAIT_TIMEOUT + STALL_TIMEOUT, "{took:?}");
         let (closed, took) = run(part(1, 2), |slot, now| Candidate::Idle(if slot == 0 { Duration::ZERO } else { now }));
-        assert!(closed == [0] && took < IDLE_WAIT_TIMEOUT, "{closed:?} {took:?}");
+        assert!(closed == [0], "{closed:?} {took:?}");
+        assert!(took < IDLE_WAIT_TIMEOUT, "{closed:?} {took:?}");
     }
 
     #[test]

@@ -91,7 +91,8 @@ fn strangers_cannot_write_or_cause_a_panic() {
     let (mut member, link) = leads(follower().len());
     let before = member.replica.epochs().last;
     member.on_message(link, create_session());
-    assert!(member.is_connected(link) && member.replica.epochs().last > before, "a follower may forward requests");
+    assert!(member.is_connected(link), "a follower may forward requests");
+    assert!(member.replica.epochs().last > before, "a follower may forward requests");
 }
 
 /// Servers outside the configuration may connect, but the epoch that they report does not count, and the

@@ -69,7 +69,8 @@ fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
     };
     assert!(is_carried_out(create(5, "/persistent", 0)));
     assert!(!is_carried_out(create(5, "/ephemeral", 1)));
-    assert!(is_carried_out(create_session()) && is_carried_out(create(77, "/ephemeral", 1)));
+    assert!(is_carried_out(create_session()));
+    assert!(is_carried_out(create(77, "/ephemeral", 1)));
     assert!(is_carried_out(forwarded(SessionId(77), OpCode::CloseSession, &[])));
     assert!(!is_carried_out(create(77, "/late", 0)));
 }

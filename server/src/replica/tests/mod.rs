@@ -200,7 +200,8 @@ impl Rig {
             assert_eq!(usize::from(conn.core), core);
             if let Item::Reply { op, zxid, last, .. } = item {
                 let is_next = if is_write(*op) { *zxid > last_zxid } else { *zxid >= last_zxid };
-                assert!(is_next && *zxid <= self.tree.last_applied(), "replies are in order, and applied");
+                assert!(is_next, "replies are in order, and applied");
+                assert!(*zxid <= self.tree.last_applied(), "replies are in order, and applied");
                 assert_eq!(*last, *op == OpCode::CloseSession);
                 last_zxid = *zxid;
             }
@@ -532,7 +533,8 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
     assert_eq!(rig.apply(), ["2: no session"]);
     assert_eq!(rig.settle(), ["1: close", "12: 1 ok @5"]);
     assert_eq!((rig.tree.find("/there"), rig.tree.find("/late")), (None, None));
-    assert!(rig.tree.find("/stays").is_some() && rig.tree.find("/theirs").is_some());
+    assert!(rig.tree.find("/stays").is_some());
+    assert!(rig.tree.find("/theirs").is_some());
     assert_eq!((rig.replica.sessions(), rig.tree.sessions().len()), (1, 1));
     rig.renew(2, session, &session::password(session), TIMEOUT_MS);
     assert_eq!(rig.apply(), ["2: no session"]);
@@ -630,7 +632,8 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     drop(rig);
 
     let mut rig = Rig::restarted(&dir, SessionId(0x200));
-    assert!(rig.tree.find("/mine").is_some() && rig.tree.find("/lost").is_none());
+    assert!(rig.tree.find("/mine").is_some());
+    assert!(rig.tree.find("/lost").is_none());
     assert_eq!((rig.replica.sessions(), rig.tree.last_applied()), (2, Zxid(4)));
     // The clock started at 500 ms. The short session expires after 4.5 s. The other one has the 9 s of its
     // transaction, not the 20 s that its client negotiated later.

@@ -348,10 +348,8 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     serve_a_difference(&mut member, link, Zxid::new(2, 1));
-    assert!(
-        member.replica.peer().has_diverged() && member.replica.state().is_none(),
-        "it does not serve clients from this tree"
-    );
+    assert!(member.replica.peer().has_diverged(), "it does not serve clients from this tree");
+    assert!(member.replica.state().is_none(), "it does not serve clients from this tree");
     member.carry_out();
     assert!(!member.is_connected(link));
     let had = member.replica.epochs().last;
@@ -364,7 +362,8 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     member.replica.loaded();
     assert!(!member.replica.peer().has_diverged());
     serve_a_difference(&mut member, link, Zxid::new(2, 2));
-    assert!(member.is_connected(link) && member.replica.state().is_some(), "it stays connected and logs an error");
+    assert!(member.is_connected(link), "it stays connected and logs an error");
+    assert!(member.replica.state().is_some(), "it stays connected and logs an error");
     assert_eq!(member.tree.difference().map(|difference| difference.zxid), Some(Zxid::new(2, 2)));
 }
 
@@ -409,7 +408,9 @@ fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
         }
         member.replica.take_actions().contains(&Action::Listen(None))
     };
-    assert!(!passes(4, behind) && !passes(1, LogState::default()) && !passes(4, behind));
+    assert!(!passes(4, behind));
+    assert!(!passes(1, LogState::default()));
+    assert!(!passes(4, behind));
     assert!(passes(2, behind));
 }
 
@@ -610,7 +611,9 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
         member.replica.notified(member.now, ServerId(from), &notification);
         matches!(member.replica.role, Role::Leading(_))
     };
-    assert!(leads_after(900, 2, round + 1) && leads_after(100, 2, round) && leads_after(0, 9, round + 1));
+    assert!(leads_after(900, 2, round + 1));
+    assert!(leads_after(100, 2, round));
+    assert!(leads_after(0, 9, round + 1));
     assert!(!leads_after(0, 2, round + 1));
 
     let mut member = TestMember::new();

@@ -72,5 +72,6 @@ fn a_leader_may_serve_only_its_learners() {
     let (mut member, _) = hostile::leads(4);
     assert!(member.replica.takes_clients());
     member.replica.options.leader_serves = false;
-    assert!(!member.replica.takes_clients() && member.replica.state().is_some());
+    assert!(!member.replica.takes_clients());
+    assert!(member.replica.state().is_some());
 }

@@ -371,7 +371,8 @@ fn the_acls_of_one_request_grow_only_up_to_a_bound() {
     let ops: Vec<MultiOp<'_>> = paths.iter().map(|path| MultiOp::Create(creation(path, acl(&own), 0))).collect();
     assert!(rig.multi(&ops[..100]).starts_with("[create /0"));
     let refused = rig.multi(&ops[100..]);
-    assert!(refused.contains("InvalidAcl") && !refused.contains("create"), "{refused}");
+    assert!(refused.contains("InvalidAcl"), "{refused}");
+    assert!(!refused.contains("create"), "{refused}");
     assert!(rig.multi(&ops[900..]).starts_with("[create /900"), "the next request has the full room again");
 }
 

@@ -85,7 +85,8 @@ fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
     assert_eq!(rig.extended(&[remove("/a", 1)]), "[delete /a, check /]");
     assert_eq!(rig.ask(Request::CloseSession), "close", "the ephemeral node is not deleted twice");
     rig.apply();
-    assert!(rig.tree.find("/a").is_none() && rig.tree.find("/ab").is_some());
+    assert!(rig.tree.find("/a").is_none());
+    assert!(rig.tree.find("/ab").is_some());
 }
 
 /// A sequencer with this bound for a txn, and a tree with the node `/a` and this number of children.

@@ -43,16 +43,22 @@ fn the_released_image_keeps_working() {
 }
 
 #[test]
-fn mistakes_are_named() {
-    let runtime = Runtime::new(2);
+fn an_invalid_setting_is_named_with_its_variable() {
+    let runtime = Runtime::new(1);
     let official = |variables: &str| spec(&runtime, "/data /datalog", variables);
     let (code, output) = runtime.run(&official("ZOO_TICK_TIME=soon"));
-    assert!(code == 2 && output.contains("ZOO_TICK_TIME: tickTime: \"soon\" is not a whole number"), "{output}");
+    assert!(code == 2, "{output}");
+    assert!(output.contains("ZOO_TICK_TIME: tickTime: \"soon\" is not a whole number"), "{output}");
     let (code, output) = runtime.run(&official("ZOO_CFG_EXTRA=sslquorum=true"));
-    assert!(code == 2 && output.contains("ZOO_CFG_EXTRA: sslquorum: unknown key; did you mean sslQuorum?"), "{output}");
+    assert!(code == 2, "{output}");
+    assert!(output.contains("ZOO_CFG_EXTRA: sslquorum: unknown key; did you mean sslQuorum?"), "{output}");
+}
 
-    // Without its peers, a member is alive but not ready.
-    let mut member = official("ZOO_CFG_EXTRA=ticktime=1 ZOO_PORT_NUMBER=1 CORRAL_SUPER_PASSWORD=new");
+#[test]
+fn a_member_without_peers_is_alive_and_names_its_ineffective_settings() {
+    let runtime = Runtime::new(2);
+    let mut member =
+        spec(&runtime, "/data /datalog", "ZOO_CFG_EXTRA=ticktime=1 ZOO_PORT_NUMBER=1 CORRAL_SUPER_PASSWORD=new");
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     member.variables.push(format!("JVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.superDigest={digest}"));
     let peer = runtime.address(2, 2888);
@@ -69,12 +75,23 @@ fn mistakes_are_named() {
     let output = container.stop();
     assert!(output.contains("superDigest has no effect, because CORRAL_SUPER_PASSWORD replaces it"), "{output}");
     assert!(output.contains("have no effect with the official layout: ZOO_PORT_NUMBER"), "{output}");
-    assert!(output.contains("ZOO_CFG_EXTRA: ticktime: unknown key") && output.contains("mean tickTime?"), "{output}");
+    assert!(output.contains("ZOO_CFG_EXTRA: ticktime: unknown key"), "{output}");
+    assert!(output.contains("mean tickTime?"), "{output}");
+}
+
+#[test]
+fn the_owner_of_an_unwritable_volume_is_named() {
+    let runtime = Runtime::new(1);
+    let server = spec(&runtime, "/data /datalog", "ZOO_MY_ID=1");
+    let container = runtime.start(&server);
+    container.await_success(&words("corral-health live"));
+    container.stop();
 
     give(&runtime.volume("data"), 1001);
-    fs::set_permissions(&member.mounts[0].0, fs::Permissions::from_mode(0o755)).unwrap();
-    let (code, output) = runtime.run(&member);
-    assert!(code == 3 && output.contains("run the container as its owner, uid 1001"), "{output}");
+    fs::set_permissions(&server.mounts[0].0, fs::Permissions::from_mode(0o755)).unwrap();
+    let (code, output) = runtime.run(&server);
+    assert!(code == 3, "{output}");
+    assert!(output.contains("run the container as its owner, uid 1001"), "{output}");
 }
 
 #[test]
@@ -113,7 +130,8 @@ fn the_scripts_and_health_checks_of_the_original_images_work() {
         container.await_success(&words(check));
         assert_eq!(std::net::TcpStream::connect(runtime.address(1, 8080)).is_ok(), volumes != "/bitnami");
         let output = container.stop();
-        assert!(!output.contains("no effect") && !output.contains("lost with this container"), "{output}");
+        assert!(!output.contains("no effect"), "{output}");
+        assert!(!output.contains("lost with this container"), "{output}");
         runtime.delete_volumes();
     }
 }

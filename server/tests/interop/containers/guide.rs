@@ -22,5 +22,6 @@ fn the_image_is_built_run_and_reverted() {
     let config = format!("dataDir={0}/data/_data\ndataLogDir={0}/log/_data\nclientPort=2181", volumes.display());
     let _zookeeper = runtime.start_zookeeper(1, Release::V3_9, &config);
     let mut client = connect(runtime.address(1, 2181), Session::new(WAIT_MAX));
-    assert!(get(&mut client, "/run").is_some() && get(&mut client, "/run/compose").is_some());
+    assert!(get(&mut client, "/run").is_some());
+    assert!(get(&mut client, "/run/compose").is_some());
 }

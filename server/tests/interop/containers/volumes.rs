@@ -119,7 +119,8 @@ fn there_and_back(image: &Image, release: Release) {
     assert_eq!(dump(server), after);
     create(&mut first, "/back", b"").unwrap();
     first.close().unwrap();
-    assert!(get(&mut second, "/first-session").is_none() && get(&mut second, "/second-session").is_some());
+    assert!(get(&mut second, "/first-session").is_none());
+    assert!(get(&mut second, "/second-session").is_some());
 }
 
 #[test]

@@ -20,7 +20,8 @@ fn finds_node(runtime: &Runtime, spec: &Spec) -> (bool, String) {
 #[track_caller]
 fn assert_refused(runtime: &Runtime, spec: &Spec, reason: &str) {
     let (code, output) = runtime.run(spec);
-    assert!(code == 3 && output.contains(reason), "{output}");
+    assert!(code == 3, "{output}");
+    assert!(output.contains(reason), "{output}");
 }
 
 /// Regression: anonymous volumes of the image took the log, or hid the claim.
@@ -51,7 +52,8 @@ fn a_server_does_not_start_empty_in_front_of_a_volume_with_data() {
         Spec { command: words("corral-server -o dataDir=/data -o clientPort=2181"), ..spec(&runtime, "/claim", "") };
     assert_refused(&runtime, &direct, "a mounted volume has data in /claim/zk");
     let (has_node, output) = finds_node(&runtime, &spec(&runtime, "/claim", "CORRAL_START_EMPTY=true"));
-    assert!(!has_node && output.contains("/log: dataLogDir is on an anonymous volume"), "{output}");
+    assert!(!has_node, "{output}");
+    assert!(output.contains("/log: dataLogDir is on an anonymous volume"), "{output}");
     assert!(output.contains("/claim/zk: this volume has data that the server does not use"), "{output}");
     assert!(finds_node(&runtime, &right).0);
     right.mounts.push((runtime.anonymous_volume(), "/claim/zk".into()));
@@ -122,7 +124,8 @@ fn the_mount_points_of_confluents_anonymous_volumes_are_not_taken_for_a_new_serv
     ["data", "log"].iter().for_each(|dir| std::fs::create_dir(volume.join(dir)).unwrap());
     give(volume, spec.uid);
     let (code, output) = runtime.run(&spec);
-    assert!(code == 2 && output.contains("has kept data in anonymous volumes"), "{output}");
+    assert!(code == 2, "{output}");
+    assert!(output.contains("has kept data in anonymous volumes"), "{output}");
     std::fs::write(volume.join(".from-corral-image"), "").unwrap();
     assert!(!finds_node(&runtime, &spec).0);
 }

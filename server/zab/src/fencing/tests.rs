@@ -246,8 +246,10 @@ fn a_leader_that_is_cut_off_confirms_no_observer() {
         cluster.stabilize(TICK * 2, |cluster, step| !is_cut(cluster, step), take);
         let is_holder =
             |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
-        assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves() && !is_holder(cluster));
-        assert!(serving(cluster) == 4 && is_holder(cluster));
+        assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves());
+        assert!(!is_holder(cluster));
+        assert!(serving(cluster) == 4);
+        assert!(is_holder(cluster));
     }
 }
 
@@ -419,7 +421,8 @@ fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
     let reaches_2 =
         |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 == ServerId(2);
     cluster.stabilize(TICK * 5, |cluster, step| !reaches_2(cluster, step), take);
-    assert!(cluster.links.len() == 3 && cluster.peers().all(|(_, peer)| !peer.serves()));
+    assert!(cluster.links.len() == 3);
+    assert!(cluster.peers().all(|(_, peer)| !peer.serves()));
     assert_eq!(serving(cluster), 4);
 }
 
@@ -545,12 +548,14 @@ fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
     crash(cluster, &[4]);
     cluster.duplicate(ServerId(4), ServerId(RESTORED));
     start(cluster, &[RESTORED]);
-    assert!(serving(cluster) == 4 && is_known(cluster, RESTORED));
+    assert!(serving(cluster) == 4);
+    assert!(is_known(cluster, RESTORED));
     // The old host has taken the id through another master, and has stopped.
     let mut leaders = cluster.peer(ServerId(3)).unwrap().credentials().unwrap().clone();
     leaders.roster.appoint(ServerId(4), Credentials::new(4, None).incarnation, 1);
     cluster.member(ServerId(3)).peer.as_mut().unwrap().identify(leaders);
-    assert!(serving(cluster) == 4 && is_known(cluster, RESTORED));
+    assert!(serving(cluster) == 4);
+    assert!(is_known(cluster, RESTORED));
 }
 
 /// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.

@@ -60,7 +60,8 @@ fn ensembles_with_production_timeouts_survive_random_faults() {
     let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 4));
     let run = |seed| simulate(default_plan(seed).with_production_timeouts(), scratch.path(), false);
     let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
-    assert!(counts.time > Duration::from_secs(20 * seeds) && counts.faults > seeds, "{counts:?}");
+    assert!(counts.time > Duration::from_secs(20 * seeds), "{counts:?}");
+    assert!(counts.faults > seeds, "{counts:?}");
 }
 
 /// Every run ends with the check that all members serve and commit again.
@@ -94,7 +95,9 @@ fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
 fn three_members_survive_crashes_at_every_step_of_a_synchronization() {
     let (cases, counts) = enumerate(number("CORRAL_SIM_CASES", 97), scratch().path());
     assert_eq!(counts.aimed_crashes, cases);
-    assert!(counts.truncations > 0 && counts.snapshots > 0 && counts.log_ranges > 0, "{counts:?}");
+    assert!(counts.truncations > 0, "{counts:?}");
+    assert!(counts.snapshots > 0, "{counts:?}");
+    assert!(counts.log_ranges > 0, "{counts:?}");
 }
 
 #[test]

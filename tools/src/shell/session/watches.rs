@@ -116,7 +116,8 @@ mod tests {
         watches.fire(EventType::NodeDataChanged, "/a");
         assert_eq!(set(&watches), ["c/a", "p/a", "r/a"]);
         assert_eq!(watches.remove("/a", WatcherType::Any).len(), 2);
-        assert!(set(&watches).is_empty() && watches.remove("/a", WatcherType::Any).is_empty());
+        assert!(set(&watches).is_empty());
+        assert!(watches.remove("/a", WatcherType::Any).is_empty());
     }
 
     #[test]

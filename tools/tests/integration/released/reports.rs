@@ -45,7 +45,8 @@ fn assert_declared(list: &str, report: &Value) {
     let written = fields(report, "", &|path| declared.contains(&join(path, "*")));
     // Block devices can be stacked to any depth.
     let undeclared: Vec<_> = written.iter().filter(|path| !declared.contains(&path.replace("below[].", ""))).collect();
-    assert!(!written.is_empty() && undeclared.is_empty(), "the type of {list} does not declare {undeclared:#?}");
+    assert!(!written.is_empty(), "the type of {list} does not declare {undeclared:#?}");
+    assert!(undeclared.is_empty(), "the type of {list} does not declare {undeclared:#?}");
 }
 
 /// The keys of the map at `path` if they are names, or `*` if they are data.

@@ -165,7 +165,8 @@ impl Sources {
             return self.fields(found.file, other, path, keys);
         }
         if found.keyword == "enum" {
-            assert!(!found.body.contains("),") && !found.body.contains("},"), "{of_type} has variants with data");
+            assert!(!found.body.contains("),"), "{of_type} has variants with data");
+            assert!(!found.body.contains("},"), "{of_type} has variants with data");
             return Names::new();
         }
         assert!(found.body.starts_with(" {"), "{of_type} is a tuple struct");

@@ -31,11 +31,10 @@ fn passwords_are_taken_from_a_jaas_file() {
     };
     assert_eq!(by_file("").expect_success(), bob);
     let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Eve");
-    assert!(
-        code == Some(3) && err.contains("cannot log in: the server rejected the login: AuthFailed (-115)"),
-        "{code:?} {err}"
-    );
+    assert!(code == Some(3), "{code:?} {err}");
+    assert!(err.contains("cannot log in: the server rejected the login: AuthFailed (-115)"), "{code:?} {err}");
     let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Nobody");
-    assert!(code == Some(2) && err.contains("there is no section Nobody; it has Client, Eve, Server"), "{err}");
+    assert!(code == Some(2), "{err}");
+    assert!(err.contains("there is no section Nobody; it has Client, Eve, Server"), "{err}");
     server.stop().unwrap();
 }

@@ -42,8 +42,10 @@ fn commands_have_exit_codes() {
             (&["rmr", "/a"], 127, "Command not found: rmr (use deleteall)"),
         ] {
             let Run { code: found, out, err } = run(&mut command(&[&["-server", server], words].concat()));
-            assert!(found == Some(code) && out.is_empty(), "{words:?}: {found:?} {out} {err}");
-            assert!(err.starts_with(&format!("corral-cli: {message}")) && err.lines().count() == 1, "{words:?}: {err}");
+            assert!(found == Some(code), "{words:?}: {found:?} {out} {err}");
+            assert!(out.is_empty(), "{words:?}: {found:?} {out} {err}");
+            assert!(err.starts_with(&format!("corral-cli: {message}")), "{words:?}: {err}");
+            assert!(err.lines().count() == 1, "{words:?}: {err}");
         }
     });
     for wrong in [&["-serve", "a", "ls", "/"][..], &["-timeout", "soon"], &["-client-configuration", "f"]] {
@@ -51,7 +53,8 @@ fn commands_have_exit_codes() {
     }
     let free = free_address().to_string();
     let Run { code, err, .. } = run(&mut command(&["-server", &free, "ls", "/"]));
-    assert!(code == Some(3) && err.starts_with(&format!("corral-cli: {free}: cannot connect: ")), "{code:?} {err}");
+    assert!(code == Some(3), "{code:?} {err}");
+    assert!(err.starts_with(&format!("corral-cli: {free}: cannot connect: ")), "{code:?} {err}");
 }
 
 #[test]

@@ -414,7 +414,8 @@ mod tests {
             1
         );
         assert_eq!(uses_above("server", "process/server.rs", "use super::start::start;\n").len(), 1);
-        assert!(uses_above("bench", "main.rs", "").is_empty() && uses_above("engine", "loose.rs", "").is_empty());
+        assert!(uses_above("bench", "main.rs", "").is_empty());
+        assert!(uses_above("engine", "loose.rs", "").is_empty());
     }
 
     #[test]

@@ -77,5 +77,6 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
     std::thread::sleep(std::time::Duration::from_millis(2500));
     let mut old = shell(&address, &["whoami"]);
     let old = run(old.env("JVMFLAGS", format!("{flag} -Dzookeeper.sasl.clientconfig=Cache")).envs(kdc.environment()));
-    assert!(old.code == Some(3) && old.err.contains("expired"), "{}", old.err);
+    assert!(old.code == Some(3), "{}", old.err);
+    assert!(old.err.contains("expired"), "{}", old.err);
 }

@@ -506,7 +506,8 @@ mod tests {
         assert_eq!([20.0, 300.0].map(|ms| coarse.origin(0.0, ms * MS).0), [Origin::Unknown, Origin::Device]);
         // Between two readings, the usual counts are taken off for the rest of the time.
         let quiet = record.between(205.0 * MS, 206.0 * MS).unwrap();
-        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.01 && quiet.written_kib < 41.0, "{quiet:?}");
+        assert!((quiet.disk_busy_ms - 0.8).abs() < 0.01, "{quiet:?}");
+        assert!(quiet.written_kib < 41.0, "{quiet:?}");
     }
 
     #[test]

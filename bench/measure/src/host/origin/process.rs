@@ -248,7 +248,8 @@ mod tests {
     #[test]
     fn a_missing_process_does_nothing() {
         let mut process = Process::open(u32::MAX);
-        assert!(!process.has_io() && !process.has_log_thread());
+        assert!(!process.has_io());
+        assert!(!process.has_log_thread());
         assert_eq!(process.sample(&mut [0; 64]), Activity::default());
     }
 }

@@ -311,7 +311,8 @@ mod tests {
         let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), 3, 0, 1);
         let [create, delete, next] = &of(Mix::Ephemeral)[..] else { panic!("three requests") };
         assert_eq!((create.0, delete.0, next.0), (Operation::Create, Operation::Delete, Operation::Create));
-        assert!(create.1 == delete.1 && create.1 != next.1);
+        assert!(create.1 == delete.1);
+        assert!(create.1 != next.1);
         assert_eq!(of(Mix::Multi)[0], (Operation::Multi, "3 writes".to_owned()));
         assert_eq!(of(Mix::List)[0], (Operation::List, "/r/00000".to_owned()));
         assert_eq!(of(Mix::Sequential)[1], (Operation::Create, "/r/c00000/1-s".to_owned()));

@@ -200,7 +200,8 @@ mod tests {
     fn the_length_of_a_deep_path_does_not_depend_on_the_session_id_or_the_size() {
         for root in ["/corral-bench/run-1002f3a0001", "/corral-bench/run-ff002f3a00000001"] {
             let path = Paths::new(Layout::Deep, root, 100_000_000).key(99_999_999);
-            assert!(path.len() == 115 && path.contains("/shard_01/replicas/replica_09/parts/202604_"), "{path}");
+            assert!(path.len() == 115, "{path}");
+            assert!(path.contains("/shard_01/replicas/replica_09/parts/202604_"), "{path}");
         }
     }
 

@@ -490,7 +490,8 @@ pub(crate) mod tests {
         // The first key has 1 / sum(n^-0.99) of the requests.
         let share = 1.0 / (1..=1000).map(|n| f64::from(n).powf(-ZIPF_EXPONENT)).sum::<f64>();
         assert!((f64::from(counts[0]) / 1e5 / share - 1.0).abs() < 0.05, "{} and {share}", counts[0]);
-        assert!(counts[..100].iter().sum::<i32>() > 60_000 && counts[999] < 200);
+        assert!(counts[..100].iter().sum::<i32>() > 60_000);
+        assert!(counts[999] < 200);
     }
 
     #[test]

@@ -86,7 +86,8 @@ mod tests {
         assert!(advice(&report).zoo_cfg.is_empty());
         cell_in(&mut report.cells[2], "disk");
         let [line] = &advice(&report).zoo_cfg[..] else { panic!("one directory is one line") };
-        assert!(line.starts_with("dataDir=/") && line.ends_with("/disk"), "{line}");
+        assert!(line.starts_with("dataDir=/"), "{line}");
+        assert!(line.ends_with("/disk"), "{line}");
         cell_in(&mut report.cells[2], "/proc/../usr");
         assert_eq!(advice(&report).zoo_cfg, ["dataDir=/usr"]);
         cell_in(&mut report.cells[2], "/a\\b\nforceSync=no");

@@ -391,7 +391,8 @@ pub(crate) mod tests {
     fn one_disturbed_round_does_not_change_the_medians() {
         let found = series(&[100.0, 9000.0, 104.0], 3000).figures(Weight::Count).unwrap();
         assert_eq!((found.p50_us.round(), found.ops_per_s.round()), (104.0, 9615.0));
-        assert!((found.max_us / 9000.0 - 1.0).abs() < 0.01 && found.p99_us > Some(8000.0), "{found:?}");
+        assert!((found.max_us / 9000.0 - 1.0).abs() < 0.01, "{found:?}");
+        assert!(found.p99_us > Some(8000.0), "{found:?}");
         assert_eq!((found.p99_9_us, found.cpu_us_per_op, found.device_p50_us), (None, Some(1.23), None));
         assert_eq!((found.log_p50_us.unwrap().round(), found.budget[0].us), (52.0, 104.0));
         assert_eq!(Series::default().figures(Weight::Count), None);
@@ -415,7 +416,8 @@ pub(crate) mod tests {
         let found = series.figures(Weight::Count).unwrap();
         assert_eq!((found.p99_us.map(|us| (us / 1e3).round()), found.p99_stalls), (Some(60.0), Some(3)));
         let (low, high) = found.p99_interval_us.unwrap();
-        assert!(low < 151.0 && high > 59_000.0, "three of ten rounds stalled: {low} to {high}");
+        assert!(low < 151.0, "three of ten rounds stalled: {low} to {high}");
+        assert!(high > 59_000.0, "three of ten rounds stalled: {low} to {high}");
         assert_eq!((series.rounds.p99_us.len(), found.writes), (10, 20_000));
     }
 
@@ -424,7 +426,9 @@ pub(crate) mod tests {
         let with =
             |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures(Weight::Count).unwrap();
         let (zookeeper, corral) = (with(None), with(Some(0)));
-        assert!(corral.p99_9_us.is_some() && corral.missed_rollover() && !zookeeper.missed_rollover(), "{corral:?}");
+        assert!(corral.p99_9_us.is_some(), "{corral:?}");
+        assert!(corral.missed_rollover(), "{corral:?}");
+        assert!(!zookeeper.missed_rollover(), "{corral:?}");
         assert_eq!(Figures { log_segments: None, ..corral }, zookeeper);
     }
 

@@ -382,8 +382,10 @@ pub(crate) mod tests {
         assert!(slow_disks(&hosts([&[150.0], &[3400.0], &[310.0]])).is_empty(), "one round proves little");
         let (one, two) = (hosts([fast, slow, fast]), hosts([slow, slow, fast]));
         let lines = slow_disks(&one);
-        assert!(lines.len() == 1 && lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");
-        assert!(lines[0].contains("900 us, against 100 us") && lines[0].contains("can hide"), "{lines:?}");
+        assert!(lines.len() == 1, "{lines:?}");
+        assert!(lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");
+        assert!(lines[0].contains("900 us, against 100 us"), "{lines:?}");
+        assert!(lines[0].contains("can hide"), "{lines:?}");
         assert_eq!(slow_disks(&two).iter().filter(|line| line.contains("every quorum")).count(), 2);
         assert_eq!([one, two].map(|hosts| of_quorum(&hosts)[0].floor.as_ref().unwrap().p50_us), [100.0, 900.0]);
     }

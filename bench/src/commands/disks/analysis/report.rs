@@ -641,9 +641,12 @@ pub(crate) mod tests {
         assert_eq!((&table["load"], &table["nodes"]), (&"1x1".into(), &0.into()));
         let row = &table["rows"][1];
         assert_eq!((&row["cell"], row["rounds"]["p50_us"].as_array().unwrap().len()), (&1.into(), 8));
-        assert!(row["p50_us"].is_number() && row["p99_9_us"].is_null() && row["to_winner"]["interval"].is_array());
+        assert!(row["p50_us"].is_number());
+        assert!(row["p99_9_us"].is_null());
+        assert!(row["to_winner"]["interval"].is_array());
         assert_eq!(json["cells"][0]["why_not_durable"], "log.sync=none");
-        assert!(row["p99_interval_us"].is_array() && row["p99_stalls"].is_number(), "{row:#}");
+        assert!(row["p99_interval_us"].is_array(), "{row:#}");
+        assert!(row["p99_stalls"].is_number(), "{row:#}");
         assert_eq!((&table["best_tail"], row["rounds"]["p99_us"][0].is_null()), (&1.into(), true));
         assert_eq!((&json["failures"][0]["cell"], &json["failures"][0]["why"]), (&4.into(), &"no such luck".into()));
     }

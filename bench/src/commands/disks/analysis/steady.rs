@@ -393,21 +393,18 @@ mod tests {
         assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
         assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
         let summary_text = headline(&found);
-        assert!(
-            summary_text.starts_with("after 12 min 8.") && summary_text.contains(" times slower: 3,"),
-            "{summary_text}"
-        );
-        assert!(summary_text.ends_with(" writes/s") && phases[1].origin == Some(Origin::Unknown), "{summary_text}");
+        assert!(summary_text.starts_with("after 12 min 8."), "{summary_text}");
+        assert!(summary_text.contains(" times slower: 3,"), "{summary_text}");
+        assert!(summary_text.ends_with(" writes/s"), "{summary_text}");
+        assert!(phases[1].origin == Some(Origin::Unknown), "{summary_text}");
     }
 
     #[test]
     fn a_slow_time_in_the_middle_has_an_end() {
         let found = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
         let summary_text = headline(&found);
-        assert!(
-            summary_text.starts_with("after 10 min 3.") && summary_text.contains(" times slower, until 13 min: "),
-            "{summary_text}"
-        );
+        assert!(summary_text.starts_with("after 10 min 3."), "{summary_text}");
+        assert!(summary_text.contains(" times slower, until 13 min: "), "{summary_text}");
     }
 
     #[test]
@@ -418,13 +415,15 @@ mod tests {
         let found = summary_of([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
         assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
         let found = summary_of([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
-        assert!(found.starts_with("after 17 min 3.") && found.contains(" times slower: "), "a slow start: {found}");
+        assert!(found.starts_with("after 17 min 3."), "a slow start: {found}");
+        assert!(found.contains(" times slower: "), "a slow start: {found}");
     }
 
     #[test]
     fn an_even_decline_is_not_steady() {
         let found = headline(&run((0..180).map(|at| (30_000.0 * (1.0 - 0.35 * f64::from(at) / 179.0), 600.0))));
-        assert!(found.starts_with("gradually 1.") && found.contains(" times slower: from "), "{found}");
+        assert!(found.starts_with("gradually 1."), "{found}");
+        assert!(found.contains(" times slower: from "), "{found}");
     }
 
     #[test]
@@ -444,20 +443,16 @@ mod tests {
     #[test]
     fn slow_writes_alone_are_a_change_too() {
         let summary_text = headline(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
-        assert!(
-            summary_text.starts_with("after 15 min the p99 was 1") && summary_text.contains(" times as high: "),
-            "{summary_text}"
-        );
+        assert!(summary_text.starts_with("after 15 min the p99 was 1"), "{summary_text}");
+        assert!(summary_text.contains(" times as high: "), "{summary_text}");
     }
 
     #[test]
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
         assert_eq!(headline(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
         let summary_text = headline(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
-        assert!(
-            summary_text.starts_with("after 90 s 3.") && summary_text.ends_with(" times faster than at the start"),
-            "{summary_text}"
-        );
+        assert!(summary_text.starts_with("after 90 s 3."), "{summary_text}");
+        assert!(summary_text.ends_with(" times faster than at the start"), "{summary_text}");
         assert_eq!(headline(&run([])), "nothing was measured");
         assert_eq!(
             (interval(Duration::from_secs(1800)).as_secs(), interval(Duration::from_secs(2))),

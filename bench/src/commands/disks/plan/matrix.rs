@@ -202,7 +202,8 @@ mod tests {
             ("load = 1\nload =", "line 2: "),
         ] {
             let message = options(text).unwrap_err();
-            assert!(message.starts_with(why) && message.lines().count() == 1, "{message}");
+            assert!(message.starts_with(why), "{message}");
+            assert!(message.lines().count() == 1, "{message}");
         }
     }
 
@@ -217,7 +218,8 @@ mod tests {
             [&["corral-bench", "disks", "--matrix", file][..], &["corral-bench", "disks", &format!("--matrix={file}")]]
         {
             let found = expand(words).unwrap();
-            assert!(found[2] == "--rounds=7" && found.len() == words.len() + 1, "{found:?}");
+            assert!(found[2] == "--rounds=7", "{found:?}");
+            assert!(found.len() == words.len() + 1, "{found:?}");
         }
         assert_eq!(expand(&["corral-bench", "load", "--matrix", file]).unwrap().len(), 4);
         for saved in editors::saved("# m\u{e4}\nrounds = 7\n") {

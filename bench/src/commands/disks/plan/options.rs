@@ -433,7 +433,8 @@ mod tests {
             (&["--tree", "deep", "--nodes", "0"], "--nodes"),
         ] {
             let why = plan(arguments).unwrap_err();
-            assert!(why.contains(words) && why.lines().count() == 1, "{why}");
+            assert!(why.contains(words), "{why}");
+            assert!(why.lines().count() == 1, "{why}");
         }
         assert!(plan(&["--load", "many"]).is_err());
     }
@@ -482,7 +483,8 @@ mod tests {
             let (plan, resolved) = (options.plan().unwrap(), options.resolved());
             let dirs = plan.cells.iter().map(|cell| cell.log_dir.display().to_string()).collect::<Vec<_>>();
             let load = plan.loads.iter().map(Load::to_string).collect::<Vec<_>>().join(",");
-            assert!(plan.is_steady && resolved.rounds == 1, "{resolved:?}");
+            assert!(plan.is_steady, "{resolved:?}");
+            assert!(resolved.rounds == 1, "{resolved:?}");
             (dirs.join(","), load, resolved.sampling().max.as_secs())
         };
         assert_eq!(of(&["--steady"]), (".".into(), "10x1".into(), 1_800));

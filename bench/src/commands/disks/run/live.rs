@@ -176,9 +176,11 @@ mod tests {
         for (line, begin) in
             lines.iter().zip(["1x1 ", "! pwrite/none ", "* uring-direct/dsync ", "= pwrite/dsync ", "  pwrite/fsync "])
         {
-            assert!(line.starts_with(begin) && line.len() <= 80, "{lines:#?}");
+            assert!(line.starts_with(begin), "{lines:#?}");
+            assert!(line.len() <= 80, "{lines:#?}");
         }
-        assert!(lines.len() == 5 && lines[4].ends_with(')'), "{lines:#?}");
+        assert!(lines.len() == 5, "{lines:#?}");
+        assert!(lines[4].ends_with(')'), "{lines:#?}");
     }
 
     #[test]

@@ -239,7 +239,8 @@ mod tests {
         let target_dirs = TargetDirs::new(&[in_dir("auto", "auto")], false);
         let with = |io, sync| target_dirs.with_mode(&in_dir(io, sync)).mode();
         let auto = with("auto", "auto");
-        assert!(!auto.contains("auto") && (0..3).all(|_| with("auto", "auto") == auto), "{auto}");
+        assert!(!auto.contains("auto"), "{auto}");
+        assert!((0..3).all(|_| with("auto", "auto") == auto), "{auto}");
         assert_eq!([with("pwrite", "auto"), with("pwrite", "none")], ["pwrite/fdatasync", "pwrite/none"]);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
@@ -259,6 +260,7 @@ mod tests {
         target_dir.dir_report.why_unusable = None;
         target_dir.measure_floor(1, &AtomicBool::new(false));
         let why = target_dir.dir_report.why_no_floor.unwrap();
-        assert!(why.contains("/disk was mounted or unmounted") && target_dir.dir_report.floor.is_none(), "{why}");
+        assert!(why.contains("/disk was mounted or unmounted"), "{why}");
+        assert!(target_dir.dir_report.floor.is_none(), "{why}");
     }
 }

@@ -146,7 +146,8 @@ mod tests {
         assert_eq!((found[0].beside.as_deref(), found[1].beside.as_deref()), (Some("segment"), None));
         assert_eq!(LongStall::find(&stalls, 3_000.0, &context).len(), 1, "30 ms are usual there");
         let table = table(&found);
-        assert!(table.lines().nth(1).unwrap().ends_with("segment") && table.contains("   device      40.0"), "{table}");
+        assert!(table.lines().nth(1).unwrap().ends_with("segment"), "{table}");
+        assert!(table.contains("   device      40.0"), "{table}");
         let elsewhere = StallContext { record: &Record::default(), ..context };
         let unknown = LongStall::find(&stalls, 100.0, &elsewhere);
         assert_eq!((unknown[0].origin, unknown[0].origin_in(&record).0), (Origin::Unknown, Origin::Device));

@@ -618,7 +618,8 @@ pub(crate) mod tests {
             let found = json["latency_us"][name].as_f64().unwrap();
             assert!((found / us - 1.0).abs() < 0.002, "{name}: {found}");
         }
-        assert!(json["latency_us"]["p99_99"].is_null() && json["environment"]["kernel"].is_string());
+        assert!(json["latency_us"]["p99_99"].is_null());
+        assert!(json["environment"]["kernel"].is_string());
         assert_eq!(json["latency_by_operation_us"]["set"]["count"], 100);
         // All replies came in the first of the two seconds.
         assert_eq!((json["reconnects"].as_u64(), json["longest_silence_ms"].as_u64()), (Some(0), Some(1998)));

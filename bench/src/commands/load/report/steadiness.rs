@@ -189,7 +189,8 @@ mod tests {
     fn a_full_cache_and_a_short_warm_up_are_found() {
         let mut random = SmallRng::seed_from_u64(5);
         let cliff = of([noisy(100.0, 60, &mut random), noisy(400.0, 90, &mut random)].concat()).unwrap();
-        assert!((56.0..=64.0).contains(&cliff.from_s) && (3.5..4.5).contains(&cliff.change.unwrap()), "{cliff:?}");
+        assert!((56.0..=64.0).contains(&cliff.from_s), "{cliff:?}");
+        assert!((3.5..4.5).contains(&cliff.change.unwrap()), "{cliff:?}");
         assert!(cliff.words().unwrap().contains("a longer run"));
         let warm_up = of([300.0, 290.0, 280.0, 310.0, 150.0, 152.0, 149.0, 150.0, 151.0, 150.0]).unwrap();
         assert_eq!((warm_up.from_s, warm_up.change), (4.0, Some(0.51)));

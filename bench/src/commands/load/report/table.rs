@@ -286,7 +286,8 @@ mod tests {
         let rows: Vec<&str> = rows.take_while(|line| !line.is_empty()).collect();
         assert_eq!(rows.len(), 6, "{table}");
         assert!(rows.iter().all(|row| row.len() == rows[0].len()), "{table}");
-        assert!(rows[3].starts_with("from the scheduled time") && rows[4].starts_with("from the send time"), "{table}");
+        assert!(rows[3].starts_with("from the scheduled time"), "{table}");
+        assert!(rows[4].starts_with("from the send time"), "{table}");
         assert!(rows[5].split_whitespace().filter(|cell| *cell == "-").count() == 4, "{table}");
         let parts = [
             "NOTHING WAS DURABLE",

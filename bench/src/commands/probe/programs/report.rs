@@ -231,7 +231,8 @@ mod tests {
             (report(50, 40_000, None, None), None, "25 commits per second, which is slower than a typical hard disk"),
             (report(1_000, 2, volatile, None), Some(false), "is not suitable for Redis: tmpfs is in memory"),
         ] {
-            assert!(report.fits == fits && report.verdict.contains(words), "{}", report.table());
+            assert!(report.fits == fits, "{}", report.table());
+            assert!(report.verdict.contains(words), "{}", report.table());
             assert!(report.table().ends_with(&format!("{}\n", report.verdict)));
             assert_eq!(report.p99_us.is_some(), report.changes == 1_000);
         }

@@ -72,7 +72,8 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
         let a = rig.connect();
         assert!(!rig.ask(a, -4, Request::Auth { scheme, auth: sent.map(str::as_bytes) }));
         assert_eq!(rig.received(a), ["-4: AuthFailed @0"], "{scheme:?}");
-        assert!(rig.is_closing(a) && rig.worker.counters().auth_failures == 1);
+        assert!(rig.is_closing(a));
+        assert!(rig.worker.counters().auth_failures == 1);
     }
 }
 
@@ -97,7 +98,8 @@ fn enforced_auth_refuses_every_request_before_it() {
         assert!(!rig.raw(a, &frame(-2, if op == OpCode::Error { 999 } else { op.code() }, &[])));
         let expected = [&20_i32.to_be_bytes()[..4], &(-2_i32).to_be_bytes(), &[0; 8], &refused.to_be_bytes()].concat();
         assert_eq!(rig.bytes(a)[4..], expected[4..], "{op:?}");
-        assert!(rig.is_closing(a) && rig.sent().is_empty());
+        assert!(rig.is_closing(a));
+        assert!(rig.sent().is_empty());
     }
     let mut rig = Rig::with(1000, access);
     let (known, _) = known_and_not(&mut rig);

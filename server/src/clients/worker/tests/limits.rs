@@ -67,13 +67,16 @@ fn a_handshake_waits_while_the_replica_is_full() {
         slot
     });
     rig.retry();
-    assert!(rig.worker.is_stalled() && !rig.is_closing(new) && rig.worker.owes_replies(new));
+    assert!(rig.worker.is_stalled());
+    assert!(!rig.is_closing(new));
+    assert!(rig.worker.owes_replies(new));
     assert_eq!(rig.worker.outstanding(), 3);
     rig.close(gone);
     rig.port.room = 1;
     rig.dirty();
     rig.retry();
-    assert!(!rig.worker.is_stalled() && rig.dirty().contains(&new));
+    assert!(!rig.worker.is_stalled());
+    assert!(rig.dirty().contains(&new));
     assert_eq!(rig.port.opened, [(rig.clients[&new].id, TIMEOUT_MS)]);
     assert_eq!(rig.port.renewed, [(rig.clients[&known].id, SessionId(5), vec![7; 16], TIMEOUT_MS)]);
     assert_eq!((rig.worker.outstanding(), rig.worker.counters().handshakes), (0, 3));
@@ -94,7 +97,9 @@ fn a_handshake_that_waited_is_checked_again() {
     rig.hand_over();
     rig.port.room = 1;
     rig.retry();
-    assert!(rig.is_closing(a) && rig.bytes(a).is_empty() && rig.port.opened.is_empty());
+    assert!(rig.is_closing(a));
+    assert!(rig.bytes(a).is_empty());
+    assert!(rig.port.opened.is_empty());
 }
 
 #[test]
@@ -136,7 +141,8 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
     let first = rig.some_bytes(a, 10);
     assert!(!rig.worker.has_ready(), "10 bytes are not enough");
     let rest = rig.bytes(a);
-    assert!(rig.worker.has_ready() && rig.worker.wants_more(a));
+    assert!(rig.worker.has_ready());
+    assert!(rig.worker.wants_more(a));
     rig.read(a, &[first, rest].concat());
     rig.settle();
     let received = rig.received(a);
@@ -178,7 +184,9 @@ fn at_the_global_limit_only_connections_without_requests_are_read() {
     assert!(rig.ask(a, 2, Request::Ping));
     assert!(rig.ask(b, 1, create("/b")));
     assert!(!rig.ask(b, 2, create("/b2")));
-    assert!(!rig.worker.wants_more(a) && !rig.worker.wants_more(b) && rig.worker.wants_more(c));
+    assert!(!rig.worker.wants_more(a));
+    assert!(!rig.worker.wants_more(b));
+    assert!(rig.worker.wants_more(c));
     assert!(rig.ask(c, 1, Request::Ping));
     assert_eq!(rig.received(c), ["-2: ok @0"]);
     assert!(!rig.ask(c, 2, create("/c")), "now it has an unanswered request too");
@@ -232,7 +240,8 @@ fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
     rig.open.items.push(Item::Session { conn: id, opened: None });
     rig.settle();
     assert_eq!(rig.received(new), ["1: ok /c @2"]);
-    assert!(!rig.is_closing(new) && rig.worker.outstanding() == 0);
+    assert!(!rig.is_closing(new));
+    assert!(rig.worker.outstanding() == 0);
 }
 
 #[test]
@@ -292,7 +301,8 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
         out.advance(len);
         rig.worker.sent(reads);
     }
-    assert!(rig.is_closing(slow) && !rig.is_closing(reads));
+    assert!(rig.is_closing(slow));
+    assert!(!rig.is_closing(reads));
     assert_eq!(rig.worker.counters().slow_watchers, 1);
 }
 
@@ -329,13 +339,17 @@ fn a_large_request_without_room_closes_its_connection() {
     rig.ask(a, 2, write);
     rig.ask(a, 3, watch("/a"));
     rig.ask(a, 4, write);
-    assert!(rig.ask(b, 1, set("/a")) && !large.has_capacity(200), "one is sent, one is held behind a read");
-    assert!(!rig.ask(b, 2, write) && rig.is_closing(b));
+    assert!(rig.ask(b, 1, set("/a")), "one is sent, one is held behind a read");
+    assert!(!large.has_capacity(200), "one is sent, one is held behind a read");
+    assert!(!rig.ask(b, 2, write));
+    assert!(rig.is_closing(b));
     // The first part of a frame is enough to know that there is no room.
     rig.worker.receives(c, 500);
-    assert!(rig.is_closing(c) && rig.worker.counters().large_requests_rejected == 2);
+    assert!(rig.is_closing(c));
+    assert!(rig.worker.counters().large_requests_rejected == 2);
     rig.settle();
-    assert!(rig.received(a).iter().any(|line| line.starts_with("4: ok")) && large.has_capacity(1000));
+    assert!(rig.received(a).iter().any(|line| line.starts_with("4: ok")));
+    assert!(large.has_capacity(1000));
 }
 
 #[test]
@@ -346,11 +360,13 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
     let a = rig.connect();
     for _ in 0..2 {
         rig.worker.receives(a, 700);
-        assert!(large.has_capacity(300) && !large.has_capacity(301));
+        assert!(large.has_capacity(300));
+        assert!(!large.has_capacity(301));
     }
     let data = vec![b'x'; 700];
     rig.ask(a, 1, Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 }));
-    assert!(large.has_capacity(200) && !large.has_capacity(301));
+    assert!(large.has_capacity(200));
+    assert!(!large.has_capacity(301));
     rig.worker.receives(a, 200);
     rig.close(a);
     assert!(large.has_capacity(1000));
@@ -368,7 +384,9 @@ fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
     let b = rig.connect();
     rig.elsewhere(create("/n0"));
     rig.settle();
-    assert!(b != a && rig.received(b).is_empty() && rig.worker.watches().is_empty());
+    assert!(b != a);
+    assert!(rig.received(b).is_empty());
+    assert!(rig.worker.watches().is_empty());
     assert_eq!(rig.connect(), a, "the slot is free again");
 }
 
@@ -403,5 +421,6 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     rig.worker.spare_buffers = queue::SpareBuffers::new(usize::MAX);
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&vec![b'x'; 5 << 20]), version: -1 }));
     rig.ask(a, 2, get("/a"));
-    assert!(rig.bytes(a).len() > 5 << 20 && spare(&rig) == 0, "nobody else gets a buffer that large");
+    assert!(rig.bytes(a).len() > 5 << 20, "nobody else gets a buffer that large");
+    assert!(spare(&rig) == 0, "nobody else gets a buffer that large");
 }

@@ -44,7 +44,8 @@ fn reply(rig: &mut Rig, slot: u32, token: &[u8]) -> (i32, Option<Vec<u8>>) {
     let mut frames = split_frames(&bytes);
     let mut d = Decoder::new(frames.next().expect("a reply"));
     let header = ReplyHeader::decode(&mut d).unwrap();
-    assert!((header.xid, header.zxid) == (Xid(7), Zxid::ZERO) && frames.next().is_none());
+    assert!((header.xid, header.zxid) == (Xid(7), Zxid::ZERO));
+    assert!(frames.next().is_none());
     let Response::Sasl(token) = Response::decode(OpCode::Sasl, &mut d).unwrap() else { unreachable!() };
     (header.error, token.map(<[u8]>::to_vec))
 }
@@ -78,7 +79,8 @@ fn a_login_gives_an_identity() {
         assert_eq!(who_am_i(&mut rig, boss), "8: ok ip:10.1.2.3 sasl:boss super: @0");
         // There is no second login.
         assert_eq!(reply(&mut rig, bob, b""), (ErrorCode::AuthFailed.code(), None));
-        assert!(rig.is_closing(bob) && !rig.is_closing(boss));
+        assert!(rig.is_closing(bob));
+        assert!(!rig.is_closing(boss));
     }
 }
 
@@ -117,7 +119,8 @@ fn without_a_token_the_connection_is_closed_and_nothing_is_sent() {
         let mut rig = rig(vec![], false, false);
         let a = rig.connect();
         assert!(!rig.raw(a, &frame(1, OpCode::Sasl.code(), body)));
-        assert!(rig.is_closing(a) && rig.bytes(a).is_empty(), "{body:?}");
+        assert!(rig.is_closing(a), "{body:?}");
+        assert!(rig.bytes(a).is_empty(), "{body:?}");
     }
 }
 
@@ -130,15 +133,18 @@ fn requests_wait_for_a_step_on_another_thread() {
     rig.raw(a, &frame(2, OpCode::Sasl.code(), &Request::Sasl(Some(b"")).to_vec()));
     rig.ask(a, 3, create("/b"));
     rig.ask(a, 4, Request::WhoAmI);
-    assert!(rig.sent() == [1] && !rig.worker.has_login_steps(), "the login waits for the write before it");
+    assert!(rig.sent() == [1], "the login waits for the write before it");
+    assert!(!rig.worker.has_login_steps(), "the login waits for the write before it");
     rig.settle();
     assert_eq!(rig.received(a), ["1: ok /a @1"]);
     let [step] = <[LoginStep; 1]>::try_from(rig.worker.take_login_steps()).unwrap();
-    assert!(!rig.worker.is_idle(a) && rig.worker.outstanding() == 3);
+    assert!(!rig.worker.is_idle(a));
+    assert!(rig.worker.outstanding() == 3);
     // Events do not wait.
     rig.elsewhere(create("/c"));
     rig.settle();
-    assert!(rig.sent().is_empty() && rig.bytes(a).is_empty());
+    assert!(rig.sent().is_empty());
+    assert!(rig.bytes(a).is_empty());
     rig.worker.login_step_done(rig.now, step.run());
     rig.settle();
     let bytes = rig.bytes(a);
@@ -157,5 +163,6 @@ fn a_client_may_leave_during_a_step() {
     let b = rig.connect();
     assert_eq!(a, b, "the next client has its place");
     steps.into_iter().for_each(|step| rig.worker.login_step_done(rig.now, step.run()));
-    assert!(rig.bytes(b).is_empty() && rig.worker.outstanding() == 0);
+    assert!(rig.bytes(b).is_empty());
+    assert!(rig.worker.outstanding() == 0);
 }

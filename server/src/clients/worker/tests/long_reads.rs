@@ -106,7 +106,8 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
         let sliced = rig.bytes(a);
         rig.worker.set_slice_limits(SliceLimits::PRODUCTION);
         ask_multi(&mut rig, a, &ops);
-        assert!(slices > 1 && sliced == rig.bytes(a), "seed {seed}");
+        assert!(slices > 1, "seed {seed}");
+        assert!(sliced == rig.bytes(a), "seed {seed}");
     }
 }
 
@@ -151,7 +152,8 @@ fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
     rig.worker.hang_up(closing);
     let next = rig.connect();
     rig.settle();
-    assert!(rig.bytes(next).is_empty() && rig.bytes(closing).is_empty());
+    assert!(rig.bytes(next).is_empty());
+    assert!(rig.bytes(closing).is_empty());
     assert_eq!(rig.received(open), ["1: ok new v0 new v0 @1"]);
     assert_eq!(rig.worker.outstanding(), 0);
 }

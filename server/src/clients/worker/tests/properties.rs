@@ -157,7 +157,8 @@ proptest! {
             life.read(&mut rig);
             let client = &rig.clients[&life.slot];
             prop_assert_eq!(client.own_versions.len(), life.expected.len());
-            prop_assert!(client.asked.is_empty() && rig.worker.wants_more(life.slot));
+            prop_assert!(client.asked.is_empty());
+            prop_assert!(rig.worker.wants_more(life.slot));
             for ((kind, path), zxid) in &client.watching {
                 let stat = rig.tree.find(path).map(|id| rig.tree.stat(id));
                 let changed = match kind {

@@ -50,7 +50,8 @@ fn an_unknown_operation_waits_for_its_turn_and_drops_later_requests() {
     let bytes = rig.bytes(a);
     assert_eq!(bytes.len(), 4 + 16 + 4 + 2 + 4 + 16, "only the reply to the create and the refusal");
     assert_eq!(bytes[26..34], [0, 0, 0, 16, 0, 0, 0, 2]);
-    assert!(rig.is_closing(a) && rig.tree.find("/b").is_none());
+    assert!(rig.is_closing(a));
+    assert!(rig.tree.find("/b").is_none());
 }
 
 #[test]
@@ -59,7 +60,8 @@ fn a_frame_without_a_whole_header_closes_without_a_reply() {
         let mut rig = Rig::new();
         let a = rig.connect();
         assert!(!rig.raw(a, &vec![0; len]));
-        assert!(rig.is_closing(a) && rig.bytes(a).is_empty());
+        assert!(rig.is_closing(a));
+        assert!(rig.bytes(a).is_empty());
     }
 }
 
@@ -172,7 +174,8 @@ fn a_read_only_server_takes_only_clients_that_need_no_quorum() {
     }
     let a = rig.accept();
     rig.open.items.push(Item::CloseAll { read_only: false });
-    assert!(!rig.raw(a, &hello(known).to_vec()) && !rig.is_closing(a), "the replica is asked about the session");
+    assert!(!rig.raw(a, &hello(known).to_vec()), "the replica is asked about the session");
+    assert!(!rig.is_closing(a), "the replica is asked about the session");
 }
 
 /// Clients recognise a lost session only by the zeros.
@@ -186,7 +189,8 @@ fn a_refused_session_is_answered_with_zeros_and_closed() {
         let mut expected = vec![0; 4 + usize::from(len)];
         (expected[3], expected[23]) = (len, 16);
         assert_eq!(rig.bytes(a), expected);
-        assert!(rig.is_closing(a) && !rig.worker.wants_more(a));
+        assert!(rig.is_closing(a));
+        assert!(!rig.worker.wants_more(a));
     }
 }
 
@@ -229,7 +233,9 @@ fn an_unreadable_handshake_gets_no_reply() {
         let mut rig = Rig::new();
         let a = rig.accept();
         assert!(!rig.raw(a, &hello(SessionId::NONE).to_vec()[..len]));
-        assert!(rig.is_closing(a) && rig.bytes(a).is_empty() && rig.port.opened.is_empty());
+        assert!(rig.is_closing(a));
+        assert!(rig.bytes(a).is_empty());
+        assert!(rig.port.opened.is_empty());
     }
 }
 
@@ -261,7 +267,8 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
         assert!(rig.raw(a, &frame(1, op.code(), body)));
         assert_eq!(rig.received(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
     }
-    assert!(rig.worker.watches().is_empty() && rig.port.writes.is_empty());
+    assert!(rig.worker.watches().is_empty());
+    assert!(rig.port.writes.is_empty());
     let data = [&[0; 4][..], &not_utf8[..6], &[0, 0, 0, 2], b"/a"].concat();
     let lists = [&[0; 8][..], &[0, 0, 0, 2], &data[4..], &[0; 8]].concat();
     rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(2), op: OpCode::SetWatches, watch: None });

@@ -83,11 +83,13 @@ fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_sessi
     rig.worker.begin_shutdown();
     rig.worker.hang_up_answered();
     assert_eq!([writer, idle, new].map(|slot| rig.is_closing(slot)), [false, true, true]);
-    assert!(!rig.worker.wants_more(writer) && !rig.worker.is_drained());
+    assert!(!rig.worker.wants_more(writer));
+    assert!(!rig.worker.is_drained());
     assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
     rig.settle();
     rig.worker.hang_up_answered();
-    assert!(rig.is_closing(writer) && !rig.worker.is_drained(), "the reply is not sent yet");
+    assert!(rig.is_closing(writer), "the reply is not sent yet");
+    assert!(!rig.worker.is_drained(), "the reply is not sent yet");
     assert_eq!(rig.received(writer), ["1: ok /a @1"]);
     assert!(rig.worker.is_drained());
 }

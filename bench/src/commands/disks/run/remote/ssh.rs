@@ -252,7 +252,8 @@ mod tests {
     #[test]
     fn every_login_shell_reads_the_remote_command_literally() {
         let script = BOOTSTRAP.strip_prefix("exec sh -c '").and_then(|rest| rest.strip_suffix('\'')).unwrap();
-        assert!(!script.contains(['\'', '\\', '!', '\n']) && script.contains(PLATFORM), "{script}");
+        assert!(!script.contains(['\'', '\\', '!', '\n']), "{script}");
+        assert!(script.contains(PLATFORM), "{script}");
     }
 
     #[test]
@@ -263,7 +264,8 @@ mod tests {
         let mut shell = shell.spawn().unwrap();
         shell.stdin.take().unwrap().write_all(b"1000 60 60\n#!/bin/sh\necho it ran\n").unwrap();
         let output = shell.wait_with_output().unwrap();
-        assert!(!output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("it ran"), "{output:?}");
+        assert!(!output.status.success(), "{output:?}");
+        assert!(!String::from_utf8_lossy(&output.stdout).contains("it ran"), "{output:?}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }
