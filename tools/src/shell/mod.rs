@@ -280,6 +280,12 @@ impl Shell {
 
         let line = self.history[number - self.oldest()].clone();
         let words = words::split(&line)?;
+
+        // Only a `redo` that has failed stays in the history, and it may refer to itself.
+        if words.first().is_some_and(|command| command == "redo") {
+            return Err(Error::usage(format!("redo {number}: that command is a redo itself; see history")));
+        }
+
         if let Some(newest) = self.history.back_mut() {
             *newest = line;
         }

@@ -26,6 +26,20 @@ fn on(server: &str, words: &[&str]) -> String {
     run(&mut command(&[&["-server", server], words].concat())).expect_success()
 }
 
+/// Regression: it recursed without end.
+#[test]
+fn a_redo_of_a_failed_redo_is_an_error() {
+    with_server(|server| {
+        let dir = temp_dir();
+        let script = dir.path().join("script");
+        std::fs::write(&script, "redo 0\nredo 0\n").unwrap();
+
+        let output = command(&["-server", server]).stdin(std::fs::File::open(script).unwrap()).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(errors.contains("redo 0: that command is a redo itself"), "{errors}");
+    });
+}
+
 #[test]
 fn commands_have_exit_codes() {
     with_server(|server| {
