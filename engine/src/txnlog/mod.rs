@@ -46,11 +46,11 @@ pub use log::{Durable, Log, Released};
 pub use options::LogOptions;
 pub use recovery::{Recovered, recover, recover_after};
 
+/// The newest version of the log format, which compacted segments have.
+pub const NEWEST_FORMAT: u32 = compacted::VERSION;
+
 /// The former name of [`sync_horizon`].
 #[deprecated(note = "renamed to `sync_horizon`")]
 pub mod reach {
     pub use super::sync_horizon::{SyncHorizon as Reach, *};
-
-    /// The newest version of the log format, which compacted segments have.
-    pub const NEWEST_FORMAT: u32 = compacted::VERSION;
 }

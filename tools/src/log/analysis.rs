@@ -61,7 +61,7 @@ pub struct Analysis {
     /// Where the log begins.
     pub begin: LogStart,
     /// One entry for each segment, in the order of the log.
-    pub segment_stats: Vec<SegmentStats>,
+    pub tallies: Vec<SegmentStats>,
     /// The extents of the history, in order.
     pub history: Vec<Extent>,
     /// The extents that a crash left over and that were never acknowledged.
@@ -151,7 +151,7 @@ impl Analysis {
             let claim = claims.entry(segment.number()).or_default();
             *claim = stats.claim.max(closed.unwrap_or_default()).max(*claim);
 
-            analysis.segment_stats.push(stats);
+            analysis.tallies.push(stats);
             segment.open.close_file();
         }
 

@@ -83,7 +83,7 @@ fn dump_chain(
     warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
     let mut corruption = segments.iter().find_map(|segment| {
-        let why = segment.header_error.as_ref()?;
+        let why = segment.wrong.as_ref()?;
         Some(format!("{} offset 0: {why}", segment.open.path().display()))
     });
 
@@ -227,7 +227,7 @@ fn dump_segment(
     warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
     let name = file_name(segment.open.path());
-    if let Some(why) = &segment.header_error {
+    if let Some(why) = &segment.wrong {
         warn(&format!("{name}: {why}; dumping the readable part"));
     }
 

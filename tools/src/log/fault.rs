@@ -72,7 +72,7 @@ pub enum Lost {
 pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
     let mut faults = Vec::new();
     for segment in segments {
-        let Some(why) = &segment.header_error else { continue };
+        let Some(why) = &segment.wrong else { continue };
 
         let mut readable = 0;
         let mut scan = Scan::new(segment);

@@ -34,10 +34,10 @@ pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let (segments, analysis) = Analysis::of(&dir, None)?;
 
     let mut rows = vec![HEADERS.map(str::to_owned)];
-    for (segment, stats) in segments.iter().zip(&analysis.segment_stats) {
+    for (segment, stats) in segments.iter().zip(&analysis.tallies) {
         rows.push(row(segment, stats, state(segment, stats, &analysis)));
     }
-    rows.push(total(&segments, &analysis.segment_stats));
+    rows.push(total(&segments, &analysis.tallies));
 
     Ok(write!(out, "{}", Table::of_text(&rows).align_left(&LEFT))?)
 }

@@ -17,7 +17,7 @@ pub struct Segment {
     /// The file, opened for reading.
     pub open: OpenSegment,
     /// What is wrong with its header, if anything. A server refuses to start with such a segment.
-    pub header_error: Option<String>,
+    pub wrong: Option<String>,
 }
 
 impl AsRef<OpenSegment> for Segment {
@@ -58,9 +58,9 @@ pub fn log_dir(path: &Path) -> Result<PathBuf, Failure> {
 pub fn open_all(dir: &Path) -> Result<Vec<Segment>, Failure> {
     let mut segments = Vec::new();
     for (number, path) in segment::list(dir)? {
-        let (open, header_error) = OpenSegment::open_unchecked(number, path)?;
+        let (open, wrong) = OpenSegment::open_unchecked(number, path)?;
         open.close_file();
-        segments.push(Segment { open, header_error });
+        segments.push(Segment { open, wrong });
     }
     Ok(segments)
 }
@@ -76,18 +76,18 @@ pub fn open_file(path: &Path) -> Result<Segment, Failure> {
     }
 
     let named = segment::parse_name(path).map(|(number, _)| number);
-    let (open, mut header_error) = OpenSegment::open_unchecked(named.unwrap_or(0), path.to_owned())?;
+    let (open, mut wrong) = OpenSegment::open_unchecked(named.unwrap_or(0), path.to_owned())?;
     if named.is_none() && open.header().number != 0 {
         // The file name has no number, so this is a copy. The number in the header then counts.
-        header_error = None;
+        wrong = None;
     }
 
-    if let Some(why) = &header_error
+    if let Some(why) = &wrong
         && open.headers(FIRST_BATCH, |_, _| ControlFlow::Break(()))?.is_none()
     {
         return Err(Failure::Usage(format!("{}: {why}, and no batch in it can be read", path.display())));
     }
-    Ok(Segment { open, header_error })
+    Ok(Segment { open, wrong })
 }
 
 /// The index of the first segment that a server needs if its snapshot holds everything up to `after`.
@@ -98,7 +98,7 @@ pub fn needed_after(segments: &[Segment], after: Zxid) -> Result<usize, Failure>
     let mut needed = None;
     let mut first = None;
     for (index, segment) in segments.iter().enumerate() {
-        if segment.header_error.is_none()
+        if segment.wrong.is_none()
             && let Ok(batch) = segment.open.batch(FIRST_BATCH)?
         {
             first.get_or_insert(batch.header.prev_last);
