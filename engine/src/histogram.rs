@@ -191,7 +191,9 @@ mod tests {
     fn values_are_counted_up_to_each_bound() {
         let mut histogram = Histogram::default();
         assert_eq!(histogram.cumulative(&[1, 10]), [0, 0]);
-        [1, 5, 10, 11, 5000].into_iter().for_each(|value| histogram.record(value));
+        for value in [1, 5, 10, 11, 5000].into_iter() {
+            histogram.record(value);
+        }
         assert_eq!(histogram.cumulative(&[1, 4, 10, 100, HIGHEST]), [1, 1, 3, 4, 5]);
         assert_eq!(histogram.quantile(0.0), 1);
     }

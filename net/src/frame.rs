@@ -195,7 +195,7 @@ mod tests {
             cuts in prop::collection::vec(1usize..30, 1..50),
         ) {
             let mut stream = Vec::new();
-            bodies.iter().for_each(|body| put_frame(&mut stream, |out| out.extend_from_slice(body)));
+            for body in bodies.iter() { put_frame(&mut stream, |out| out.extend_from_slice(body)); }
             let (mut frames, mut seen, mut rest) = (Frames::new(40), vec![], &stream[..]);
             for cut in cuts.iter().cycle() {
                 if rest.is_empty() { break }

@@ -379,12 +379,16 @@ mod tests {
             (8, Txn::SetAcl { path: "/a", acl: AclList::OPEN, version: 1 }),
             (9, Txn::SetData { path: "/a", data: None, version: 1 }),
         ];
-        later.iter().for_each(|(zxid, txn)| apply(&mut tree, *zxid, *txn));
+        for (zxid, txn) in later.iter() {
+            apply(&mut tree, *zxid, *txn);
+        }
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         assert_eq!(arrival.take(&bytes), Ok(bytes.len()));
         let mut arrived = arrival.finish();
-        later.iter().for_each(|(zxid, txn)| apply(&mut arrived, *zxid, *txn));
+        for (zxid, txn) in later.iter() {
+            apply(&mut arrived, *zxid, *txn);
+        }
         assert_eq!(dump(&arrived), dump(&tree));
     }
 
@@ -395,7 +399,9 @@ mod tests {
         let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes);
         let acl = AclList::from_encoded(b"\0\0\0\x01\0\0\0\x01\0\0\0\x02ip\0\0\0\x03::1").unwrap();
         let later = [(5, Txn::SetAcl { path: "/a", acl, version: 1 }), (6, Txn::Delete { path: "/b" })];
-        later.iter().for_each(|(zxid, txn)| apply(&mut tree, *zxid, *txn));
+        for (zxid, txn) in later.iter() {
+            apply(&mut tree, *zxid, *txn);
+        }
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         arrival.take(&bytes).unwrap();

@@ -90,6 +90,12 @@ pub fn letters(bits: i32) -> String {
     if letters.is_empty() { "-".to_owned() } else { letters }
 }
 
+/// The former name of [`is_terminal_control`].
+#[deprecated(note = "renamed to `is_terminal_control`")]
+pub fn is_obeyed(c: char) -> bool {
+    is_terminal_control(c)
+}
+
 /// True for characters that a terminal obeys instead of showing them: control characters, and those that change the direction of
 /// the text around them.
 pub fn is_terminal_control(c: char) -> bool {

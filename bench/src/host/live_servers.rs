@@ -152,7 +152,9 @@ mod tests {
     fn directories_come_from_options_and_from_the_configuration() {
         let process = tempfile::tempdir_in(".").unwrap();
         let (root, cwd) = (process.path().join("root"), process.path().join("cwd"));
-        [&root, &cwd].into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        for dir in [&root, &cwd].into_iter() {
+            fs::create_dir(dir).unwrap();
+        }
         fs::write(root.join("zoo.cfg"), "#dataDir=/old\ndataDir = /data\r\ndataLogDir=\ntickTime=2000\n").unwrap();
         let dirs = configured_dirs(process.path(), &["--config", "/zoo.cfg", "-o", "dataLogDir=log"]);
         assert_eq!(dirs, [root.join("data"), cwd.join("log")]);

@@ -50,7 +50,9 @@ fn use_everything(client: &mut BlockingClient) {
 fn captured(dir: &Path, options: &str) -> (Server, PathBuf, Vec<String>) {
     let server = Server::start(&dir.join("server"), &[]);
     let mut direct = server.client();
-    ["/old", "/old/b"].iter().for_each(|path| drop(direct.request(&Request::Create(create(path, b"", 0))).unwrap()));
+    for path in ["/old", "/old/b"].iter() {
+        drop(direct.request(&Request::Create(create(path, b"", 0))).unwrap());
+    }
     direct.close().unwrap();
     let capture = Capture::start(server.address, dir, options);
     let mut client = capture.client();

@@ -61,7 +61,9 @@ fn reboot(disk: &Path) {
 fn one_witness_gives_each_of_several_disks_its_verdict() {
     let dir = temp_dir();
     let dir = dir.path();
-    ["a", "b", "c"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
+    for name in ["a", "b", "c"].iter() {
+        fs::create_dir(dir.join(name)).unwrap();
+    }
     let (_witness, address) = witness(dir);
     let verify = |dirs: &[&str]| run(dir, &[dirs, &["--verify", "--witness", &address]].concat());
     let writers = [&["a", "b"][..], &["c"]].map(|dirs| write(dir, &address, dirs));
@@ -69,7 +71,9 @@ fn one_witness_gives_each_of_several_disks_its_verdict() {
     assert!(code == Some(2), "{printed}");
     assert!(printed.contains("still writing"), "{printed}");
     drop(writers);
-    ["a", "b", "c"].iter().for_each(|name| reboot(&dir.join(name)));
+    for name in ["a", "b", "c"].iter() {
+        reboot(&dir.join(name));
+    }
     let (code, printed) = verify(&["a", "b", "c"]);
     assert!(code == Some(0), "{printed}");
     assert!(printed.matches(":\nKEPT    ").count() == 3, "{printed}");
@@ -148,7 +152,9 @@ fn what_was_acknowledged_is_found_and_what_is_lost_is_named() {
 fn what_says_nothing_about_the_disk_is_one_line_and_exit_code_2() {
     let dir = temp_dir();
     let dir = dir.path();
-    ["disk", "other"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
+    for name in ["disk", "other"].iter() {
+        fs::create_dir(dir.join(name)).unwrap();
+    }
     let refused = |arguments: &[&str], words: &str| {
         let (code, printed) = run(dir, arguments);
         assert!(code == Some(2), "{arguments:?}: {printed}");

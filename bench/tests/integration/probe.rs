@@ -59,7 +59,9 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
 #[ignore = "slow; `.ci/full scale` runs it"]
 fn several_disks_are_compared_in_the_same_rounds() {
     let dir = temp_dir();
-    ["a", "b"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
+    for name in ["a", "b"].iter() {
+        fs::create_dir(dir.path().join(name)).unwrap();
+    }
     let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
     assert!(done.status.success(), "{}", stderr(&done));
     assert!(stderr(&done).contains("\nfloor  "), "{}", stderr(&done));

@@ -47,7 +47,9 @@ fn an_overlay_in_memory_is_found() {
     let path = |name: &str| text(memory.path()).to_owned() + name;
     let run = |arguments: &[&str]| assert!(external("mount").args(arguments).status().unwrap().success());
     run(&["-t", "tmpfs", "tmpfs", &path("")]);
-    ["/lower", "/upper", "/work", "/merged"].iter().for_each(|name| fs::create_dir(path(name)).unwrap());
+    for name in ["/lower", "/upper", "/work", "/merged"].iter() {
+        fs::create_dir(path(name)).unwrap();
+    }
     let layers = format!("lowerdir={},upperdir={},workdir={}", path("/lower"), path("/upper"), path("/work"));
     run(&["-t", "overlay", "overlay", "-o", &layers, &path("/merged")]);
     let (output, stderr) = doctor(&[&path("/merged"), "--json", "-"]);

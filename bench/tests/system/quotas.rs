@@ -8,9 +8,10 @@ use std::process::Command;
 
 #[test]
 fn a_throttled_run_names_the_quota_and_gives_no_verdict() {
-    let (root, file, quota) = match Path::new("/sys/fs/cgroup/cpu/cpu.cfs_quota_us").exists() {
-        true => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "5000"),
-        false => ("/sys/fs/cgroup", "cpu.max", "5000 100000"),
+    let (root, file, quota) = if Path::new("/sys/fs/cgroup/cpu/cpu.cfs_quota_us").exists() {
+        ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "5000")
+    } else {
+        ("/sys/fs/cgroup", "cpu.max", "5000 100000")
     };
     let (dir, group) = (temp_dir(), Path::new(root).join(format!("corral-test-{}", std::process::id())));
     fs::create_dir(&group).unwrap();

@@ -154,7 +154,9 @@ mod tests {
         {
             File::create(path(name)).unwrap().set_len(len).unwrap();
         }
-        ["small", "piece", "large"].iter().for_each(|name| remove(&RealFiles, &path(name)).unwrap());
+        for name in ["small", "piece", "large"].iter() {
+            remove(&RealFiles, &path(name)).unwrap();
+        }
         remove_gently(&RealFiles, &path("gently"), &AtomicBool::new(false)).unwrap();
         let left: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["kept"]);

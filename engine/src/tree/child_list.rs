@@ -155,7 +155,9 @@ mod tests {
             let (parent, above) = if seed % 4 == 0 { ("/", "") } else { ("/p", "/p") };
             let names = random.random_range(1..100);
             let mut tree = Tree::new(seed);
-            ["/p", "/pp"].into_iter().for_each(|path| drop(toggle(&mut tree, path)));
+            for path in ["/p", "/pp"].into_iter() {
+                drop(toggle(&mut tree, path));
+            }
             let any = |random: &mut SmallRng| match (random.random_range(0..8), random.random_range(0..names)) {
                 (0, name) => format!("/pp/{name}"),
                 (1, name) => format!("{above}/{name}/below"),
@@ -169,7 +171,9 @@ mod tests {
             loop {
                 for _ in 0..random.random_range(0..6) {
                     let path = if random.random_bool(0.2) { "/p".to_owned() } else { any(&mut random) };
-                    toggle(&mut tree, &path).iter().for_each(|change| list.note(change, &mut listed));
+                    for change in toggle(&mut tree, &path).iter() {
+                        list.note(change, &mut listed);
+                    }
                 }
                 match list.step(&tree, random.random_range(1..4), &mut listed) {
                     Progress::Partial => {}
@@ -193,7 +197,9 @@ mod tests {
     #[test]
     fn a_list_is_lost_with_its_tree_or_with_a_change() {
         let mut tree = Tree::new(1);
-        ["/p", "/p/a", "/p/b"].into_iter().for_each(|path| drop(toggle(&mut tree, path)));
+        for path in ["/p", "/p/a", "/p/b"].into_iter() {
+            drop(toggle(&mut tree, path));
+        }
         let [mut one, mut other] = [(); 2].map(|()| ChildList::new(&tree, tree.find("/p").unwrap()));
         assert_eq!(one.step(&Tree::new(2), 9, &mut Vec::new()), Progress::Lost);
         apply(&mut tree, 4, Txn::Delete { path: "/p/a" });

@@ -454,7 +454,9 @@ mod tests {
             Wish::Close(session) => {
                 let mut raw = Vec::new();
                 let paths = tree.ephemerals(SessionId((*session).into()));
-                paths.iter().for_each(|path| put_string(&mut raw, path));
+                for path in paths.iter() {
+                    put_string(&mut raw, path);
+                }
                 let list = corral_proto::jute::StrList::from_encoded(paths.len() as u32, &raw);
                 encoded(*session, Txn::CloseSession { paths: Some(list) })
             }

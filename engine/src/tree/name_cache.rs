@@ -256,7 +256,9 @@ mod tests {
                 hits += usize::from(random.random_ratio(1, 4) && check_list(&tree));
             }
             let left: Vec<_> = (0..count).map(path).filter(|path| tree.find(path).is_some()).collect();
-            left.iter().for_each(|path| toggle(&mut tree, path));
+            for path in left.iter() {
+                toggle(&mut tree, path);
+            }
             assert!(!check_list(&tree));
             toggle(&mut tree, "/p");
         }

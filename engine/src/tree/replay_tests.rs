@@ -24,7 +24,9 @@ fn image_with(zxid: i64, change: impl FnOnce(&mut StatPersisted)) -> NodeImage<'
 /// A tree from a fuzzy image that may hold parts of the transactions 11 to 20.
 fn fuzzy(nodes: &[(&str, NodeImage<'_>)]) -> Tree {
     let mut builder = Builder::new(1);
-    nodes.iter().for_each(|(path, image)| builder.node(path, image).unwrap());
+    for (path, image) in nodes.iter() {
+        builder.node(path, image).unwrap();
+    }
     builder.finish(Zxid(10), Zxid(20), None)
 }
 

@@ -390,7 +390,9 @@ mod tests {
     fn reading_begins_at_the_last_segment_that_is_early_enough() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rig = open(dir.path(), Zxid::ZERO);
-        [1..3, 3..5, 5..7, 7..9].into_iter().for_each(|zxids| rig.append(zxids));
+        for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
+            rig.append(zxids);
+        }
         drop(rig);
         let mut rig = open(dir.path(), Zxid::ZERO);
         rig.append(9..11);
@@ -403,7 +405,9 @@ mod tests {
     fn an_open_reader_sees_new_batches_and_deleted_segments() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rig = open(dir.path(), Zxid::ZERO);
-        [1..3, 3..5, 5..7, 7..9].into_iter().for_each(|zxids| rig.append(zxids));
+        for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
+            rig.append(zxids);
+        }
         let mut excerpt = LiveLogReader::open(dir.path(), Zxid(1)).unwrap();
         rig.release(6);
         let mut zxids = Vec::new();
@@ -422,7 +426,9 @@ mod tests {
         for after in [[0; 2 * BLOCK], [7; 2 * BLOCK]] {
             let dir = tempfile::tempdir_in(".").unwrap();
             let mut rig = open(dir.path(), Zxid::ZERO);
-            [1..3, 3..5, 5..7].into_iter().for_each(|zxids| rig.append(zxids));
+            for zxids in [1..3, 3..5, 5..7].into_iter() {
+                rig.append(zxids);
+            }
             drop(rig);
             let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
             assert!(reader.next_batch(|_| ()).unwrap().is_continue());
@@ -491,7 +497,9 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         assert_eq!(stop(dir.path()), (Zxid::ZERO, Stop::End(dir.path().to_owned(), 0)));
         let mut rig = open(dir.path(), Zxid::ZERO);
-        [1..3, 3..5, 5..7, 7..9, 9..11].into_iter().for_each(|zxids| rig.append(zxids));
+        for zxids in [1..3, 3..5, 5..7, 7..9, 9..11].into_iter() {
+            rig.append(zxids);
+        }
         let end = |number| dir.path().join(segment::file_name(number));
         assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(end(3), 2 * BLOCK as u64)));
         for (batch, at) in (0..5).flat_map(|batch| [0, 5, 25, 70, 200].map(|at| (batch, at))) {
@@ -558,7 +566,9 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rig = open(dir.path(), Zxid::ZERO);
         assert_eq!(rig.log.oldest_start_within(u64::MAX), None, "there is nothing to read");
-        [1..3, 3..5, 5..7].into_iter().for_each(|zxids| rig.append(zxids));
+        for zxids in [1..3, 3..5, 5..7].into_iter() {
+            rig.append(zxids);
+        }
         // Each batch has a header of 64 bytes, and two records with heads of 8.
         let batch = 80 + rig.log.counters().record_bytes / 3;
         let reaches = |rig: &Rig, batches: u64| rig.log.oldest_start_within(batches * batch).map(|zxid| zxid.0);
@@ -567,7 +577,9 @@ mod tests {
         assert_eq!(recover(dir.path(), |_| ()).unwrap().extents.len(), 2);
         let mut rig = open(dir.path(), Zxid::ZERO);
         assert_eq!([0, 1, 2, 3].map(|batches| reaches(&rig, batches)), [None, Some(4), Some(4), Some(0)]);
-        [7..9, 9..11, 11..13].into_iter().for_each(|zxids| rig.append(zxids));
+        for zxids in [7..9, 9..11, 11..13].into_iter() {
+            rig.append(zxids);
+        }
         assert_eq!(
             [1, 2, 3, 4, 5, 6].map(|batches| reaches(&rig, batches)),
             [Some(10), Some(10), Some(6), Some(4), Some(4), Some(0)]

@@ -37,7 +37,9 @@ fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec
             log.settle();
         }
         if life == 1 {
-            last.iter().for_each(|len| log.append(*len));
+            for len in last.iter() {
+                log.append(*len);
+            }
             log.settle();
             let history = log.history.clone();
             drop(log);
@@ -54,7 +56,9 @@ fn append_and_restart(dir: &Path, block: BlockSize, wanted: &[Vec<u8>], len: usi
     for _ in 0..2 {
         let mut log = LogRun::on_device(dir, &plain(block), SEGMENT, 1);
         assert_same(&log.history, &wanted, "before new records");
-        [len, 10, 9000].into_iter().for_each(|len| log.commit_one(len));
+        for len in [len, 10, 9000].into_iter() {
+            log.commit_one(len);
+        }
         wanted = log.history;
     }
     let (records, recovered) = read_back(dir).unwrap();

@@ -93,7 +93,9 @@ fn a_copy_made_with_hard_links_stays_as_it_is() {
     (0..100).for_each(|_| log.commit_one(9000));
     let history = log.history.clone();
     drop(log);
-    contents(dir.path()).keys().for_each(|path| fs::hard_link(path, moved(path, copy.path())).unwrap());
+    for path in contents(dir.path()).keys() {
+        fs::hard_link(path, moved(path, copy.path())).unwrap();
+    }
     let before = contents(copy.path());
     for _ in 0..3 {
         let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);

@@ -62,7 +62,9 @@ fn check_hole(dir: &Path, wanted: &[Vec<u8>], blocks: usize) {
     for sizes in [vec![blocks], vec![], vec![1, blocks, 2], vec![2, blocks], vec![15, blocks, 15]] {
         let (mut life, held) = start(dir, 2);
         assert_same(&life.history, &wanted, "after a restart");
-        sizes.iter().for_each(|blocks| commit_one(&mut life, &held, data_len(*blocks, 10)));
+        for blocks in sizes.iter() {
+            commit_one(&mut life, &held, data_len(*blocks, 10));
+        }
         wanted = life.history.clone();
         // Then the same crash again, in every life.
         life.submit_one(data_len(blocks, 10));
@@ -175,7 +177,9 @@ fn records_become_durable_in_order_whatever_the_order_of_completions() {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), 4);
         // These batches need more than one segment.
-        [1, 13, 2, 1].iter().for_each(|blocks| life.submit_one(data_len(*blocks, 10)));
+        for blocks in [1, 13, 2, 1].iter() {
+            life.submit_one(data_len(*blocks, 10));
+        }
         assert_eq!((held.len(), life.log.in_flight()), (4, 4));
         for (which, durable) in order {
             let before = life.durable;

@@ -74,7 +74,9 @@ impl Home {
     /// Both directories without any files.
     fn empty() -> Home {
         let home = Home(memory_dir(), BlockSize::MAX);
-        [home.log(), home.snapshots()].iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        for dir in [home.log(), home.snapshots()].iter() {
+            fs::create_dir(dir).unwrap();
+        }
         home
     }
 
@@ -237,9 +239,10 @@ fn retention_does_not_change_the_history() {
         let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
         factory.release(segments.clone(), Vec::new());
         while factory.chore() {}
-        match segments.iter().any(|path| path.exists()) {
-            false => files.sync_dir(&home.log()).map_err(failed),
-            true => Err(failed(ErrorKind::Other.into())),
+        if !segments.iter().any(|path| path.exists()) {
+            files.sync_dir(&home.log()).map_err(failed)
+        } else {
+            Err(failed(ErrorKind::Other.into()))
         }
     };
     changes(retention, OLD);
@@ -387,7 +390,9 @@ fn a_promised_epoch_and_a_current_epoch_are_durable_or_unchanged() {
 fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
     let home = memory_dir();
     let [dir, copy] = ["data", "copy"].map(|name| home.path().join(name));
-    [&dir, &copy].iter().for_each(|dir| fs::create_dir(dir).unwrap());
+    for dir in [&dir, &copy].iter() {
+        fs::create_dir(dir).unwrap();
+    }
     let sim_disk = SimulatedDisk::new(home.path(), 1);
     let mut epochs = Epochs::open(Arc::new(sim_disk.clone()), &dir, Zxid::new(3, 1)).unwrap();
     let mut lead = |epoch| epochs.promise(epoch).and_then(|()| epochs.take_over(epoch));
@@ -445,7 +450,9 @@ fn the_note_of_the_logs_end_is_deleted_before_the_history_is_cut_back() {
 fn a_history_gets_another_identity_without_two_that_differ() {
     let home = Home::empty();
     let dirs = |home: &Home| [home.0.path().to_owned(), home.log(), home.snapshots()];
-    dirs(&home).iter().for_each(|dir| Identity(7).write(&RealFiles, dir).unwrap());
+    for dir in dirs(&home).iter() {
+        Identity(7).write(&RealFiles, dir).unwrap();
+    }
     let work = |home: &Home, files: Arc<dyn Files>| {
         let [data, one, other] = dirs(home);
         Identity(8).write_all(&*files, &data, &[&one, &other])

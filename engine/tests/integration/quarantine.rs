@@ -20,7 +20,9 @@ fn member() -> TempDir {
     let home = memory_dir();
     for (dir, files) in [(LOG_DIR, &["log-1", "log-2"][..]), (SNAPSHOT_DIR, &["snapshot-1"])] {
         fs::create_dir(home.path().join(dir)).unwrap();
-        files.iter().for_each(|name| fs::write(home.path().join(dir).join(name), name).unwrap());
+        for name in files.iter() {
+            fs::write(home.path().join(dir).join(name), name).unwrap();
+        }
     }
     Epochs::open(real(), home.path(), Zxid::new(3, 1)).unwrap();
     home

@@ -168,7 +168,9 @@ fn if_all_snapshots_are_damaged_the_newest_of_them_is_named() {
     }
     store.write(1);
     store.segments()[..2].iter().for_each(|path| fs::remove_file(path).unwrap());
-    snapshots.iter().for_each(|path| damage(path));
+    for path in snapshots.iter() {
+        damage(path);
+    }
     refused(
         store.restore(),
         &[snapshots[1].to_str().unwrap(), "checksum", "newest of 2", "the log alone is not enough"],

@@ -64,9 +64,8 @@ fn member() -> TempDir {
 
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let below = |path: PathBuf| match path.is_dir() {
-        true => contents(&path),
-        false => BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]),
+    let below = |path: PathBuf| {
+        if path.is_dir() { contents(&path) } else { BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]) }
     };
     entries.flat_map(below).collect()
 }

@@ -300,7 +300,7 @@ mod tests {
         #[test]
         fn string_lists_survive_a_round_trip(strings: Vec<String>) {
             let mut raw = Vec::new();
-            strings.iter().for_each(|s| put_string(&mut raw, s));
+            for s in strings.iter() { put_string(&mut raw, s); }
             let list = StrList::from_encoded(strings.len() as u32, &raw);
             let bytes = list.to_vec();
             prop_assert_eq!(bytes.len(), list.encoded_len());

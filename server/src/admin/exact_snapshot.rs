@@ -276,7 +276,9 @@ mod tests {
         let child = format!("{}/{}", if path == "/" { "" } else { &path }, random.random_range(0..6));
         let ephemerals = tree.ephemerals(session);
         let mut listed = Vec::new();
-        ephemerals.iter().for_each(|path| put_string(&mut listed, path));
+        for path in ephemerals.iter() {
+            put_string(&mut listed, path);
+        }
         let (mut parts, data) = (Vec::new(), [random.random::<u8>(); 3]);
         let set = Txn::SetData { path: &path, data: Some(&data), version: stat.version + 1 };
         SubTxns::push(&mut parts, &Txn::Check(PathVersion { path: &path, version: -1 }));
@@ -321,9 +323,9 @@ mod tests {
             let mut file = Vec::new();
             write_exact(&mut Cursor::new(image), walk, &txns[start.0 as usize..], &mut file)
                 .unwrap_or_else(|why| panic!("seed {seed}: {why}"));
-            let mut writer = SnapshotDecoder::new(walk.end, 1 << 20, 2);
-            writer.take_nodes(&file[HEADER.len()..]).unwrap();
-            assert_eq!(dump(&writer.finish()), dump(&tree), "seed {seed}");
+            let mut decoder = SnapshotDecoder::new(walk.end, 1 << 20, 2);
+            decoder.take_nodes(&file[HEADER.len()..]).unwrap();
+            assert_eq!(dump(&decoder.finish()), dump(&tree), "seed {seed}");
         }
     }
 

@@ -540,7 +540,9 @@ mod tests {
             assert_eq!(fire(EventType::NodeDataChanged, "/ab"), [3]);
             assert_eq!(fire(EventType::NodeDataChanged, "/"), [3]);
         }
-        [1, 2, 3].into_iter().for_each(|slot| assert!(watches.close(slot, usize::MAX)));
+        for slot in [1, 2, 3].into_iter() {
+            assert!(watches.close(slot, usize::MAX));
+        }
         assert!(watches.is_empty());
         assert!(watches.recursive == 0);
         assert!(watches.watchers.is_empty());
@@ -628,7 +630,9 @@ mod tests {
         let paths: Vec<String> = (0..MANY).map(|number| format!("/{number}")).collect();
         let mut watches = Watches::new(1);
         for slot in 0..MANY {
-            paths.iter().for_each(|path| watches.add(WatchKind::Data, path, slot));
+            for path in paths.iter() {
+                watches.add(WatchKind::Data, path, slot);
+            }
         }
         for path in &paths {
             assert_eq!(watches.fire(&change(EventType::NodeDataChanged, path)).len(), MANY as usize);

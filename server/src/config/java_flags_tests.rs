@@ -10,7 +10,9 @@ fn load(lines: &str, files: &[(&str, &[u8])], variables: &[(&str, &str)]) -> Res
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("zoo.cfg");
     std::fs::write(&path, format!("dataDir=/d\nclientPort=2181\n{lines}")).unwrap();
-    files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
+    for (name, text) in files.iter() {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
     let environment = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let short = |text: String| text.replace(&format!("{}/", dir.path().display()), "");
     match load_in(&environment, Some(&path), &[], &Defaults { cores: 1 }) {

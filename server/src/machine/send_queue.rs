@@ -322,7 +322,9 @@ mod tests {
             let (mut ours, mut theirs) = (ours, listener.accept().unwrap().0);
             let (chunks, stream) = crossbeam::channel::bounded(2);
             chunks.send(StreamChunk::Bytes(Bytes::from_static(b"part"))).unwrap();
-            last.into_iter().for_each(|last| chunks.send(last).unwrap());
+            for last in last.into_iter() {
+                chunks.send(last).unwrap();
+            }
             drop(chunks);
             let mut outbound = SendQueue::new(QUEUE_MAX);
             outbound.parts.push_back(Part::Stream(stream, Arc::new(())));

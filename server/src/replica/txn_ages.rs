@@ -207,7 +207,9 @@ mod tests {
         let (mut ages, mut times) = (TxnAges::default(), Distribution::default());
         // Three in one millisecond, two in the next. The last one begins an epoch.
         let created = [(1, 1, 100), (1, 2, 100), (1, 3, 100), (1, 4, 101), (2, 1, 101)];
-        created.iter().for_each(|(epoch, counter, ms)| ages.logged(Zxid::new(*epoch, *counter), *ms));
+        for (epoch, counter, ms) in created.iter() {
+            ages.logged(Zxid::new(*epoch, *counter), *ms);
+        }
         assert_eq!(ages.created.len(), 3);
         let mut reach =
             |epoch, counter, now| step(&ages.created, &mut ages.durable, Zxid::new(epoch, counter), now, &mut times);

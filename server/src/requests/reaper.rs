@@ -102,7 +102,9 @@ mod tests {
     fn only_empty_containers_and_expired_ttl_nodes_are_deleted() {
         let mut tree = Tree::new(1);
         let container = |tree: &mut Tree, path| apply(tree, 0, Txn::CreateContainer(node(path)));
-        ["/never-used", "/empty", "/full"].iter().for_each(|path| container(&mut tree, path));
+        for path in ["/never-used", "/empty", "/full"].iter() {
+            container(&mut tree, path);
+        }
         for kid in ["/empty/a", "/full/a"] {
             apply(&mut tree, 0, Txn::Create(node(kid)));
         }

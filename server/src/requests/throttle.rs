@@ -182,10 +182,7 @@ mod tests {
             let (mut now, mut taken, mut refused) = (0, 0, 0);
             for (pause, is_resumed) in handshakes {
                 now += pause;
-                match throttle.admits(is_resumed, ms(now)) {
-                    true => taken += u64::from(if is_resumed { resumed_session } else { new_session }),
-                    false => refused += 1,
-                }
+                if throttle.admits(is_resumed, ms(now)) { taken += u64::from(if is_resumed { resumed_session } else { new_session }) } else { refused += 1 }
                 let refilled = now / u64::from(refill_every_ms) * u64::from(refill);
                 prop_assert!(taken <= u64::from(tokens) + refilled);
                 prop_assert_eq!(throttle.state().refused, refused);

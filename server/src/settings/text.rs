@@ -51,7 +51,9 @@ mod tests {
         let text = "# f\u{fc}r alle \u{1f980}\na=b\n\nc=d\n";
         let all = editors::saved(text);
         assert_eq!(all.len(), 36);
-        all.iter().for_each(|bytes| assert_eq!(decode(bytes).trim(), text.trim(), "{bytes:?}"));
+        for bytes in all.iter() {
+            assert_eq!(decode(bytes).trim(), text.trim(), "{bytes:?}");
+        }
         assert_eq!((decode(b""), decode(b"\xff\xfe"), decode(b"7")), (String::new(), String::new(), "7".to_owned()));
     }
 

@@ -12,7 +12,9 @@ fn new(path: &str, flags: i32) -> CreateRequest<'_> {
 
 fn multi(client: &mut BlockingClient, parts: &[MultiOp<'_>]) {
     let mut encoded = Vec::new();
-    parts.iter().for_each(|part| part.encode_into(&mut encoded));
+    for part in parts.iter() {
+        part.encode_into(&mut encoded);
+    }
     client.request(&Request::Multi(MultiRequest::from_encoded(parts.len(), &encoded))).unwrap();
 }
 

@@ -42,14 +42,18 @@ fn a_burst_of_large_writes_waits_and_closes_no_link() {
     for (target, paused) in [(1, &[3][..]), (3, &[1, 2])] {
         let clients: Vec<_> =
             (0..(Bounds::PRODUCTION.learner >> 20) + 20).map(|_| client(ensemble.address(target))).collect();
-        paused.iter().for_each(|id| ensemble.pause(*id));
+        for id in paused.iter() {
+            ensemble.pause(*id);
+        }
         std::thread::scope(|scope| {
             let value = &value;
             for mut client in clients {
                 scope.spawn(move || set(&mut client, "/large", value).expect("the write is answered"));
             }
             await_full_window(ensemble.address(target));
-            paused.iter().for_each(|id| ensemble.resume(*id));
+            for id in paused.iter() {
+                ensemble.resume(*id);
+            }
         });
     }
     for id in 1..=3 {
@@ -73,7 +77,9 @@ fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
     let ensemble = ensemble_with_long_timeouts();
     let leader = ensemble.address(3);
     let (session, mut reader, value) = (client(leader).session(), client(leader), vec![7; VALUE]);
-    [1, 2].into_iter().for_each(|id| ensemble.pause(id));
+    for id in [1, 2].into_iter() {
+        ensemble.pause(id);
+    }
     for _ in 0..200 {
         let received = metric(leader, "zk_packets_received");
         let _connection = retry(leader, session, &value);

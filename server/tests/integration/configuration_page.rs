@@ -110,7 +110,9 @@ fn page() -> String {
             ignored.entry(reason).or_default().push(key.name);
         }
     }
-    ignored.iter().for_each(|(reason, keys)| put(&format!("| {reason} | {} |", names(keys))));
+    for (reason, keys) in ignored.iter() {
+        put(&format!("| {reason} | {} |", names(keys)));
+    }
     page
 }
 

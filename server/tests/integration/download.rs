@@ -33,7 +33,9 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
     let (server, admin) = start(dir.path(), &[NO_LIMIT, "coreThreads=2"]);
     let mut client = server.client();
     let pair = ["/first", "/last"];
-    pair.iter().for_each(|path| create(&mut client, path, b"0").unwrap());
+    for path in pair.iter() {
+        create(&mut client, path, b"0").unwrap();
+    }
     create_many(&mut client, &Vec::from_iter((0..2000).map(|nth| format!("/first/{nth:0100}"))), 0);
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {

@@ -164,7 +164,9 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     server.kill();
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
-        whole_snapshots().iter().for_each(|(_, path)| damage(path));
+        for (_, path) in whole_snapshots().iter() {
+            damage(path);
+        }
         let (code, stderr) = corral_testkit::run_to_end(dir.path(), &settings);
         assert_eq!(code, Some(3), "{stderr}");
     }

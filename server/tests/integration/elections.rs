@@ -14,7 +14,9 @@ fn a_candidate_whose_quorum_port_refuses_is_passed_over() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set_for_member(3, &format!("server.3={}:2889:3888", ensemble.address(3).ip()));
     ensemble.set("db.autocreate=true");
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     ensemble.start(3, &CORRAL);
     ensemble.await_mode(3, "follower");
@@ -54,14 +56,20 @@ fn a_member_that_has_missed_the_activation_dials_the_pending_addresses() {
     // The new quorum needs server 2 or 4, so the change waits while they are paused.
     let lines = [&moved[..], &[ensemble.line(4, PARTICIPANT)]].concat().join(",");
     let mut client = connect(&[ensemble.address(1)]);
-    [2, 4].into_iter().for_each(|id| ensemble.pause(id));
+    for id in [2, 4].into_iter() {
+        ensemble.pause(id);
+    }
     std::thread::scope(|scope| {
         let request = scope.spawn(|| reconfig(&mut client, bulk(&lines)));
         wait_until("the change is logged", || is_logged(ensemble.dir(3), moved[0].as_bytes()));
         ensemble.kill(3);
-        [2, 4].into_iter().for_each(|id| ensemble.resume(id));
+        for id in [2, 4].into_iter() {
+            ensemble.resume(id);
+        }
         let active = request.join().unwrap().unwrap();
-        [1, 2].into_iter().for_each(|id| ensemble.await_files(id, &active));
+        for id in [1, 2].into_iter() {
+            ensemble.await_files(id, &active);
+        }
     });
     ensemble.kill(4);
     ensemble.start(3, &CORRAL);

@@ -35,11 +35,15 @@ fn killed_members_come_back_and_no_acknowledged_write_is_lost() {
             1 => &[follower],
             _ => &[leader, follower],
         };
-        doomed.iter().for_each(|id| ensemble.kill(*id));
+        for id in doomed.iter() {
+            ensemble.kill(*id);
+        }
         if doomed.len() == 1 {
             writers.await_more(200);
         }
-        doomed.iter().for_each(|id| ensemble.start(*id, &CORRAL));
+        for id in doomed.iter() {
+            ensemble.start(*id, &CORRAL);
+        }
         ensemble.await_all();
     }
     writers.await_more(200);
@@ -160,7 +164,9 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     ensemble.wipe(1);
     ensemble.start(1, &CORRAL);
     let mut early = eventually("member 1 listens", || TcpStream::connect(ensemble.address(1)).ok());
-    [2, 3].iter().for_each(|id| ensemble.start(*id, &CORRAL));
+    for id in [2, 3].iter() {
+        ensemble.start(*id, &CORRAL);
+    }
     ensemble.await_serving(1);
     assert!(ensemble.log_text(1).contains("receiving a snapshot of"), "{}", ensemble.log_text(1));
     early.set_read_timeout(Some(WAIT_MAX)).unwrap();
@@ -390,7 +396,9 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 
     kill_all(&mut ensemble);
     ensemble.corrupt_log(1);
-    [1, 3].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 3].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     nobody_leads(&ensemble, &[1]);
     ensemble.start(2, &CORRAL);
     ensemble.check(&promised);
@@ -484,7 +492,9 @@ fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
         let mut segments = segments(ensemble.dir(leader));
         assert!(segments.len() > 3, "{segments:?}");
         segments.truncate(segments.len() - 2);
-        segments.iter().for_each(|path| overwrite(path, 4096, &[0; 64]));
+        for path in segments.iter() {
+            overwrite(path, 4096, &[0; 64]);
+        }
     });
     assert!(leader.contains("cannot be synchronized from the log"), "{leader}");
     assert!(late.contains("receiving a snapshot of"), "{leader}\n{late}");
@@ -504,7 +514,9 @@ fn a_tail_that_no_quorum_has_is_truncated() {
     let mut client = connect(&[ensemble.address(leader)]);
     create(&mut client, "/before", b"").unwrap();
     let others: Vec<usize> = (1..=3).filter(|id| *id != leader).collect();
-    others.iter().for_each(|id| ensemble.pause(*id));
+    for id in others.iter() {
+        ensemble.pause(*id);
+    }
     let before = metric(&ensemble, leader, "zk_log_records");
     std::thread::scope(|scope| {
         scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
@@ -513,8 +525,12 @@ fn a_tail_that_no_quorum_has_is_truncated() {
         ensemble.kill(leader);
     });
     // The proposal may still be in their socket buffers. Killing them discards it.
-    others.iter().for_each(|id| ensemble.kill(*id));
-    others.iter().for_each(|id| ensemble.start(*id, &CORRAL));
+    for id in others.iter() {
+        ensemble.kill(*id);
+    }
+    for id in others.iter() {
+        ensemble.start(*id, &CORRAL);
+    }
     ensemble.await_all();
     ensemble.start(leader, &CORRAL);
     ensemble.await_serving(leader);

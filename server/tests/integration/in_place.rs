@@ -53,13 +53,17 @@ fn data_that_zookeeper_has_written_in_between_stops_the_start_and_the_revert() {
     let volumes = Volumes::of_zookeeper(true);
     let tree = volumes.tree();
     let fences = [&volumes.data, &volumes.log].map(|dir| dir.join("version-2"));
-    fences.iter().for_each(|fence| fs::remove_file(fence).unwrap());
+    for fence in fences.iter() {
+        fs::remove_file(fence).unwrap();
+    }
     volumes.write_zookeepers_files();
     volumes.refuses(&["each may have writes that the other lacks", "move version-2 away"]);
     assert!(stderr(&volumes.revert()).contains("each may have writes that the other lacks"));
     assert!(volumes.has_zookeepers_files("version-2"));
 
-    fences.iter().for_each(|dir| fs::remove_dir_all(dir).unwrap());
+    for dir in fences.iter() {
+        fs::remove_dir_all(dir).unwrap();
+    }
     assert_eq!(volumes.tree(), tree);
     assert!(fences.iter().all(|fence| fence.is_file()), "the fences are back");
 }

@@ -58,15 +58,21 @@ fn an_edit_takes_effect_when_all_members_restart() {
 #[test]
 fn an_edited_server_does_not_go_back_to_an_older_list() {
     let mut ensemble = Ensemble::reconfigurable(5);
-    [5, 3].into_iter().for_each(|count| restart_all(&mut ensemble, count));
+    for count in [5, 3].into_iter() {
+        restart_all(&mut ensemble, count);
+    }
     ensemble.kill(3);
     create(&mut connect(&[ensemble.address(ensemble.leader())]), "/without-3", b"").unwrap();
-    [1, 2].into_iter().for_each(|id| ensemble.kill(id));
+    for id in [1, 2].into_iter() {
+        ensemble.kill(id);
+    }
     (1..=5).for_each(|id| generate(&ensemble, id, 5));
     (3..=5).for_each(|id| ensemble.start(id, &CORRAL));
     ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4, 5");
     ensemble.assert_nobody_serves_for(TICK * 6);
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     assert!(dump(ensemble.address(5)).contains_key("/without-3"));
 }
 
@@ -89,7 +95,9 @@ fn servers_without_a_stored_list_can_lead_an_edit() {
 #[test]
 fn a_second_edit_does_not_go_back_behind_a_pending_list() {
     let mut ensemble = Ensemble::reconfigurable(5);
-    [5, 3].into_iter().for_each(|count| restart_all(&mut ensemble, count));
+    for count in [5, 3].into_iter() {
+        restart_all(&mut ensemble, count);
+    }
     (1..=3).for_each(|id| ensemble.kill(id));
     // This is its state if it stops between `NEWLEADER` and `UPTODATE`.
     let list = |id| ensemble.dir(id).join("membership/zoo.cfg.dynamic");

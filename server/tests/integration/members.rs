@@ -140,7 +140,9 @@ fn the_data_of_another_member_is_refused() {
     // The line says how to start with a copy of another member's data.
     let files = [data.join("epochs"), dir.path().join("log/epochs")];
     assert!(files.iter().all(|file| last.contains(file.to_str().unwrap())), "{stderr}");
-    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+    for file in files.iter() {
+        fs::remove_file(file).unwrap();
+    }
     Server::start(&data, &settings).kill();
 }
 
@@ -164,9 +166,13 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     for damaged in &files {
         fs::write(damaged, "").unwrap();
         Server::start(&data, &settings).kill();
-        files.iter().for_each(|file| assert_eq!(fs::read(file).unwrap(), whole, "{}", file.display()));
+        for file in files.iter() {
+            assert_eq!(fs::read(file).unwrap(), whole, "{}", file.display());
+        }
     }
-    files.iter().for_each(|file| fs::write(file, "").unwrap());
+    for file in files.iter() {
+        fs::write(file, "").unwrap();
+    }
     let (code, stderr) = run_to_end(&data, &settings);
     let last = stderr.lines().last().unwrap();
     assert!(code == Some(3), "{stderr}");

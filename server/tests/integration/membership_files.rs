@@ -21,9 +21,13 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
     let settings = [1, 2].map(|id| ensemble.config_text(id));
     ensemble.set(&ensemble.participants(&[1, 2]).replace(',', "\n"));
     let originals = [1, 2].map(|id| ensemble.config_text(id));
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     let first = ensemble.configuration(1);
-    [1, 2].into_iter().for_each(|id| ensemble.await_files(id, &first));
+    for id in [1, 2].into_iter() {
+        ensemble.await_files(id, &first);
+    }
     let second = ensemble.reconfigure(1, add(&ensemble.line(3, OBSERVER)));
     for id in [1, 2] {
         ensemble.await_files(id, &second);
@@ -33,8 +37,12 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
         let older = ensemble.beside_config(id, &format!("dynamic.{:x}", first.version()));
         assert_eq!(fs::read_to_string(older).unwrap(), first.members());
     }
-    [1, 2].into_iter().for_each(|id| ensemble.kill(id));
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.kill(id);
+    }
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.assert_configuration(&second);
 }
 
@@ -49,7 +57,9 @@ fn a_pending_change_survives_two_restarts() {
     std::thread::scope(|scope| {
         scope.spawn(|| reconfig(&mut client, add(&joiner)).expect_err("the new quorum does not acknowledge"));
         eventually("the change is in the log", || is_logged(ensemble.dir(1), joiner.as_bytes()).then_some(()));
-        [1, 2].into_iter().for_each(|id| ensemble.kill(id));
+        for id in [1, 2].into_iter() {
+            ensemble.kill(id);
+        }
     });
     let next = ensemble.beside_config(1, "dynamic.next");
     let pending = fs::read_to_string(&next).unwrap();
@@ -67,7 +77,9 @@ fn a_pending_change_survives_two_restarts() {
     ensemble.start(2, &CORRAL);
     let completed = ensemble.configuration(2);
     assert_eq!(completed.text, pending.trim_end());
-    [1, 2].into_iter().for_each(|id| ensemble.await_files(id, &completed));
+    for id in [1, 2].into_iter() {
+        ensemble.await_files(id, &completed);
+    }
 }
 
 /// Apache's server ends with "My id 3 not in the peer list" in both cases.

@@ -75,7 +75,9 @@ fn idle_connections_return_their_buffers() {
     create(&mut server.client(), "/config", &[7; 30_000]).unwrap();
     let mut crowd = Vec::from_iter((0..900).map(|_| client(&server)));
     let each = bytes_each(&server, "connections that were busy", crowd.len(), || {
-        crowd.iter_mut().for_each(|it| _ = get(it, "/config"))
+        for it in crowd.iter_mut() {
+            _ = get(it, "/config")
+        }
     });
     assert!(each * crowd.len() < 12 << 20, "{each} bytes");
 }
@@ -113,7 +115,9 @@ fn watch_again(client: &mut BlockingClient, prefix: &str, count: usize) {
     let numbers: Vec<usize> = (0..count).collect();
     for some in numbers.chunks(per_packet) {
         let mut raw = Vec::new();
-        some.iter().for_each(|n| put_string(&mut raw, &format!("/{prefix}/{n:07}")));
+        for n in some.iter() {
+            put_string(&mut raw, &format!("/{prefix}/{n:07}"));
+        }
         let exist = StrList::from_encoded(some.len() as u32, &raw);
         let [data, child, persistent, recursive] = [StrList::EMPTY; 4];
         let relative_zxid = Zxid(i64::MAX);

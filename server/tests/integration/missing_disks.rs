@@ -132,7 +132,9 @@ fn a_log_moves_to_a_disk_of_its_own() {
     for members in [&[][..], &members] {
         let dirs = Dirs::new();
         fs::create_dir(&dirs.data).unwrap();
-        ["myid", "initialize"].iter().for_each(|name| fs::write(dirs.data.join(name), "1").unwrap());
+        for name in ["myid", "initialize"].iter() {
+            fs::write(dirs.data.join(name), "1").unwrap();
+        }
         // This member is a quorum by itself.
         let weights = ["group.1=1:2:3", "weight.1=3"];
         let weights = &weights[..if members.is_empty() { 0 } else { 2 }];
@@ -194,7 +196,9 @@ fn a_damaged_identity_is_written_again() {
     for damaged in [&identity_dirs[..1], &identity_dirs[1..2], &identity_dirs[2..], &identity_dirs[..2]] {
         damaged.iter().for_each(damage);
         dirs.has_all();
-        identity_dirs.iter().for_each(|dir| assert_eq!(Identity::read(dir).unwrap(), identity, "{}", dir.display()));
+        for dir in identity_dirs.iter() {
+            assert_eq!(Identity::read(dir).unwrap(), identity, "{}", dir.display());
+        }
     }
     // Without any copy, the message says what the file is for, and names it.
     identity_dirs.iter().for_each(damage);
@@ -350,7 +354,9 @@ fn a_deleted_snapshot_is_replaced_at_once() {
     eventually("snapshots are taken", || (server.metric("zk_cnt_snapshottime") > 3.0).then_some(()));
     fs::write(snapshots.join("added by somebody"), "").unwrap();
     eventually("the server notices that they are gone", || {
-        names().iter().for_each(|path| _ = fs::remove_file(path));
+        for path in names().iter() {
+            _ = fs::remove_file(path)
+        }
         server.log_text().contains("was deleted by another program").then_some(())
     });
     eventually("another snapshot is taken without a write", || names().pop());
@@ -382,7 +388,9 @@ fn deleted_files_lose_nothing() {
     for _ in 0..2 {
         let server = dirs.start();
         let mut client = server.client();
-        ["/before", "/after"].iter().for_each(|path| assert!(get(&mut client, path).is_some(), "{path} is lost"));
+        for path in ["/before", "/after"].iter() {
+            assert!(get(&mut client, path).is_some(), "{path} is lost");
+        }
     }
 }
 

@@ -133,9 +133,12 @@ fn members_reach_each_other_if_one_address_is_down() {
     let mut ensemble = Ensemble::reconfigurable(3);
     ensemble.set("multiAddress.enabled=true\nreconfigEnabled=false");
     for (id, ports) in [(1, [2888, 3888, 2181]), (2, [2889, 3889, 2181]), (3, [2889, 3889, 2181])] {
-        let line = |other: usize| match other == id {
-            true => ensemble.line_with_ports(id, PARTICIPANT, ports),
-            false => ensemble.line_with_two_addresses(other),
+        let line = |other: usize| {
+            if other == id {
+                ensemble.line_with_ports(id, PARTICIPANT, ports)
+            } else {
+                ensemble.line_with_two_addresses(other)
+            }
         };
         ensemble.set_for_member(id, &[1, 2, 3].map(line).join("\n"));
     }

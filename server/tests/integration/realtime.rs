@@ -79,7 +79,9 @@ impl Client {
             0 => self.ask(key, &Request::Exists(PathWatch { path, watch })),
             1 => {
                 let mut raw = Vec::new();
-                PAIR.iter().for_each(|path| ReadOp::GetData(path).encode_into(&mut raw));
+                for path in PAIR.iter() {
+                    ReadOp::GetData(path).encode_into(&mut raw);
+                }
                 let request = Request::MultiRead(MultiReadRequest::from_encoded(2, &raw));
                 let Response::Multi(results) = self.client.request(&request).expect("the server replies") else {
                     panic!("a multiRead has another kind of reply");

@@ -43,14 +43,20 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
         load.await_more(3);
     }
     ensemble.start_joiners(2, &[(4, &CORRAL), (5, &CORRAL)]);
-    [4, 5].into_iter().for_each(|id| load.add_client(id));
+    for id in [4, 5].into_iter() {
+        load.add_client(id);
+    }
     let five = ensemble.reconfigure(2, add(&ensemble.participants(&[4, 5])));
     assert_eq!(five.members(), ensemble.participants(&[1, 2, 3, 4, 5]).replace(',', "\n"));
 
     // The new members really vote: they are two of the three that are left.
-    [1, 2].into_iter().for_each(|id| ensemble.kill(id));
+    for id in [1, 2].into_iter() {
+        ensemble.kill(id);
+    }
     load.await_more(3);
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
 
     // The leader is not among the three that stay, and then not the one that stays.
@@ -67,7 +73,9 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
     let leaving: Vec<usize> = three.into_iter().filter(|id| *id != last).collect();
     let one = ensemble.reconfigure(last, remove(&format!("{},{}", leaving[0], leaving[1])));
     assert_eq!(one.members(), ensemble.line(last, PARTICIPANT));
-    leaving.into_iter().for_each(|id| ensemble.kill(id));
+    for id in leaving.into_iter() {
+        ensemble.kill(id);
+    }
     load.await_more(3);
     assert!(!ensemble.log_text(last).contains(WAS_REMOVED));
     assert_eq!(ensemble.restart(last, &CORRAL), "leader");
@@ -173,7 +181,9 @@ fn groups_replace_a_majority_and_back() {
     let weighted = ensemble.reconfigure(2, bulk(&format!("{all},group.1=1:2:3,weight.1=3")));
     assert!(weighted.members().ends_with("\ngroup.1=1:2:3\nweight.1=3\nweight.2=1\nweight.3=1"), "{weighted:?}");
     (1..=3).for_each(|id| ensemble.await_files(id, &weighted));
-    [2, 3].into_iter().for_each(|id| ensemble.kill(id));
+    for id in [2, 3].into_iter() {
+        ensemble.kill(id);
+    }
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/alone", b"").expect("member 1 has more than half of the weight");
     assert_eq!(code_of(reconfig(&mut client, remove("3"))), BAD_ARGUMENTS);

@@ -105,7 +105,9 @@ fn bad_logins_harm_nobody() {
     let refusal = |tokens: &[Option<&[u8]>]| {
         let mut client = server.client();
         let (last, first) = tokens.split_last().unwrap();
-        first.iter().for_each(|token| _ = client.request(&Request::Sasl(*token)).unwrap());
+        for token in first.iter() {
+            _ = client.request(&Request::Sasl(*token)).unwrap()
+        }
         client.request(&Request::Sasl(*last)).err().and_then(|error| error.code())
     };
     let (long, failed) = (vec![b'a'; 1_000_000], Some(ErrorCode::AuthFailed));

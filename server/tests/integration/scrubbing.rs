@@ -114,11 +114,17 @@ fn members_in_all_roles_replace_damaged_files() {
         writers.await_more(100);
     }
     assert_eq!(ensemble.leader(), leader, "nobody had to leave the ensemble");
-    roles.iter().for_each(|id| ensemble.kill(*id));
-    roles.iter().for_each(|id| ensemble.start(*id, &Implementation::Corral));
+    for id in roles.iter() {
+        ensemble.kill(*id);
+    }
+    for id in roles.iter() {
+        ensemble.start(*id, &Implementation::Corral);
+    }
     ensemble.await_all();
     ensemble.check(&writers.finish());
-    roles.iter().for_each(|id| assert!(!ensemble.log_text(*id).contains("quarantined"), "{}", ensemble.log_text(*id)));
+    for id in roles.iter() {
+        assert!(!ensemble.log_text(*id).contains("quarantined"), "{}", ensemble.log_text(*id));
+    }
 }
 
 /// Regression test: each start reported such files as errors, and wrote a snapshot because of them.

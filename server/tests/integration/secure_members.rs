@@ -126,8 +126,12 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     let both = [&ca.path, &other_ca.path].map(|path| std::fs::read(path).unwrap());
     std::fs::write(elsewhere.join("both.pem"), both.concat()).unwrap();
     ensemble.set_for_member(3, &peer_stores(&own, &elsewhere.join("both.pem")));
-    [1, 2, 3].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
-    [1, 2].into_iter().for_each(|id| _ = ensemble.await_serving(id));
+    for id in [1, 2, 3].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
+    for id in [1, 2].into_iter() {
+        _ = ensemble.await_serving(id)
+    }
     let wait_for_log = |id: usize, words: &str| {
         eventually(&format!("member {id} says {words:?}: {}", ensemble.log_text(id)), || {
             ensemble.log_text(id).contains(words).then_some(())
@@ -169,7 +173,9 @@ fn the_advice_about_a_certificate_for_another_host_works() {
     ensemble.set("sslQuorum=true");
     let lost = ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000);
     ensemble.set_for_member(2, &format!("{}\nssl.quorum.hostnameVerification=false", peer_stores(&lost, &ca.path)));
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     let advice =
         "matches none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
     eventually("the log has advice", || ensemble.log_text(1).contains(advice).then_some(()));

@@ -62,7 +62,9 @@ fn a_half_closed_connection_gets_its_reply() {
     for pieces in [&["ruok"][..], &["ruok\n"], &["ru", "ok"]] {
         let mut stream = TcpStream::connect(server.address).unwrap();
         stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-        pieces.iter().for_each(|piece| stream.write_all(piece.as_bytes()).unwrap());
+        for piece in pieces.iter() {
+            stream.write_all(piece.as_bytes()).unwrap();
+        }
         stream.shutdown(Shutdown::Write).unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).unwrap();

@@ -80,13 +80,17 @@ impl Client {
             Ask::Create(path) => Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 0 }),
             Ask::Set(path) => Request::SetData(set(path)),
             Ask::SetAll => {
-                NODES.iter().for_each(|path| MultiOp::SetData(set(path)).encode_into(&mut parts));
+                for path in NODES.iter() {
+                    MultiOp::SetData(set(path)).encode_into(&mut parts);
+                }
                 Request::Multi(MultiRequest::from_encoded(NODES.len(), &parts))
             }
             Ask::Get(path) => Request::GetData(PathWatch { path, watch: false }),
             Ask::Watch(path) => Request::GetData(PathWatch { path, watch: true }),
             Ask::GetAll => {
-                NODES.iter().for_each(|path| ReadOp::GetData(path).encode_into(&mut parts));
+                for path in NODES.iter() {
+                    ReadOp::GetData(path).encode_into(&mut parts);
+                }
                 Request::MultiRead(MultiReadRequest::from_encoded(NODES.len(), &parts))
             }
             Ask::Sync => Request::Sync(Some("/")),

@@ -158,7 +158,9 @@ impl Pki {
         // Regression: with TLS 1.2, a client must list the curve of the server's key, and members are clients of each other.
         let mut options = options(Some(&self.at("usual.pem")), &trusted);
         options.offer.set_versions("TLSv1.2");
-        addresses.iter().for_each(|address| _ = tls::connect(*address, &options.load(now()).unwrap()).unwrap());
+        for address in addresses.iter() {
+            _ = tls::connect(*address, &options.load(now()).unwrap()).unwrap()
+        }
         corral
     }
 }
@@ -341,8 +343,12 @@ fn revocation_is_judged_as_java_does() {
     let mut pki = Pki::new();
     let address = serve_lists(pki.at(""));
     let point = |issuer: &str| format!("crlDistributionPoints=URI:http://{address}/{issuer}.crl");
-    ["root", "old-style", "no-list"].iter().for_each(|name| pki.trusted(name, name, P256, "", &[CA]));
-    ["issuing", "revoked-ca"].iter().for_each(|name| pki.intermediate(name, "root", "", &[CA, &point("root")]));
+    for name in ["root", "old-style", "no-list"].iter() {
+        pki.trusted(name, name, P256, "", &[CA]);
+    }
+    for name in ["issuing", "revoked-ca"].iter() {
+        pki.intermediate(name, "root", "", &[CA, &point("root")]);
+    }
     let unknown = OnlyHereServed("whose revocation status is unknown");
     for (name, issuer, expected) in [
         ("usual", "root", Served),

@@ -151,7 +151,9 @@ fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["jute.maxbuffer=12000000"]);
     let mut client = server.client();
-    ["/maps", "/sessions"].into_iter().for_each(|path| create(&mut client, path, b"").unwrap());
+    for path in ["/maps", "/sessions"].into_iter() {
+        create(&mut client, path, b"").unwrap();
+    }
     client.request(&Request::SetAcl(SetAclRequest { path: "/", acl: AclList::READ_ONLY, version: -1 })).unwrap();
     let mut engine = Engine::start(&[server.address]);
     engine.sql("CREATE TABLE m (k UInt64, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k");
@@ -171,7 +173,9 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     let elections = |ensemble: &Ensemble| ensemble.log_text(1).matches("LEADER ELECTION TOOK").count();
     let elections_before = elections(&ensemble);
     assert!(elections_before > 0);
-    [2, 3].into_iter().for_each(|id| check_writes(ensemble.address(id), &format!("/{id}")));
+    for id in [2, 3].into_iter() {
+        check_writes(ensemble.address(id), &format!("/{id}"));
+    }
 
     // The deletions of this subtree nearly fill the largest transaction.
     let mut client = connect(&[ensemble.address(3)]);
@@ -189,11 +193,17 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     // Apache's server replays these transactions from its own log, and wins the election because member 2 lacks the last ones.
     ensemble.kill(2);
     create(&mut client, "/last", b"").unwrap();
-    [1, 3, 4].into_iter().for_each(|id| ensemble.kill(id));
-    [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)].into_iter().for_each(|(id, kind)| ensemble.start(id, kind));
+    for id in [1, 3, 4].into_iter() {
+        ensemble.kill(id);
+    }
+    for (id, kind) in [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)].into_iter() {
+        ensemble.start(id, kind);
+    }
     ensemble.await_all();
     assert_eq!(ensemble.leader(), 1);
-    [2, 4].into_iter().for_each(|id| check_only_reads(ensemble.address(id)));
+    for id in [2, 4].into_iter() {
+        check_only_reads(ensemble.address(id));
+    }
     assert!(dump(ensemble.address(1)).keys().eq(["/", "/2", "/2/c", "/3", "/3/c", "/last"]));
 }
 

@@ -26,7 +26,9 @@ fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
             let refusals = || [2, 4].map(|id| ensemble.log_text(id).matches(" is ahead: ").count());
             let before = (elections(), refusals());
             let handed_over = ensemble.reconfigure(ensemble.leader(), bulk(&ensemble.participants(&others)));
-            leading.into_iter().for_each(|id| ensemble.await_mode(id, "follower"));
+            for id in leading.into_iter() {
+                ensemble.await_mode(id, "follower");
+            }
             assert!(others.contains(&ensemble.leader()));
             // ZooKeeper goes on proposing after the change, so another member may be ahead of its successor, which must refuse that one.
             if leading == [2, 4] || refusals() == before.1 {
@@ -98,7 +100,9 @@ fn relayed(kinds: [&Implementation; 3]) {
         }
         ensemble.start(id, kinds[id - 1]);
     }
-    [(1, "follower"), (2, "leader"), (3, "observer")].into_iter().for_each(|(id, mode)| ensemble.await_mode(id, mode));
+    for (id, mode) in [(1, "follower"), (2, "leader"), (3, "observer")].into_iter() {
+        ensemble.await_mode(id, mode);
+    }
     assert!(has_connection(ensemble.port(1, 2191)), "the observer is connected to the follower");
     for (at, other) in [(1, 2), (2, 1), (3, 1)] {
         check_with_upgrade(&ensemble, at, other);
@@ -120,7 +124,9 @@ fn local_sessions_without_upgrading() {
         let mut ensemble = Ensemble::new(2, 0);
         ensemble.set("localSessionsEnabled=true");
         ensemble.start_each(&kinds);
-        [(1, 2), (2, 1)].into_iter().for_each(|(at, other)| check_without_upgrade(&ensemble, at, other));
+        for (at, other) in [(1, 2), (2, 1)].into_iter() {
+            check_without_upgrade(&ensemble, at, other);
+        }
     }
 }
 
@@ -146,6 +152,8 @@ fn both_kinds_have_several_addresses() {
     ensemble.await_mode(2, "follower");
     let both = ensemble.reconfigure(2, add(&typed[1]));
     assert_eq!(both.members(), lines.join("\n"));
-    [1, 2].into_iter().for_each(|id| ensemble.await_files(id, &both));
+    for id in [1, 2].into_iter() {
+        ensemble.await_files(id, &both);
+    }
     load.finish(&ensemble);
 }

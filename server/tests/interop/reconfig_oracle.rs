@@ -178,14 +178,20 @@ fn transcript(kind: &Implementation) -> Vec<String> {
     }
     run.send(ReconfigRequest { version: 0, ..add("nonsense") });
     run.send_two_at_once();
-    JOINING.iter().for_each(|lines| _ = run.send(add(lines)));
-    LEAVING.iter().for_each(|ids| _ = run.send(remove(ids)));
+    for lines in JOINING.iter() {
+        _ = run.send(add(lines))
+    }
+    for ids in LEAVING.iter() {
+        _ = run.send(remove(ids))
+    }
     run.send(ReconfigRequest { leaving: Some("2"), ..add(TWO) });
     run.send(ReconfigRequest { joining: Some("nonsense"), leaving: Some("x"), ..bulk(&format!("{ONE},{TWO}")) });
     for lines in ["", "server.1=@1:2888:3888:observer;@1:2181", "server.3=@3:2888:3888;2181"] {
         run.send(bulk(lines));
     }
-    BULK.iter().for_each(|rest| _ = run.send(bulk(&format!("{ONE},{TWO}{rest}"))));
+    for rest in BULK.iter() {
+        _ = run.send(bulk(&format!("{ONE},{TWO}{rest}")))
+    }
     // The configuration has groups now.
     run.send(remove("2"));
     run.send(NO_CHANGE);

@@ -101,10 +101,12 @@ fn round_trip(release: Release, settings: &str, role: Role, has_log_dir: bool, h
         tree = dump(address);
     }
     let converted = ensemble.running();
-    converted.iter().for_each(|id| ensemble.kill(*id));
-    converted
-        .iter()
-        .for_each(|id| _ = succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert")));
+    for id in converted.iter() {
+        ensemble.kill(*id);
+    }
+    for id in converted.iter() {
+        _ = succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert"))
+    }
     others.for_each(|id| ensemble.start(id, &apache));
     ensemble.await_all();
     ensemble.start(first, &apache);

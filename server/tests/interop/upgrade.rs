@@ -44,7 +44,9 @@ fn a_disk_is_replaced_under_a_released_leader() {
     ensemble.corral = released();
     ensemble.start(3, &CORRAL);
     ensemble.corral = built("corral-server");
-    [1, 2].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [1, 2].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     ensemble.restart(2, &CORRAL);
     let load = Load::start(&ensemble, &[2]);

@@ -67,10 +67,13 @@ fn members_are_found_by_a_later_address_of_their_names() {
     let own = three_members().map(|line| line.split(['=', ':']).nth(1).expect("an address").to_owned());
     let members: String = (1..=3).map(|id| format!("server.{id}=member-{id}:2888:3888\n")).collect();
     let servers = [1, 2, 3].map(|id| {
-        let hosts = (1..).zip(&own).map(|(other, address)| match other == id {
-            true => format!("{address} member-{other}\n"),
-            // Nobody listens on the first one.
-            false => format!("::1 member-{other}\n{address} member-{other}\n"),
+        let hosts = (1..).zip(&own).map(|(other, address)| {
+            if other == id {
+                format!("{address} member-{other}\n")
+            } else {
+                // Nobody listens on the first one.
+                format!("::1 member-{other}\n{address} member-{other}\n")
+            }
         });
         let file = dir.path().join(format!("hosts-{id}"));
         fs::write(&file, hosts.collect::<String>()).expect("the directory is writable");

@@ -252,7 +252,9 @@ fn a_log_in_memory_is_not_called_durable() {
         assert!(server.banner.contains("NOT DURABLE: tmpfs is in memory"), "{}", server.banner);
         create(&mut server.client(), "/n", b"").unwrap();
     }
-    ["merged", "mounted", ""].iter().for_each(|name| _ = succeed(external("umount").args(["--lazy", &path(name)])));
+    for name in ["merged", "mounted", ""].iter() {
+        _ = succeed(external("umount").args(["--lazy", &path(name)]))
+    }
 }
 
 /// A mounted directory whose files a program stores in another one (FUSE). The program's syncs are noted. It uses libfuse 3:
@@ -493,7 +495,9 @@ fn a_member_with_a_full_data_disk_is_elected() {
     let (image, log) = (Image::new("ext4", 32), temp_dir());
     let data = image.path().join("data");
     std::fs::create_dir(&data).unwrap();
-    ["myid", "initialize"].iter().for_each(|name| std::fs::write(data.join(name), "1").unwrap());
+    for name in ["myid", "initialize"].iter() {
+        std::fs::write(data.join(name), "1").unwrap();
+    }
     let (members, log_dir) = (three_members(), format!("dataLogDir={}", log.path().display()));
     let settings: Vec<&str> =
         members.iter().map(String::as_str).chain(["group.1=1:2:3", "weight.1=3", "tickTime=200", &log_dir]).collect();

@@ -17,7 +17,9 @@ fn propose_unheard(ensemble: &Ensemble, leader: usize, followers: [usize; 2]) ->
     let mut writer = RawClient::with_session(ensemble.address(leader), WAIT_MAX);
     writer.send([create("/before")]).unwrap();
     let before = ReplyHeader::decode(&mut Decoder::new(&writer.receive().unwrap())).unwrap().zxid;
-    readers.iter_mut().for_each(|reader| _ = eventually("the follower is up to date", || get(reader, "/before")));
+    for reader in readers.iter_mut() {
+        _ = eventually("the follower is up to date", || get(reader, "/before"))
+    }
     ensemble.network().drop_packets(&followers, &[leader]);
     writer.send([create("/early")]).unwrap();
     (before.next().unwrap(), readers)

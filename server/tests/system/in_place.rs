@@ -89,7 +89,9 @@ fn a_directory_that_cannot_be_renamed_stops_a_conversion_before_its_commit_point
     isolate_mounts();
     let overlay = |dir: &Path| {
         let [upper, work] = ["upper", "work"].map(|name| dir.with_extension(name));
-        [&upper, &work].iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        for dir in [&upper, &work].iter() {
+            fs::create_dir(dir).unwrap();
+        }
         let options = format!(
             "lowerdir={},upperdir={},workdir={},redirect_dir=off",
             dir.display(),

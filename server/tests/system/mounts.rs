@@ -140,7 +140,9 @@ fn a_disk_mounted_over_the_snapshots_does_not_stop_writes() {
     await_snapshot(&server);
     server.kill();
     let server = start(data.path(), log.path());
-    ["a", "b"].into_iter().for_each(|name| has(&mut server.client(), name));
+    for name in ["a", "b"].into_iter() {
+        has(&mut server.client(), name);
+    }
 }
 
 #[test]
@@ -165,7 +167,9 @@ fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
     data.mount();
     let server = start(data.path(), log.path());
     let mut client = server.client();
-    ["a", "b"].into_iter().for_each(|name| has(&mut client, name));
+    for name in ["a", "b"].into_iter() {
+        has(&mut client, name);
+    }
     fill(&mut client, "c");
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
 }
@@ -184,7 +188,9 @@ fn a_broken_disk_of_the_snapshots_does_not_stop_writes() {
     data.unmount();
     data.mount();
     let server = start(data.path(), log.path());
-    ["a", "b", "c"].into_iter().for_each(|name| has(&mut server.client(), name));
+    for name in ["a", "b", "c"].into_iter() {
+        has(&mut server.client(), name);
+    }
 }
 
 #[test]

@@ -25,7 +25,9 @@ fn a_read_only_configuration_directory_is_left_alone() {
     assert_eq!(ensemble.config_text(1), original);
 
     // The file still says that member 1 is alone, and the server knows better.
-    [1, 2].into_iter().for_each(|id| ensemble.kill(id));
+    for id in [1, 2].into_iter() {
+        ensemble.kill(id);
+    }
     ensemble.start(1, &CORRAL);
     eventually("the member has started", || TcpStream::connect(ensemble.port(1, 3888)).ok());
     ensemble.assert_nobody_serves_for(TICK * 3);

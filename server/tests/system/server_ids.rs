@@ -127,7 +127,9 @@ fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards
         3,
         &format!("{}\n{};2181", ensemble.participants(&[1, 2, 4]).replace(',', "\n"), own_wildcard(3)),
     );
-    [3, 1].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [3, 1].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_log(3, "a leader needs all of");
     ensemble.assert_nobody_serves_for(TICK * 4);
     assert!(pending.exists());

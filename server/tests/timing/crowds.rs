@@ -264,7 +264,9 @@ fn with_history(paths: &[String], init_limit: u32) -> Ensemble {
         "tickTime=500\ninitLimit={init_limit}\nsyncLimit={SHORT_SYNC_LIMIT}\nsnapCount=1000000\n\
          preAllocSize=16384\ndb.autocreate=true"
     ));
-    [2, LEADER].into_iter().for_each(|id| ensemble.start(id, &CORRAL));
+    for id in [2, LEADER].into_iter() {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     assert_eq!(ensemble.leader(), LEADER);
     let mut client = connect(&[ensemble.address(LEADER)]);

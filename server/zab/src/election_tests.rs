@@ -179,7 +179,9 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
     let elect = |found: Vote, third: Option<Vote>| {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
         election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-        third.into_iter().for_each(|vote| _ = deliver(&mut election, 3, notification(Looking, vote, 1)));
+        for vote in third.into_iter() {
+            _ = deliver(&mut election, 3, notification(Looking, vote, 1))
+        }
         deliver(&mut election, 2, notification(Looking, found, 1));
         let ended = election.tick(NOW + finish, &mut vec![]).map(|elected| elected.vote);
         (ended, election.may_count())
@@ -222,9 +224,9 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = vote(2, Zxid::new(4, 7).0, 4);
-    [Looking, Following, Following]
-        .into_iter()
-        .for_each(|state| _ = deliver(&mut newcomer, 3, notification(state, old, 1)));
+    for state in [Looking, Following, Following].into_iter() {
+        _ = deliver(&mut newcomer, 3, notification(state, old, 1))
+    }
     assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some());
     assert!(newcomer.may_count());
 }
@@ -564,7 +566,9 @@ fn after_all_faults_the_members_have_one_leader() {
                 };
                 let lost = |member: &Election| member.state() != Looking && !leads(member.vote().leader);
                 let lost: Vec<usize> = (0..voters as usize).filter(|index| lost(&network.members[*index])).collect();
-                lost.into_iter().for_each(|index| network.start_election(index));
+                for index in lost.into_iter() {
+                    network.start_election(index);
+                }
             }
             network.step();
             assert!(network.now < calm + Duration::from_secs(600), "seed {seed}");

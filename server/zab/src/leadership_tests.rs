@@ -497,7 +497,9 @@ fn a_standalone_server_commits_what_is_durable_on_its_own_disk() {
     let mut alone = Leadership::alone(ME, Membership::of(&Ensemble::of_equals([ME])), Zxid(5));
     let mut out = vec![];
     assert_eq!((alone.assign_zxid(u32::MAX), alone.assign_zxid(u32::MAX)), (Some(Zxid(6)), Some(Zxid(7))));
-    [6, 7].into_iter().for_each(|zxid| alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut |_, _| unreachable!()));
+    for zxid in [6, 7].into_iter() {
+        alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut |_, _| unreachable!());
+    }
     alone.durable(Durable::simulated(Zxid(6)), &mut out);
     assert_eq!(out, [Commit(Zxid(6))]);
 }

@@ -314,7 +314,9 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         (FIRST, about(PacketKind::UpToDate, Zxid(-1))),
     ];
     for (phases, message) in refused {
-        phases.iter().for_each(|phase| in_phase(*phase).leaves(message.clone()));
+        for phase in phases.iter() {
+            in_phase(*phase).leaves(message.clone());
+        }
     }
 }
 

@@ -52,10 +52,7 @@ impl Simulation {
         // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
         let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
         for id in Vec::from_iter(cluster.members.keys().copied()) {
-            match random.random_bool(share) {
-                true => cluster.identify(id),
-                false => cluster.member(id).commits_early = false,
-            }
+            if random.random_bool(share) { cluster.identify(id) } else { cluster.member(id).commits_early = false }
         }
         let fault_interval = [20, 60, 200].choose(&mut random).copied();
         let (cut_off, slow, reached) = Default::default();
@@ -278,7 +275,9 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     let starts = [early, slow, leader, observer].map(|id| Step::Start(id, 9));
     let restart = [Step::Crash(slow, 1), Step::Propose(leader)];
     for steps in [&starts[..], &[Step::Propose(leader)], &restart, &starts[1..2]] {
-        steps.iter().for_each(|step| take(cluster, *step));
+        for step in steps.iter() {
+            take(cluster, *step);
+        }
         cluster.stabilize(TICK * 2, is_fast, take);
     }
     take(cluster, Step::Propose(leader));
@@ -304,7 +303,9 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     assert_eq!(serving(cluster), [false; 3]);
     cluster.stabilize(TICK * 3, |_, _| true, take);
     // A server checks its lease in every turn, and the harness only when a timer expires.
-    [observer, joiner].into_iter().for_each(|id| take(cluster, Step::Tick(id)));
+    for id in [observer, joiner].into_iter() {
+        take(cluster, Step::Tick(id));
+    }
     assert_eq!((serving(cluster), cluster.established.len()), ([true; 3], 1));
 }
 

@@ -248,9 +248,10 @@ where
                 state.input(Id(to), Input::Request(write));
             }
             Step::Deliver { from, to, message, stays } => {
-                match stays {
-                    true => state.left.duplicates -= 1,
-                    false => _ = state.network.remove(&(from, to, message.clone())),
+                if stays {
+                    state.left.duplicates -= 1;
+                } else {
+                    state.network.remove(&(from, to, message.clone()));
                 }
                 state.input(to, Input::Message { from, message });
             }
@@ -311,9 +312,10 @@ where
     // Breadth-first search finds the shortest way to a broken safety property. Depth-first search needs less memory.
     let is_bounded = budget.is_bounded && std::env::var_os("CORRAL_LAB_UNBOUNDED").is_none();
     let builder = scope.checker().threads(2).target_state_count(if is_bounded { TRANSITIONS_MAX } else { 0 });
-    match mutation.is_some() || budget.early > 0 {
-        true => judge(builder.spawn_bfs().join(), &name),
-        false => judge(builder.spawn_dfs().join(), &name),
+    if mutation.is_some() || budget.early > 0 {
+        judge(builder.spawn_bfs().join(), &name)
+    } else {
+        judge(builder.spawn_dfs().join(), &name)
     }
 }
 

@@ -43,7 +43,7 @@ pub enum Message {
     Append {
         /// The leader's term.
         term: u32,
-        /// Index and term of the entry before it.
+        /// The entry before it.
         after: EntryId,
         /// The entry. None in a heartbeat.
         entry: Option<Entry>,

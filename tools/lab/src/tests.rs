@@ -38,7 +38,9 @@ fn locked_ms<P: Protocol>(run: &Simulation<P>) -> u64 {
 
 #[track_caller]
 fn sound<P: Protocol>(run: &Simulation<P>) {
-    SafetyProperty::ALL.into_iter().for_each(|property| assert_eq!(run.history.broken(property), None, "{property}"));
+    for property in SafetyProperty::ALL.into_iter() {
+        assert_eq!(run.history.broken(property), None, "{property}");
+    }
 }
 
 #[test]
@@ -85,8 +87,12 @@ fn a_new_leader_replaces_what_only_the_old_one_had() {
     fn check<P: Subject>(name: &str, lost: &[Write], kept: &[Write]) {
         play::<P>(name, |run| {
             sound(run);
-            lost.iter().for_each(|write| assert_eq!(run.history.knowing(*write), 0, "{write} was only proposed"));
-            kept.iter().for_each(|write| assert_eq!(run.history.knowing(*write), 3, "{write} is known to all"));
+            for write in lost.iter() {
+                assert_eq!(run.history.knowing(*write), 0, "{write} was only proposed");
+            }
+            for write in kept.iter() {
+                assert_eq!(run.history.knowing(*write), 3, "{write} is known to all");
+            }
         });
     }
     check::<Paxos>("leader-isolated", &[], &[x(1), x(3)]);

@@ -190,9 +190,9 @@ mod tests {
             edit: None,
             before_edit: Zxid::ZERO,
         };
-        changes
-            .iter()
-            .for_each(|next| assert!(all.record_pending(&Membership::new(first.clone(), Some(next.clone())))));
+        for next in changes.iter() {
+            assert!(all.record_pending(&Membership::new(first.clone(), Some(next.clone()))));
+        }
         (all, changes)
     }
 
@@ -219,6 +219,8 @@ mod tests {
     #[should_panic(expected = "as a change of")]
     fn the_chain_does_not_fork() {
         let (mut all, changes) = with_two_changes();
-        changes.iter().for_each(|change| _ = all.record_active(change, |_| true));
+        for change in changes.iter() {
+            _ = all.record_active(change, |_| true)
+        }
     }
 }

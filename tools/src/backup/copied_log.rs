@@ -289,7 +289,9 @@ mod tests {
         for sizes in [&[4 << 20, 10][..], &[10 << 20], &[1000, 4 << 20], &[20 << 20, 5], &[6], &[]] {
             let mut log = CopiedLog::open(dir.path(), START).unwrap();
             assert_eq!(log.last_bytes().is_none(), counts.is_empty());
-            sizes.iter().for_each(|len| append(&mut log, *len));
+            for len in sizes.iter() {
+                append(&mut log, *len);
+            }
             log.finish().unwrap();
             assert_eq!(log.added(), sizes.len() as u64);
             counts.push(segment::list(dir.path()).unwrap().len());

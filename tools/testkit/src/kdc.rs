@@ -37,7 +37,9 @@ impl Kdc {
         std::fs::write(at("krb5.conf"), client).expect("the directory is writable");
         std::fs::write(at("kdc.conf"), server).expect("the directory is writable");
         succeed(command(dir, "kdb5_util").args(["-r", "LAB.EXAMPLE", "-P", "master", "create", "-s"]));
-        NAMES.iter().for_each(|name| add(dir, name));
+        for name in NAMES.iter() {
+            add(dir, name);
+        }
         let _process = Process::spawn(command(dir, "krb5kdc").arg("-n").stdout(Stdio::null()).stderr(Stdio::null()));
         eventually("the KDC listens", || TcpStream::connect(address).ok());
         Kdc { dir: dir.to_owned(), _process }

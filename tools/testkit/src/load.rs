@@ -46,7 +46,9 @@ impl Load {
     /// The same as [`Load::start`], with this time between two writes of a client.
     pub fn with_interval(ensemble: &Ensemble, at: &[usize], interval: Duration) -> Load {
         let mut load = Load { servers: ensemble.addresses(), interval, clients: Vec::new() };
-        at.iter().for_each(|id| load.add_client(*id));
+        for id in at.iter() {
+            load.add_client(*id);
+        }
         load
     }
 

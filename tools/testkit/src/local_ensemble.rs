@@ -202,9 +202,10 @@ pub fn tool(words: &[&str], dir: &Path) -> Result<String, String> {
         .arg(dir)
         .output()
         .expect("the tool was built");
-    match output.status.success() {
-        true => Ok(String::from_utf8(output.stdout).expect("text")),
-        false => Err(String::from_utf8(output.stderr).expect("text")),
+    if output.status.success() {
+        Ok(String::from_utf8(output.stdout).expect("text"))
+    } else {
+        Err(String::from_utf8(output.stderr).expect("text"))
     }
 }
 

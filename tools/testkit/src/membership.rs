@@ -144,7 +144,9 @@ impl Ensemble {
     /// without a vote.
     pub fn start_joiners(&mut self, at: usize, joiners: &[(usize, &Implementation)]) {
         self.spawn_joiners(at, joiners);
-        joiners.iter().for_each(|(id, _)| self.await_mode(*id, "follower"));
+        for (id, _) in joiners.iter() {
+            self.await_mode(*id, "follower");
+        }
     }
 
     /// The same as [`Ensemble::start_joiners`], without waiting.

@@ -57,7 +57,9 @@ impl Network {
     pub fn without_ipv4() -> Network {
         isolate_network();
         let network = Network { net: [0; 3], members: vec![namespace()], cuts: Mutex::new(Vec::new()) };
-        ["link set lo up", "-4 address flush dev lo"].iter().for_each(|args| network.ip_inside(1, args));
+        for args in ["link set lo up", "-4 address flush dev lo"].iter() {
+            network.ip_inside(1, args);
+        }
         network
     }
 

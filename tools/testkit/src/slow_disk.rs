@@ -33,7 +33,9 @@ impl SlowDisk {
         let dir = temp_dir();
         let mut disk = SlowDisk { at: dir.path().join("mounted"), servers: Vec::new(), dir };
         let (fuse, file) = (disk.dir.path().join("fuse"), disk.dir.path().join("fuse/disk"));
-        [&fuse, &disk.at].into_iter().for_each(|dir| fs::create_dir(dir).expect("the build directory is writable"));
+        for dir in [&fuse, &disk.at].into_iter() {
+            fs::create_dir(dir).expect("the build directory is writable");
+        }
 
         let mut nbdkit = external("nbdkit");
         nbdkit.args(["--exit-with-parent", &format!("--threads={threads}"), "-U", "socket", "-P", "nbdkit.pid"]);

@@ -224,7 +224,9 @@ impl State {
         let error = result.as_ref().err().map_or(0, |error| error.code());
         put_frame(out, |out| {
             ReplyHeader { xid, zxid: Zxid(1), error }.encode(out);
-            result.iter().for_each(|body| body.encode(out));
+            for body in result.iter() {
+                body.encode(out);
+            }
         });
         Ok(op)
     }
@@ -262,7 +264,9 @@ impl State {
                 let (nodes, below) = (self.nodes.lock().unwrap(), below(request.path));
                 let inside = nodes.range(below.clone()..).map_while(|(path, _)| path.strip_prefix(&below));
                 let children: Vec<&str> = inside.filter(|name| !name.contains('/')).collect();
-                children.iter().for_each(|name| put_string(names, name));
+                for name in children.iter() {
+                    put_string(names, name);
+                }
                 Ok(Response::Children(StrList::from_encoded(children.len() as u32, names)))
             }
             Request::CloseSession => {

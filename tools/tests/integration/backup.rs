@@ -153,7 +153,9 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
 fn write_backup(backup: &Path, txns: &[(i64, i64)]) {
     let base = backup.join("base-000001-0000000000000000");
     let log = base.join("corral-log");
-    [&base.join("corral-snapshots"), &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    for dir in [&base.join("corral-snapshots"), &log].into_iter() {
+        fs::create_dir_all(dir).unwrap();
+    }
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
     for (zxid, time_ms) in txns {
         let header = TxnHeader { session: SessionId(*zxid), cxid: Xid(0), zxid: Zxid(*zxid), time_ms: *time_ms };
@@ -344,7 +346,9 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     let base = backup.join("base-000001-0000000000000001");
     let (snapshots, log) = (base.join("corral-snapshots"), base.join("corral-log"));
-    [&snapshots, &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    for dir in [&snapshots, &log].into_iter() {
+        fs::create_dir_all(dir).unwrap();
+    }
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
     let (mut leader, mut image) = (Tree::new(1), Builder::new(1));
     // The image has transaction 4, but not 2 and 3.
@@ -425,7 +429,9 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
 fn only_the_log_that_the_server_writes_is_copied() {
     let dir = temp_dir();
     let [data, other, fast, copies, new] = ["data", "other", "fast", "backup", "new"].map(|name| dir.path().join(name));
-    [&data, &other].into_iter().for_each(|dir| write_some(dir));
+    for dir in [&data, &other].into_iter() {
+        write_some(dir);
+    }
     // The log moves to its own disk, and the old copy stays.
     fs::create_dir(&fast).unwrap();
     copy_dir(&data.join("corral-log"), &fast.join("corral-log"));
@@ -615,13 +621,17 @@ fn a_backup_of_an_earlier_version_is_continued() {
     write_some(&data);
     let base = copies.join("base-0000000000000000");
     let log = base.join("corral-log");
-    [&base.join("corral-snapshots"), &log].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+    for dir in [&base.join("corral-snapshots"), &log].into_iter() {
+        fs::create_dir_all(dir).unwrap();
+    }
     fs::copy(data.join("corral-identity"), copies.join("corral-identity")).unwrap();
     let mut records = Vec::new();
     recover_after(&data.join("corral-log"), Zxid::ZERO, |record| records.push(record.bytes.to_vec())).unwrap();
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
     for part in records[..60].chunks(20) {
-        part.iter().for_each(|bytes| writer.append(&TxnEntry::decode(bytes).unwrap()).unwrap());
+        for bytes in part.iter() {
+            writer.append(&TxnEntry::decode(bytes).unwrap()).unwrap();
+        }
         writer.finish().unwrap();
         let before = recover_after(&log, Zxid::ZERO, |_| ()).unwrap();
         writer = Writer::resume(&log, 4 << 20, &before).unwrap();

@@ -76,9 +76,10 @@ fn as_anybody(program: &str, words: &[&str]) -> Run {
 
 /// All files below `path` that can be read.
 fn tree(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    match path.is_dir() {
-        true => fs::read_dir(path).into_iter().flatten().flat_map(|entry| tree(&entry.unwrap().path())).collect(),
-        false => fs::read(path).map(|bytes| (path.to_owned(), bytes)).into_iter().collect(),
+    if path.is_dir() {
+        fs::read_dir(path).into_iter().flatten().flat_map(|entry| tree(&entry.unwrap().path())).collect()
+    } else {
+        fs::read(path).map(|bytes| (path.to_owned(), bytes)).into_iter().collect()
     }
 }
 
@@ -105,7 +106,9 @@ fn what_cannot_be_read_is_reported_in_one_line_and_left_alone() {
     fs::create_dir(path_of("locked-directory")).unwrap();
     let locked = ["locked-file", "locked-directory"];
     let lock = |mode| {
-        locked.iter().for_each(|name| fs::set_permissions(path_of(name), PermissionsExt::from_mode(mode)).unwrap())
+        for name in locked.iter() {
+            fs::set_permissions(path_of(name), PermissionsExt::from_mode(mode)).unwrap();
+        }
     };
     lock(0);
     let mut wrong = Vec::new();

@@ -61,12 +61,16 @@ pub(crate) fn everything() -> Vec<Vec<u8>> {
     let acl = AclList::from_encoded(&acl).unwrap();
     let create = |path, data| CreateTxn { path, data, acl: AclList::OPEN, ephemeral: false, parent_cversion: 1 };
     let mut paths = Vec::new();
-    ["/a/e1", "/a/e2"].iter().for_each(|path| put_string(&mut paths, path));
+    for path in ["/a/e1", "/a/e2"].iter() {
+        put_string(&mut paths, path);
+    }
     let (mut parts, mut failed) = (Vec::new(), Vec::new());
     SubTxns::push(&mut parts, &Txn::Check(PathVersion { path: "/a", version: 3 }));
     SubTxns::push(&mut parts, &Txn::Create(create("/m/x", Some(b"in a multi"))));
     SubTxns::push(&mut parts, &Txn::Delete { path: "/m/y" });
-    [0, -101, -2, -4242].iter().for_each(|code| SubTxns::push(&mut failed, &Txn::Error(*code)));
+    for code in [0, -101, -2, -4242].iter() {
+        SubTxns::push(&mut failed, &Txn::Error(*code));
+    }
     let sequential = CreateTxn { path: "/a/n-0000000006", parent_cversion: 7, ..create("", None) };
     let txns = [
         Txn::CreateSession { timeout_ms: 10_000 },
@@ -146,7 +150,9 @@ pub(crate) fn life(dir: &Path) -> Life<Device> {
 /// Writes a log of these batches.
 pub(crate) fn write_log(dir: &Path, batches: &[Vec<Vec<u8>>]) {
     let mut life = life(dir);
-    batches.iter().for_each(|batch| life.commit(batch));
+    for batch in batches.iter() {
+        life.commit(batch);
+    }
 }
 
 /// A disk that completes no write. The test decides which writes reach the file before the crash.

@@ -215,7 +215,9 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
             let (rig, into) = (Rig::new(), temp_dir());
             rig.write_log();
             rig.take_snapshot(20);
-            corrupt.iter().for_each(|zxid| rig.corrupt(*zxid, offset));
+            for zxid in corrupt.iter() {
+                rig.corrupt(*zxid, offset);
+            }
             let (new, out) = repair(&rig.data, &into, &[]);
             assert!(!out.contains("move away:"), "{out}");
             assert!(!out.contains("no snapshot fits"), "{out}");
@@ -230,7 +232,9 @@ fn a_repair_keeps_the_intact_records_between_two_corrupt_batches() {
     let (rig, into) = (Rig::new(), temp_dir());
     write_log(&rig.log, &[1, 4, 7, 10].map(|first| (first..first + 3).map(|zxid| set(zxid, 1000)).collect()));
     rig.take_snapshot(3);
-    [1, 2].into_iter().for_each(|batch| rig.corrupt(batch, 2800));
+    for batch in [1, 2].into_iter() {
+        rig.corrupt(batch, 2800);
+    }
     assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 3), [set(4, 1000), set(5, 1000)]);
 }
 

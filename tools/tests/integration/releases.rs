@@ -72,7 +72,9 @@ fn describe(client: &mut BlockingClient, path: &str, lines: &mut Vec<String>) {
     let mut names: Vec<String> = names.iter().map(str::to_owned).collect();
     names.sort();
     let prefix = if path == "/" { "" } else { path };
-    names.iter().for_each(|name| describe(client, &format!("{prefix}/{name}"), lines));
+    for name in names.iter() {
+        describe(client, &format!("{prefix}/{name}"), lines);
+    }
 }
 
 /// The nodes of the server in `dir`, as the clients with these sessions see them.

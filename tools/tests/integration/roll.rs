@@ -106,7 +106,9 @@ fn members_are_asked_over_tls() {
     let [dir, other] = [temp_dir(), temp_dir()];
     let ((settings, client), (_, stranger)) = (certify(dir.path()), certify(other.path()));
     let mut options = vec!["-o", "client.portUnification=true"];
-    settings.iter().for_each(|setting| options.extend(["-o", setting]));
+    for setting in settings.iter() {
+        options.extend(["-o", setting]);
+    }
     let ensemble = LocalEnsemble::start(Kind::Corral, &options);
     let started = ensemble.processes();
     let client = ["--client-configuration", client.to_str().unwrap()];

@@ -38,7 +38,9 @@ fn history() -> Vec<Vec<u8>> {
 
 fn tree(transactions: &[Vec<u8>]) -> Tree {
     let mut tree = Tree::new(1);
-    transactions.iter().for_each(|bytes| drop(tree.apply(&TxnEntry::decode(bytes).unwrap(), None)));
+    for bytes in transactions.iter() {
+        drop(tree.apply(&TxnEntry::decode(bytes).unwrap(), None));
+    }
     tree
 }
 

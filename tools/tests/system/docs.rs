@@ -46,7 +46,9 @@ fn the_commands_work(page: &str) {
     let dir = temp_dir();
     let release = dir.path().join("target/release");
     fs::create_dir_all(&release).unwrap();
-    PROGRAMS.iter().for_each(|name| symlink(built(name), release.join(name)).unwrap());
+    for name in PROGRAMS.iter() {
+        symlink(built(name), release.join(name)).unwrap();
+    }
     let cargo = dir.path().join("target/cargo");
     fs::write(&cargo, CARGO).unwrap();
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
@@ -59,11 +61,11 @@ fn the_commands_work(page: &str) {
         let output = blocks.next_if(|(word, _)| word.is_empty()).map_or("", |(_, output)| output);
         let (file, lines) = (format!("target/output-{}", shown.len()), output.lines().count());
         script += &format!("{{\n{commands}}} >{file} 2>&1");
-        script += &match commands.contains("corral-server") {
+        if commands.contains("corral-server") {
             // It runs in a terminal of its own, until the end of the page.
-            true => format!(" &\nuntil [ $(wc -l <{file}) -ge {lines} ]; do sleep 0.02; done\n"),
-            false => "\n".to_owned(),
-        };
+            script += &format!(" &\nuntil [ $(wc -l <{file}) -ge {lines} ]; do sleep 0.02; done");
+        }
+        script.push('\n');
         shown.push((commands, output));
     }
     assert!(shown.len() > 1, "{page} has no commands");

@@ -332,7 +332,9 @@ mod tests {
             let clients: Vec<_> = clients.collect();
             let ended: Vec<_> = clients.into_iter().map(|client| client.join().is_ok()).collect();
             stop.store(true, Relaxed);
-            running.into_iter().for_each(|proxy| proxy.join().unwrap().unwrap());
+            for proxy in running.into_iter() {
+                proxy.join().unwrap().unwrap();
+            }
             assert_eq!(ended, [true; CLIENTS as usize]);
         });
         for proxy in [inner, outer] {

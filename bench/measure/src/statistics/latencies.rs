@@ -282,13 +282,17 @@ mod tests {
     /// A round of requests with these latencies in µs, each with its number.
     fn round(latencies_us: &[(u64, u64)]) -> Histogram<u64> {
         let mut round = histogram();
-        latencies_us.iter().for_each(|(us, count)| round.record_n(us * 1000, *count).unwrap());
+        for (us, count) in latencies_us.iter() {
+            round.record_n(us * 1000, *count).unwrap();
+        }
         round
     }
 
     fn all(rounds: &[Histogram<u64>]) -> Latencies {
         let mut all = Latencies::default();
-        rounds.iter().for_each(|round| all.add(round));
+        for round in rounds.iter() {
+            all.add(round);
+        }
         all
     }
 

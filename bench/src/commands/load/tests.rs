@@ -99,7 +99,9 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
             });
         }
     }
-    clients.iter_mut().for_each(|(pipeline, _)| pipeline.give_up(last_ms * MS, &mut context));
+    for (pipeline, _) in clients.iter_mut() {
+        pipeline.give_up(last_ms * MS, &mut context);
+    }
     let intervals = context.tally.past_intervals(last_ms * MS);
     let measured = Measured {
         tally: context.tally,

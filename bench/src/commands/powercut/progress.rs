@@ -83,7 +83,9 @@ mod tests {
     #[test]
     fn writes_are_counted_in_any_order() {
         let mut set = Acknowledged::default();
-        [2, 0, 3, 63, 64, 1_000].into_iter().for_each(|write| set.add(write));
+        for write in [2, 0, 3, 63, 64, 1_000].into_iter() {
+            set.add(write);
+        }
         assert_eq!((set.low, set.count()), (1, 5));
         assert!([0, 2, 3, 63, 64].iter().all(|write| set.has(*write)), "{set:?}");
         assert!([1, 4, 62, 65, 1_000, u64::MAX].iter().all(|write| !set.has(*write)), "{set:?}");

@@ -37,7 +37,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A core's machine with a real device and sockets.
-pub(crate) type CoreMachine = CoreMachine<Device, PeerSocket>;
+pub(crate) type ProductionMachine = CoreMachine<Device, PeerSocket>;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ pub(crate) struct Conns {
 }
 
 /// The ring in which the core sleeps, if it does.
-pub(crate) fn ring_of(machine: &mut CoreMachine) -> Option<&mut Ring> {
+pub(crate) fn ring_of(machine: &mut ProductionMachine) -> Option<&mut Ring> {
     match machine.member.as_mut().map(ReplicaDriver::disk) {
         Some(Device::Ring(ring)) => Some(ring),
         _ => None,
@@ -121,7 +121,7 @@ impl Conns {
     }
 
     /// Takes over a new connection, unless its address already has too many.
-    pub(crate) fn adopt(&mut self, machine: &mut CoreMachine, arrival: Arrival, now: Now) {
+    pub(crate) fn adopt(&mut self, machine: &mut ProductionMachine, arrival: Arrival, now: Now) {
         let Arrival { stream, remote, identities, is_counted } = arrival;
         if !is_counted && !self.shared.count(remote.ip()) {
             self.refused += 1;
@@ -151,7 +151,7 @@ impl Conns {
 
     /// Sees to it that all sockets are watched while the core sleeps. A member that takes over another history opens its log
     /// anew, with another ring.
-    pub(crate) fn register_sockets(&mut self, machine: &mut CoreMachine) {
+    pub(crate) fn register_sockets(&mut self, machine: &mut ProductionMachine) {
         let ended = std::mem::take(&mut self.unwatched);
         let mut id = None;
         if let Some(ring) = ring_of(machine) {
@@ -221,7 +221,7 @@ impl Conns {
     }
 
     /// Handles an event of a connection.
-    pub(crate) fn event(&mut self, machine: &mut CoreMachine, event: SocketEvent, now: Now) {
+    pub(crate) fn event(&mut self, machine: &mut ProductionMachine, event: SocketEvent, now: Now) {
         let slot = event.number;
         if let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) {
             socket.half_closed |= event.is_closed;
@@ -234,7 +234,7 @@ impl Conns {
     }
 
     /// Reads the sockets that need no event.
-    pub(crate) fn resume_reads(&mut self, machine: &mut CoreMachine, now: Now) {
+    pub(crate) fn resume_reads(&mut self, machine: &mut ProductionMachine, now: Now) {
         for slot in std::mem::take(&mut self.pending_reads) {
             if let Some(socket) = self.sockets[slot as usize].as_mut() {
                 socket.listed = false;
@@ -259,7 +259,7 @@ impl Conns {
 
     /// Reads a socket once and passes its frames to the worker. Frames that the worker did not want before
     /// come first.
-    fn read(&mut self, machine: &mut CoreMachine, slot: u32, now: Now) {
+    fn read(&mut self, machine: &mut ProductionMachine, slot: u32, now: Now) {
         let index = slot as usize;
         let Some(socket) = self.sockets[index].as_mut() else { return };
         if let State::Draining(_) = socket.state {

@@ -18,7 +18,7 @@ use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
 use crate::machine::{CoreMachine, ReplicaDriver, half_tick};
-use crate::process::clients::conns::CoreMachine;
+use crate::process::clients::conns::ProductionMachine;
 use crate::process::clients::conns::{Conns, ring_of};
 use crate::process::state::arrivals::Arrival;
 use crate::process::state::placement::UtilizationMeter;
@@ -47,7 +47,7 @@ pub(crate) struct Core {
     shared: Arc<ServerState>,
     poll: Poll,
     listener: Option<Listener>,
-    machine: CoreMachine,
+    machine: ProductionMachine,
     environment: ThreadEnvironment,
     /// The sequence number of the last request for a statistics report that was answered, or `None` before the first report.
     /// That one is published unrequested, so that a cached report always exists if the core does not answer in time.

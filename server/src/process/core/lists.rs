@@ -10,7 +10,7 @@
 
 use crate::admin::report::{CoreLists, Extra};
 use crate::process::clients::conns::Conns;
-use crate::process::clients::conns::CoreMachine;
+use crate::process::clients::conns::ProductionMachine;
 use crate::process::state::ServerState;
 use crate::stages::background_work::BackgroundWork;
 use corral_engine::tree::NodeId;
@@ -60,7 +60,7 @@ impl ListingBuilder {
         shared: &ServerState,
         core: usize,
         reported: u64,
-        machine: &CoreMachine,
+        machine: &ProductionMachine,
         conns: &Conns,
     ) {
         if !self.is_begun() && reported > self.requests_upto {
@@ -93,7 +93,7 @@ impl ListingBuilder {
     }
 
     /// Returns what is left of `part`.
-    fn step(&mut self, part: Part, shared: &ServerState, machine: &CoreMachine, conns: &Conns) -> Option<Part> {
+    fn step(&mut self, part: Part, shared: &ServerState, machine: &ProductionMachine, conns: &Conns) -> Option<Part> {
         let worker = &machine.clients.worker;
         let watches = worker.watches();
         let next = |from: usize, end: usize| Some(from + STEP).filter(|next| *next < end);

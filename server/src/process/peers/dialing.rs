@@ -160,9 +160,12 @@ mod tests {
         let _backlog = std::net::TcpStream::connect(dropping).unwrap();
         other.listen(1).unwrap();
         // The wanted port opens only when the attempt is under way.
-        let handshake = |socket, address, _: &str| match address == wanted {
-            true => Ok(PeerSocket::plain(socket)),
-            false => late.listen(1).and(Err(ErrorKind::InvalidData.into())),
+        let handshake = |socket, address, _: &str| {
+            if address == wanted {
+                Ok(PeerSocket::plain(socket))
+            } else {
+                late.listen(1).and(Err(ErrorKind::InvalidData.into()))
+            }
         };
         let endpoints = [wanted, dropping, failing].map(|address| Endpoint::parse(&address.to_string()).unwrap());
         let route = reach_any(endpoints.into(), Duration::from_secs(30), Some(handshake)).unwrap();

@@ -81,7 +81,9 @@ fn strangers_cannot_write_or_cause_a_panic() {
         let before = member.replica.epochs().last;
         for handshake in [None, Some(info(2)), Some(info(9))] {
             let stranger = member.connected();
-            handshake.into_iter().for_each(|handshake| member.on_message(stranger, handshake));
+            for handshake in handshake.into_iter() {
+                member.on_message(stranger, handshake);
+            }
             member.on_message(stranger, create_session());
             member.on_message(stranger, forwarded(SessionId(77), OpCode::Create, b"whatever"));
             assert!(!member.is_connected(stranger), "after {words} packets of a follower");

@@ -96,7 +96,9 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
         leader.elect(ServerId(1), (1, START));
         for (id, ack) in [2, 4].into_iter().zip(acks) {
             let link = leader.connected();
-            [info(id), promise(START), ack.clone()].into_iter().for_each(|message| leader.on_message(link, message));
+            for message in [info(id), promise(START), ack.clone()].into_iter() {
+                leader.on_message(link, message);
+            }
         }
         let request = ReconfigRequest { joining, leaving: Some("3"), members: None, version: -1 };
         assert_eq!(leader.replica.peer().check_reconfig(&request).err().map(|refusal| refusal.code), expected);

@@ -512,7 +512,9 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     leader.replica.peer.identify(Credentials::new(1, None));
     leader.elect(ME, (1, START));
     let [follower, replacement] = [leader.connected(), leader.connected()];
-    hostile::follower().into_iter().for_each(|packet| leader.on_message(follower, packet));
+    for packet in hostile::follower().into_iter() {
+        leader.on_message(follower, packet);
+    }
     leader.on_message(replacement, hostile::info(3));
     leader.on_message(replacement, Message::with(PacketKind::AckEpoch, Zxid::ZERO, vec![0; 4]));
     leader.replica.lost(leader.now, follower, "it has crashed");

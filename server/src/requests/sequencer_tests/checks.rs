@@ -428,7 +428,9 @@ fn a_deletion_below_a_pzxid_from_the_future_has_the_predicted_digest() {
     let (mut rig, mut builder) = (Rig::new(), corral_engine::tree::image::Builder::new(1));
     let stat = corral_proto::StatPersisted::new(Zxid(1000), 0, SessionId::NONE);
     let image = corral_engine::tree::image::NodeImage { data: None, acl: AclList::OPEN, stat };
-    ["/p", "/p/c"].into_iter().for_each(|path| builder.node(path, &image).unwrap());
+    for path in ["/p", "/p/c"].into_iter() {
+        builder.node(path, &image).unwrap();
+    }
     rig.tree = builder.finish(Zxid::ZERO, Zxid::ZERO, None);
     assert_eq!(rig.ask(delete("/p/c", -1)), "delete /p/c");
     rig.apply();

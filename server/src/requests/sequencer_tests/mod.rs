@@ -230,7 +230,9 @@ fn check(path: &str, version: i32) -> MultiOp<'_> {
 /// The encoded body of a multi.
 fn multi(ops: &[MultiOp<'_>]) -> Vec<u8> {
     let mut raw = Vec::new();
-    ops.iter().for_each(|op| op.encode_into(&mut raw));
+    for op in ops.iter() {
+        op.encode_into(&mut raw);
+    }
     MultiRequest::from_encoded(ops.len(), &raw).to_vec()
 }
 

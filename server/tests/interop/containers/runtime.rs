@@ -88,7 +88,9 @@ impl Runtime {
     /// Connects this many hosts.
     pub(super) fn new(hosts: usize) -> Runtime {
         let (dir, net) = (temp_dir(), [10, 249, 0]);
-        ["names", "layer"].iter().for_each(|name| fs::create_dir(dir.path().join(name)).unwrap());
+        for name in ["names", "layer"].iter() {
+            fs::create_dir(dir.path().join(name)).unwrap();
+        }
         let runtime = Runtime { dir, net, network: Network::new(net, hosts), numbers: AtomicUsize::new(0) };
         runtime.set_names(&[]);
         runtime
@@ -140,7 +142,9 @@ impl Runtime {
         mounts.retain(|(_, at)| spec.mounts.iter().all(|(_, own)| own != at));
         mounts.extend(spec.mounts.iter().cloned().chain([(self.dir.path().join("names"), "/run/names".into())]));
         mounts.sort_by_key(|(_, at)| at.len());
-        mounts.iter().for_each(|(source, at)| _ = command.arg(source).arg(at));
+        for (source, at) in mounts.iter() {
+            _ = command.arg(source).arg(at)
+        }
         command.arg("--").args(spec.as_user(&spec.command));
         Container { process: self.spawn(&mut command), spec: spec.clone() }
     }

@@ -83,7 +83,9 @@ fn there_and_back(image: &Image, release: Release) {
     create_with_flags(&mut first, "/first-session", EPHEMERAL).unwrap();
     let before = dump(server);
     drop(zookeeper);
-    mounts.iter().for_each(|(dir, _)| give(dir, image.uid));
+    for (dir, _) in mounts.iter() {
+        give(dir, image.uid);
+    }
 
     let command = image.command.map_or_else(|| entry_point(""), words);
     let (hostname, variables) = ("zookeeper".into(), words(image.variables));

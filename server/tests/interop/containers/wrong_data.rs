@@ -92,7 +92,9 @@ fn a_member_that_has_lost_its_server_lines_leads_alone_only_on_request() {
     };
     let members = [1, 2, 3].map(|id| runtime.start(&member(id, &format!("ZOO_SERVERS={lines}"))));
     create(&mut connect(runtime.address(1, 2181), Session::new(WAIT_MAX)), "/kept", b"").unwrap();
-    members.into_iter().for_each(|member| _ = member.stop());
+    for member in members.into_iter() {
+        _ = member.stop()
+    }
     assert_refused(&runtime, &member(1, "ZOO_SERVERS="), "with the voters 1, 2, 3, but the configuration has 1,");
     for accepted in ["CORRAL_DROP_VOTERS=true", "ZOO_SERVERS="] {
         assert!(finds_node(&runtime, &member(1, accepted)).0);
@@ -121,7 +123,9 @@ fn the_mount_points_of_confluents_anonymous_volumes_are_not_taken_for_a_new_serv
     let runtime = Runtime::new(1);
     let spec = spec(&runtime, "/var/lib/zookeeper", "ZOOKEEPER_CLIENT_PORT=2181");
     let volume = &spec.mounts[0].0;
-    ["data", "log"].iter().for_each(|dir| std::fs::create_dir(volume.join(dir)).unwrap());
+    for dir in ["data", "log"].iter() {
+        std::fs::create_dir(volume.join(dir)).unwrap();
+    }
     give(volume, spec.uid);
     let (code, output) = runtime.run(&spec);
     assert!(code == 2, "{output}");

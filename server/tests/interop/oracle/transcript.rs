@@ -180,7 +180,9 @@ impl Run {
             let mut body = (last.0 - packet.behind).to_be_bytes().to_vec();
             for list in &packet.lists {
                 body.extend((list.len() as u32).to_be_bytes());
-                list.iter().for_each(|path| put_string(&mut body, path));
+                for path in list.iter() {
+                    put_string(&mut body, path);
+                }
             }
             (packet.op.code(), body)
         };
@@ -200,7 +202,9 @@ impl Run {
         loop {
             let mut all: Vec<&mut Client> = self.clients.iter_mut().map(|(_, client)| client).collect();
             all.extend(&mut self.observers);
-            all.iter_mut().for_each(|client| client.send(&ping));
+            for client in all.iter_mut() {
+                client.send(&ping);
+            }
             let mut zxids = BTreeSet::new();
             for (number, client) in all.iter_mut().enumerate() {
                 let Reply { events: received, content } = client.receive();

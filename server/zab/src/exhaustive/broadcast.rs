@@ -126,11 +126,15 @@ impl Scope {
             _ => Cluster::new(&voters, &[], &spares, options),
         };
         if self.twist == Some(Twist::Duplicate) {
-            voters.iter().for_each(|id| cluster.identify(ServerId(*id)));
+            for id in voters.iter() {
+                cluster.identify(ServerId(*id));
+            }
         }
         let (all, leader, run) =
             (Vec::from_iter(cluster.members.keys().copied()), ServerId(self.voters), &mut Run::default());
-        all.iter().for_each(|id| cluster.member(*id).commits_early = self.commits_early);
+        for id in all.iter() {
+            cluster.member(*id).commits_early = self.commits_early;
+        }
         if self.is_established {
             for member in std::iter::once(leader).chain(all.iter().copied().filter(|id| *id != leader)) {
                 cluster.elect(member, leader, 0, run);
@@ -315,7 +319,9 @@ fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> Option<Step>, goal: i
         cluster.now += TICK / 2;
         for id in Vec::from_iter(cluster.members.keys().copied()) {
             let step = if cluster.peer(id).is_some() { Step::Tick(id) } else { Step::Start(id, usize::MAX) };
-            allowed(step).into_iter().for_each(|step| cluster.take(step, run));
+            for step in allowed(step).into_iter() {
+                cluster.take(step, run);
+            }
             cluster.stabilize(
                 Duration::ZERO,
                 |_, step| !matches!(step, Step::Tick(_)),

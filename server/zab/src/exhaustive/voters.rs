@@ -192,7 +192,9 @@ impl State {
         self.cut_off = None;
         // All connections are made again.
         let pairs: Vec<_> = self.wires.keys().copied().collect();
-        pairs.into_iter().for_each(|(from, to)| self.repeat(from, to));
+        for (from, to) in pairs.into_iter() {
+            self.repeat(from, to);
+        }
     }
 
     pub(super) fn repeat(&mut self, from: usize, to: usize) {

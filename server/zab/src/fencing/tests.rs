@@ -32,11 +32,15 @@ fn take(cluster: &mut Cluster, step: Step) {
 }
 
 fn crash(cluster: &mut Cluster, ids: &[i64]) {
-    ids.iter().for_each(|id| take(cluster, Step::Crash(ServerId(*id), cluster.members[&ServerId(*id)].disk.durable)));
+    for id in ids.iter() {
+        take(cluster, Step::Crash(ServerId(*id), cluster.members[&ServerId(*id)].disk.durable));
+    }
 }
 
 fn start(cluster: &mut Cluster, ids: &[i64]) {
-    ids.iter().for_each(|id| take(cluster, Step::Start(ServerId(*id), usize::MAX)));
+    for id in ids.iter() {
+        take(cluster, Step::Start(ServerId(*id), usize::MAX));
+    }
 }
 
 /// Lets time pass, and returns the number of members that serve.
@@ -55,7 +59,9 @@ fn is_history(cluster: &Cluster, step: Step) -> bool {
 fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
     let all = [current, behind].concat();
     let mut cluster = Cluster::new(&all, &[], &[], PeerOptions::new(ServerId(0), TICK));
-    all.iter().for_each(|id| cluster.identify(ServerId(*id)));
+    for id in all.iter() {
+        cluster.identify(ServerId(*id));
+    }
     start(&mut cluster, &all);
     assert_eq!(serving(&mut cluster), all.len());
     cluster.duplicate(ServerId(1), ServerId(RESTORED));
@@ -293,7 +299,9 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
         let (all, options) =
             ([1, 2, 3, 4, 5], PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) });
         let cluster = &mut Cluster::new(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
-        all.iter().for_each(|id| cluster.identify(ServerId(*id)));
+        for id in all.iter() {
+            cluster.identify(ServerId(*id));
+        }
         cluster.duplicate(ServerId(1), ServerId(EMPTY));
         cluster.identify(ServerId(EMPTY));
         start(cluster, &all);
@@ -320,9 +328,10 @@ fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     cluster.member(ServerId(RESTORED)).disk = cluster.members[&ServerId(sole)].disk.clone();
     let observers = Vec::from_iter((1..=3).filter(|id| *id != sole));
     let weighted = (1..=3).map(|id| (ServerId(id), Voter { weight: if id == sole { 3 } else { 1 }, group: Some(1) }));
-    let next = match by_weight {
-        true => Configuration::without_addresses(&Ensemble::new(weighted, []).unwrap()),
-        false => configuration(&[sole], &observers),
+    let next = if by_weight {
+        Configuration::without_addresses(&Ensemble::new(weighted, []).unwrap())
+    } else {
+        configuration(&[sole], &observers)
     };
     cluster.reconfigure(ServerId(3), &next, &mut Run::default()).unwrap();
     cluster
@@ -611,10 +620,14 @@ fn writes_are_never_lost_while_hosts_take_turns() {
                 cluster.votes.retain(|_| seed % 5 < 2);
                 let leaders: Vec<ServerId> =
                     cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).map(|(id, _)| id).collect();
-                leaders.into_iter().for_each(|leader| take(cluster, Step::Propose(leader)));
+                for leader in leaders.into_iter() {
+                    take(cluster, Step::Propose(leader));
+                }
             }
         }
-        hosts.iter().for_each(|host| switch(cluster, *host, *host <= voters));
+        for host in hosts.iter() {
+            switch(cluster, *host, *host <= voters);
+        }
         serving(cluster);
         assert_eq!(serving(cluster), voters as usize);
     }

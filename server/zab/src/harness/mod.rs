@@ -298,7 +298,9 @@ impl Cluster {
                 let Member { options, commits_early, disk, peer, .. } = self.member(id);
                 let (mut history, mut out) = (CommittedLog::keeping(4, BYTES_MAX), vec![]);
                 let newest = &disk.log[disk.log.len().saturating_sub(in_memory)..];
-                newest.iter().for_each(|(zxid, record)| history.push(*zxid, record));
+                for (zxid, record) in newest.iter() {
+                    history.push(*zxid, record);
+                }
                 if history.newest() != Some(disk.last()) {
                     history.forget();
                 }
@@ -404,7 +406,9 @@ impl Cluster {
             let Some(zxid) = peer.assign_zxid(now, out) else { return };
             let change = change.map(|next| next.with_version(zxid));
             let text = change.as_ref().map(Configuration::to_string);
-            change.into_iter().for_each(|next| peer.reconfigure(next, out));
+            for next in change.into_iter() {
+                peer.reconfigure(next, out);
+            }
             let txn = match &text {
                 Some(text) => Txn::Reconfig { path: "/zookeeper/config", data: Some(text.as_bytes()), version: -1 },
                 None => Txn::SetData { path: "/", data: None, version: -1 },
@@ -430,9 +434,10 @@ impl Cluster {
         let Some(open) = self.links.get_mut(&link).map(Arc::make_mut) else { return };
         let end = usize::from(open.ends[0].owner != id);
         open.ends[end] = Socket { owner: id, is_open: false, inbox: VecDeque::new() };
-        match end == End::Master as usize {
-            true => open.transfer = None,
-            false => open.snapshot = None,
+        if end == End::Master as usize {
+            open.transfer = None
+        } else {
+            open.snapshot = None
         }
         if !open.ends[1 - end].is_open {
             self.links.remove(&link);
@@ -445,7 +450,9 @@ impl Cluster {
     }
 
     fn crash(&mut self, id: ServerId, kept: usize) {
-        [End::Master, End::Learner].into_iter().for_each(|end| self.close_all(id, end));
+        for end in [End::Master, End::Learner].into_iter() {
+            self.close_all(id, end);
+        }
         self.votes.retain(|ballot| ballot.to != id);
         let member = self.member(id);
         member.disk.log.truncate(kept);
@@ -515,7 +522,9 @@ impl Cluster {
                     Err(_) if packets.is_empty() => Transfer::FailedAtOnce,
                     Err(_) => Transfer::FailedMidway,
                 };
-                packets.into_iter().for_each(|packet| self.send(id, link, packet));
+                for packet in packets.into_iter() {
+                    self.send(id, link, packet);
+                }
                 self.link(link).transfer = Some(transfer);
             }
             Action::Promise(epoch) => disk.accepted = epoch,

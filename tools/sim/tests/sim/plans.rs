@@ -93,6 +93,7 @@ pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
 
 /// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
 /// this test slow, so these get only the kinds of faults that they need.
+#[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
     let crash = |step, restart| {

@@ -110,7 +110,9 @@ mod tests {
     fn an_event_uses_up_one_time_watches_only() {
         let mut watches = Watches::default();
         let kinds = [Kind::Data, Kind::Exist, Kind::Child, Kind::Persistent, Kind::Recursive];
-        kinds.into_iter().for_each(|kind| watches.add(kind, "/a"));
+        for kind in kinds.into_iter() {
+            watches.add(kind, "/a");
+        }
         watches.fire(EventType::NodeDeleted, "/b");
         assert_eq!(set(&watches), ["d/a", "x/a", "c/a", "p/a", "r/a"]);
         watches.fire(EventType::NodeDataChanged, "/a");

@@ -199,7 +199,9 @@ pub(crate) fn unknown_names(files: &[(String, String)]) -> Vec<String> {
         let code = || text.lines().map(|line| parts(line).0);
         let own: BTreeSet<&str> = code().flat_map(words).collect();
         let types: BTreeSet<&str> = code().flat_map(types_in).collect();
-        types.into_iter().for_each(|name| of_type.entry(name).or_default().extend(&own));
+        for name in types.into_iter() {
+            of_type.entry(name).or_default().extend(&own);
+        }
         known.extend(words(name).chain(own));
     }
     let is_part = |text: &str| {

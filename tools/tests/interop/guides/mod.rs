@@ -41,7 +41,9 @@ fn run(scenario: &str, covered: &[&str]) {
         .arg(built("corral-server").with_file_name(""));
     let output = command.env("CLASSPATH", Release::V3_8.class_path()).current_dir(dir.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    expected.iter().for_each(|(done, commands)| assert!(done.exists(), "{scenario}.sh does not run:\n{commands}"));
+    for (done, commands) in expected.iter() {
+        assert!(done.exists(), "{scenario}.sh does not run:\n{commands}");
+    }
 }
 
 #[test]

@@ -367,7 +367,9 @@ pub(crate) mod tests {
     /// A round with these latencies in µs, each with its number of writes.
     pub(crate) fn round(latencies_us: &[(f64, u64)]) -> Round {
         let mut latencies = histogram();
-        latencies_us.iter().for_each(|(us, count)| latencies.record_n((us * 1e3) as u64, *count).unwrap());
+        for (us, count) in latencies_us.iter() {
+            latencies.record_n((us * 1e3) as u64, *count).unwrap();
+        }
         let (p50_us, _) = latencies_us[0];
         Round {
             ops_per_s: 1e6 / p50_us,
@@ -383,7 +385,9 @@ pub(crate) mod tests {
     /// Rounds with these p50s, of `count` writes each.
     pub(crate) fn series(p50s_us: &[f64], count: u64) -> Series {
         let mut series = Series { slowest_writes: slow_writes::tests::example(), ..Series::default() };
-        p50s_us.iter().for_each(|p50_us| series.add(round(&[(*p50_us, count)])));
+        for p50_us in p50s_us.iter() {
+            series.add(round(&[(*p50_us, count)]));
+        }
         series
     }
 

@@ -84,7 +84,9 @@ mod tests {
         ];
         for (commits, fits) in cases {
             let mut latencies = histogram();
-            commits.iter().for_each(|(us, count)| latencies.record_n(us * 1_000, *count).unwrap());
+            for (us, count) in commits.iter() {
+                latencies.record_n(us * 1_000, *count).unwrap();
+            }
             assert_eq!(Decision::of(&latencies, Duration::from_millis(10)).fits(), fits, "{commits:?}");
         }
     }

@@ -412,8 +412,12 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     let both = [begun, rig.bytes(b)].concat();
     assert_eq!((&both[..4], &both[20..], spare(&rig)), (&[0, 0, 0, 16][..], &reply[..], one));
 
-    [a, b, c].into_iter().for_each(|slot| _ = rig.ask(slot, 1, get("/a")));
-    [a, b, c].into_iter().for_each(|slot| assert_eq!(rig.bytes(slot), reply));
+    for slot in [a, b, c].into_iter() {
+        _ = rig.ask(slot, 1, get("/a"))
+    }
+    for slot in [a, b, c].into_iter() {
+        assert_eq!(rig.bytes(slot), reply);
+    }
     assert_eq!(spare(&rig), 250_000 / one * one);
     rig.worker.free_spare_buffers();
     assert_eq!(spare(&rig), 0);

@@ -162,7 +162,9 @@ fn a_client_may_leave_during_a_step() {
     rig.close(a);
     let b = rig.connect();
     assert_eq!(a, b, "the next client has its place");
-    steps.into_iter().for_each(|step| rig.worker.login_step_done(rig.now, step.run()));
+    for step in steps.into_iter() {
+        rig.worker.login_step_done(rig.now, step.run());
+    }
     assert!(rig.bytes(b).is_empty());
     assert!(rig.worker.outstanding() == 0);
 }

@@ -7,7 +7,9 @@ use crate::clients::worker::long_lists::SizeLimits;
 fn five_children() -> Rig {
     let mut rig = Rig::new();
     rig.worker.set_slice_limits(SliceLimits { children: 2, ..SliceLimits::PRODUCTION });
-    ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter().for_each(|path| rig.elsewhere(create(path)));
+    for path in ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter() {
+        rig.elsewhere(create(path));
+    }
     rig
 }
 
@@ -20,7 +22,9 @@ fn a_long_list_shows_one_state_and_later_events_and_replies_follow_it() {
     rig.ask(a, 1, children("/p"));
     rig.ask(a, 2, get("/p/new"));
     rig.list_some();
-    [delete("/p/e"), delete("/p/a"), create("/p/new")].into_iter().for_each(|write| rig.elsewhere(write));
+    for write in [delete("/p/e"), delete("/p/a"), create("/p/new")].into_iter() {
+        rig.elsewhere(write);
+    }
     rig.ask(b, 1, get("/p/new"));
     assert_eq!(rig.received(b), ["1: ok new v0 @9"]);
     assert_eq!(rig.received(a), NOTHING);
@@ -51,12 +55,16 @@ fn a_long_list_has_the_same_bytes_as_a_short_one() {
 fn connections_take_turns_and_each_list_begins_when_it_is_its_turn() {
     let mut rig = five_children();
     let (a, b) = (rig.connect(), rig.connect());
-    [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
+    for (slot, xid) in [(a, 1), (a, 2), (b, 1)].into_iter() {
+        _ = rig.ask(slot, xid, children("/p"))
+    }
     (0..3).for_each(|_| rig.list_some());
     assert_eq!(rig.received(a), ["1: ok [a b c d e] @6"]);
     rig.elsewhere(delete("/p/a"));
     rig.list_some();
-    ["/p/b", "/p/c", "/p/d", "/p/e", "/p"].into_iter().for_each(|path| rig.elsewhere(delete(path)));
+    for path in ["/p/b", "/p/c", "/p/d", "/p/e", "/p"].into_iter() {
+        rig.elsewhere(delete(path));
+    }
     rig.settle();
     assert_eq!(rig.received(b), ["1: ok [b c d e] @7", "NodeChildrenChanged /p @8"]);
     assert_eq!(rig.received(a), ["NodeChildrenChanged /p @7", "2: NoNode @12"]);
@@ -66,7 +74,9 @@ fn connections_take_turns_and_each_list_begins_when_it_is_its_turn() {
 fn a_connection_that_ends_gets_no_list_and_neither_does_the_next_in_its_slot() {
     let mut rig = five_children();
     let slots = [(); 4].map(|()| rig.connect());
-    slots.into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    for slot in slots.into_iter() {
+        _ = rig.ask(slot, 1, children("/p"))
+    }
     rig.list_some();
     slots[..2].iter().for_each(|slot| rig.close(*slot));
     let next = [rig.connect(), rig.connect()];
@@ -101,7 +111,9 @@ fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     let (a, b) = (rig.connect(), rig.connect());
     rig.hand_over();
     rig.worker.watches.add(WatchKind::Child, "/p", b);
-    [a, b].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    for slot in [a, b].into_iter() {
+        _ = rig.ask(slot, 1, children("/p"))
+    }
     rig.settle();
     for (slot, has_watch) in [(a, false), (b, true)] {
         assert_eq!(rig.received(slot), ["1: MarshallingError @6"]);
@@ -142,7 +154,9 @@ fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone(
     let mut rig = five_children();
     rig.worker.long_lists.size_limits.oversized = 30;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
-    [a, b, c].into_iter().for_each(|slot| _ = rig.ask(slot, 1, children("/p")));
+    for slot in [a, b, c].into_iter() {
+        _ = rig.ask(slot, 1, children("/p"))
+    }
     rig.settle();
     assert_eq!(rig.worker.outstanding(), 2);
     rig.elsewhere(delete("/p/a"));
@@ -159,10 +173,14 @@ fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone(
 #[test]
 fn a_list_that_is_not_oversized_passes_one_that_waits() {
     let mut rig = five_children();
-    ["/q", "/q/a", "/q/b", "/q/c"].into_iter().for_each(|path| rig.elsewhere(create(path)));
+    for path in ["/q", "/q/a", "/q/b", "/q/c"].into_iter() {
+        rig.elsewhere(create(path));
+    }
     rig.worker.long_lists.size_limits.oversized = 40;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
-    [(a, "/p"), (b, "/p"), (c, "/q")].into_iter().for_each(|(slot, path)| _ = rig.ask(slot, 1, children(path)));
+    for (slot, path) in [(a, "/p"), (b, "/p"), (c, "/q")].into_iter() {
+        _ = rig.ask(slot, 1, children(path))
+    }
     rig.settle();
     assert_eq!((rig.received(b), rig.received(c)), (vec![], vec!["1: ok [a b c] @10".to_owned()]));
     rig.elsewhere(delete("/p/a"));
@@ -193,7 +211,9 @@ fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
     let mut rig = five_children();
     rig.worker.long_lists.size_limits.oversized = 40;
     let (a, b) = (rig.connect(), rig.connect());
-    [(a, 1), (a, 2), (b, 1)].into_iter().for_each(|(slot, xid)| _ = rig.ask(slot, xid, children("/p")));
+    for (slot, xid) in [(a, 1), (a, 2), (b, 1)].into_iter() {
+        _ = rig.ask(slot, xid, children("/p"))
+    }
     (0..4).for_each(|_| rig.list_some());
     rig.elsewhere(create("/p/f"));
     rig.settle();

@@ -7,13 +7,17 @@ use rand::{Rng, SeedableRng};
 fn rig_with(paths: &[&str], limits: SliceLimits) -> Rig {
     let mut rig = Rig::new();
     rig.worker.set_slice_limits(limits);
-    paths.iter().for_each(|path| rig.elsewhere(create(path)));
+    for path in paths.iter() {
+        rig.elsewhere(create(path));
+    }
     rig
 }
 
 fn ask_multi(rig: &mut Rig, slot: u32, ops: &[ReadOp<'_>]) {
     let mut raw = Vec::new();
-    ops.iter().for_each(|op| op.encode_into(&mut raw));
+    for op in ops.iter() {
+        op.encode_into(&mut raw);
+    }
     rig.ask(slot, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
 }
 
@@ -70,7 +74,9 @@ fn a_sliced_multi_read_follows_the_events_of_its_state_and_precedes_later_reques
     ask_multi(&mut rig, a, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
     rig.ask(a, 2, delete("/b"));
     rig.list_some();
-    [set("/a"), set("/b")].into_iter().for_each(|write| rig.elsewhere(write));
+    for write in [set("/a"), set("/b")].into_iter() {
+        rig.elsewhere(write);
+    }
     rig.settle();
     assert_eq!(rig.received(a), ["0: ok new v0 @2", "NodeDataChanged /a @3", "1: ok set v1 set v1 @4", "2: ok @5"]);
     assert!(!rig.worker.wants_changes());
@@ -132,10 +138,14 @@ fn sliced_ephemerals_are_those_of_the_last_slice() {
         let request = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 1 });
         rig.carry_out((session, &Identities::NOBODY), Xid(1), request.op(), &request.to_vec());
     };
-    ["/e1", "/e2", "/e3", "/e4", "/other"].into_iter().for_each(|path| create_ephemeral(&mut rig, own, path));
+    for path in ["/e1", "/e2", "/e3", "/e4", "/other"].into_iter() {
+        create_ephemeral(&mut rig, own, path);
+    }
     rig.ask(a, 1, Request::GetEphemerals(Some("/e")));
     (0..2).for_each(|_| rig.list_some());
-    [delete("/e4"), delete("/e2"), delete("/e1")].into_iter().for_each(|write| rig.elsewhere(write));
+    for write in [delete("/e4"), delete("/e2"), delete("/e1")].into_iter() {
+        rig.elsewhere(write);
+    }
     create_ephemeral(&mut rig, own, "/e5");
     create_ephemeral(&mut rig, SOMEBODY, "/e1");
     rig.settle();
@@ -146,7 +156,9 @@ fn sliced_ephemerals_are_those_of_the_last_slice() {
 fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
     let mut rig = rig_with(&["/a"], SliceLimits::MIN);
     let [closed, closing, open] = [(); 3].map(|()| rig.connect());
-    [closed, closing, open].into_iter().for_each(|slot| ask_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]));
+    for slot in [closed, closing, open].into_iter() {
+        ask_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]);
+    }
     rig.list_some();
     rig.close(closed);
     rig.worker.hang_up(closing);

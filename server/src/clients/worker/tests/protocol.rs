@@ -331,7 +331,9 @@ fn a_multi_read_answers_each_read_by_itself() {
     let mut raw = Vec::new();
     let ops =
         [ReadOp::GetChildren("/a"), ReadOp::GetData("/none"), ReadOp::GetData("/a/b"), ReadOp::GetChildren("/a/b")];
-    ops.iter().for_each(|op| op.encode_into(&mut raw));
+    for op in ops.iter() {
+        op.encode_into(&mut raw);
+    }
     rig.ask(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
     assert_eq!(rig.received(a), ["1: ok [c b] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
@@ -431,7 +433,9 @@ fn set_watches_reports_missed_changes() {
     let a = rig.connect();
     let list = |paths: &[&str]| {
         let mut raw = Vec::new();
-        paths.iter().for_each(|path| put_string(&mut raw, path));
+        for path in paths.iter() {
+            put_string(&mut raw, path);
+        }
         raw
     };
     let (data, exist, child) =
