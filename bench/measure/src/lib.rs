@@ -15,6 +15,7 @@
 
 pub mod messages;
 pub mod numbers;
+pub mod random;
 pub mod statistics;
 
 pub mod host;

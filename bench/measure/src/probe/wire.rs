@@ -15,7 +15,8 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
 
 const NAME: &[u8; 12] = b"corral-probe";
 const VERSION: u16 = 1;
@@ -93,7 +94,11 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
 }
 
 /// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked before each.
-pub fn answer(from: &mut impl Read, to: &mut impl Write, should_continue: impl Fn() -> bool) -> Result<u64, String> {
+pub(super) fn answer(
+    from: &mut impl Read,
+    to: &mut impl Write,
+    should_continue: impl Fn() -> bool,
+) -> Result<u64, String> {
     let mut payload = vec![0; MESSAGE_MAX];
     let mut answer = [7; ANSWER_BYTES];
     let mut count = 0;
@@ -117,6 +122,12 @@ pub fn answer(from: &mut impl Read, to: &mut impl Write, should_continue: impl F
         to.write_all(&answer).map_err(|error| describe_error(&error))?;
         count += 1;
     }
+}
+
+/// Runs [`answer`] on a connection. The other side times this loop, so it is instantiated in this optimized crate.
+pub fn answer_connection(mut reader: BufReader<&TcpStream>, should_continue: &dyn Fn() -> bool) -> Result<u64, String> {
+    let mut writer = *reader.get_ref();
+    answer(&mut reader, &mut writer, should_continue)
 }
 
 /// Describes an I/O error in terms of what the other side did.

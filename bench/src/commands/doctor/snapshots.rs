@@ -9,12 +9,11 @@ use corral_engine::Tree;
 use corral_engine::disk::{files, removal};
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_measure::host::scratch::ScratchDir;
+use corral_measure::random;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::config::Config;
 use parking_lot::RwLock;
-use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -61,13 +60,12 @@ impl SnapshotWriter {
 
 fn write_snapshots(options: &SnapshotOptions, stop: &AtomicBool) -> Result<(), String> {
     let tree = RwLock::new(Tree::new(1));
-    let mut random = SmallRng::seed_from_u64(1);
     let mut last = None;
 
     // Each snapshot has one more node than the last one. So it has another name, and both exist for a moment,
     // as in a server.
     for zxid in 1.. {
-        put_node(&mut tree.write(), zxid, &mut random);
+        put_node(&mut tree.write(), zxid);
         if zxid < NODES {
             continue;
         }
@@ -81,9 +79,9 @@ fn write_snapshots(options: &SnapshotOptions, stop: &AtomicBool) -> Result<(), S
     Ok(())
 }
 
-fn put_node(tree: &mut Tree, zxid: i64, random: &mut SmallRng) {
+fn put_node(tree: &mut Tree, zxid: i64) {
     let mut data = vec![0; NODE_BYTES];
-    random.fill_bytes(&mut data);
+    random::fill(&mut data, zxid as u64);
     let path = format!("/{zxid}");
     let create = CreateTxn {
         path: &path,

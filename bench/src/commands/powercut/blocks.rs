@@ -5,8 +5,7 @@
 //! **Not here**: where a block is ([`super::run_dir`]).
 
 use super::progress::RunId;
-use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use corral_measure::random;
 
 /// Size of a block in bytes: that of a small commit in a server's log.
 pub(super) const BLOCK: usize = 4096;
@@ -33,14 +32,14 @@ pub(super) fn fill(block: &mut [u8], run: RunId, write: u64) {
     block[8..16].copy_from_slice(&run.0.to_be_bytes());
     block[16..HEAD].copy_from_slice(&write.to_be_bytes());
     // Random data: some disks do not store zeros, and some compress.
-    SmallRng::seed_from_u64(run.0 ^ write.rotate_left(32)).fill_bytes(&mut block[FILLER..]);
+    random::fill(&mut block[FILLER..], run.0 ^ write.rotate_left(32));
     let checksum = checksum(block);
     block[HEAD..FILLER].copy_from_slice(&checksum.to_be_bytes());
 }
 
 /// Says what a block of a run is.
 pub(super) fn read(block: &[u8], run: RunId) -> Found {
-    if block.iter().all(|byte| *byte == 0) {
+    if [0; BLOCK].starts_with(block) {
         return Found::Nothing;
     }
     let is_whole = block.len() == BLOCK

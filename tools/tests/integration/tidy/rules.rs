@@ -95,7 +95,11 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "container",
         ],
     ),
-    ("bench/measure", "", &["messages", "numbers", "statistics", "host", "load", "probe", "capture", "predict"]),
+    (
+        "bench/measure",
+        "",
+        &["messages", "numbers", "random", "statistics", "host", "load", "probe", "capture", "predict"],
+    ),
     ("bench", "", &["cli", "host", "commands", "report", "calibration"]),
     ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
     ("bench", "report/", &["saved", "model", "text", "markdown", "html", "compare"]),

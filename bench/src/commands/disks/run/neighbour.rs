@@ -10,8 +10,7 @@ use crate::commands::disks::plan::noise::Noise;
 use crate::host::volume;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::free_bytes;
-use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use corral_measure::random;
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
 use std::io;
@@ -100,7 +99,7 @@ impl Drop for Neighbour {
 /// Writes a MiB through the page cache and syncs it.
 fn writer(file: File) -> impl FnMut() -> io::Result<()> {
     let mut data = vec![0; WRITE_BYTES];
-    SmallRng::seed_from_u64(1).fill_bytes(&mut data);
+    random::fill(&mut data, 1);
     let mut offsets = (0..FILE_BYTES).step_by(WRITE_BYTES).cycle();
     move || {
         let offset = offsets.next().expect("the offsets repeat");

@@ -10,7 +10,7 @@
 use crate::cli::output::print;
 use crate::host::NetworkInfo;
 use corral_measure::messages::print_stderr;
-use corral_measure::probe::wire::{MESSAGE_MAX, answer, read_handshake, send_facts, send_handshake};
+use corral_measure::probe::wire::{MESSAGE_MAX, answer_connection, read_handshake, send_facts, send_handshake};
 use std::io::{BufReader, ErrorKind};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -58,7 +58,7 @@ fn serve_connection(stream: &TcpStream, facts: &NetworkInfo) -> Result<u64, Stri
     send_facts(&mut writer, facts)?;
 
     let begin = Instant::now();
-    answer(&mut reader, &mut writer, || begin.elapsed() < SESSION_MAX)
+    answer_connection(reader, &|| begin.elapsed() < SESSION_MAX)
 }
 
 #[cfg(test)]
