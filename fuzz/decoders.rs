@@ -1,6 +1,6 @@
-//! Everything that reads bytes from outside: frames, records, certificates and logins of clients, packets of other members, txns,
-//! and records of snapshots. No input may make a decoder panic or run forever, and a decoded value can be encoded and decoded again
-//! without a change.
+//! Everything that reads bytes from outside: frames, records, certificates and logins of clients, packets of other
+//! members, txns, and records of snapshots. No input may make a decoder panic or run forever, and a decoded value can
+//! be encoded and decoded again without a change.
 //!
 //! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/integration/corpus.rs` tries those in `corpus`.
 //!
@@ -48,8 +48,8 @@ const KEEPER: u8 = u8::MAX - 2;
 /// For a record that has no parts to read.
 fn nothing<T>(_: &T) {}
 
-/// Decodes an input. Its first byte chooses the decoder. The second one chooses the operation, if the decoder needs one. The
-/// rest is what is decoded.
+/// Decodes an input. Its first byte chooses the decoder. The second one chooses the operation, if the decoder needs
+/// one. The rest is what is decoded.
 pub(crate) fn decode(bytes: &[u8]) {
     let [which, second, rest @ ..] = bytes else { return };
     match *which {
@@ -118,7 +118,8 @@ fn login(bytes: &[u8]) {
     }
 }
 
-/// The body of an extended multi or multiRead, or of its reply. An extension that is a request of its own has the same decoder.
+/// The body of an extended multi or multiRead, or of its reply. An extension that is a request of its own has the same
+/// decoder.
 fn keeper(bytes: &[u8]) {
     if let Some(written) = reencode::<Write<'_>>(bytes) {
         assert_eq!(reencode::<Write<'_>>(&written).as_ref(), Some(&written));

@@ -16,8 +16,8 @@
 //! A release build does not optimize this crate, so code whose speed affects a measurement belongs in `corral_measure`.
 //!
 //! Exit codes: 0 if it measured something, 1 if the measurement failed, 2 for invalid options. `load` and
-//! `compare` have more of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk exceeds its limit,
-//! and `compare` if a condition holds. Errors are one line on stderr.
+//! `compare` have more of them. `doctor` ends with 1 if it found something that matters, `probe --for` if a disk
+//! exceeds its limit, and `compare` if a condition holds. Errors are one line on stderr.
 
 mod cli;
 

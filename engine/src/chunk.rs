@@ -1,8 +1,9 @@
 //! Memory for large tables, in chunks of 2 MiB that can be backed by transparent huge pages.
 //!
-//! A random access into a tree of millions of nodes misses the TLB as well as the cache, unless the tree is in huge pages. A huge
-//! chunk is a mapping of its own, so dropping it returns its memory to the kernel, whatever the allocator keeps. It is resident as
-//! a whole from its first use, so a table begins with small chunks, which are ordinary vectors.
+//! A random access into a tree of millions of nodes misses the TLB as well as the cache, unless the tree is in huge
+//! pages. A huge chunk is a mapping of its own, so dropping it returns its memory to the kernel, whatever the allocator
+//! keeps. It is resident as a whole from its first use, so a table begins with small chunks, which are ordinary
+//! vectors.
 //!
 //! **Invariant**: the first `len` elements of a huge page are initialized, and no other element is read.
 //!
@@ -36,8 +37,8 @@ impl<T> Chunk<T> {
         Chunk::Small(Vec::new())
     }
 
-    /// An empty chunk in a huge page, or in ordinary pages if the kernel has none. A huge page runs no destructors, so elements
-    /// with one get a vector.
+    /// An empty chunk in a huge page, or in ordinary pages if the kernel has none. A huge page runs no destructors, so
+    /// elements with one get a vector.
     pub(crate) fn huge() -> Chunk<T> {
         if std::mem::needs_drop::<T>() {
             Chunk::Small(Vec::with_capacity(Self::CAPACITY))
@@ -113,8 +114,9 @@ impl<T> DerefMut for Chunk<T> {
     }
 }
 
-/// Cache lines that will be needed soon. A prefetch instruction that misses the TLB holds up the pipeline until the page walk has
-/// ended. The addresses are therefore collected first, and then prefetched back to back, so that their page walks overlap.
+/// Cache lines that will be needed soon. A prefetch instruction that misses the TLB holds up the pipeline until the
+/// page walk has ended. The addresses are therefore collected first, and then prefetched back to back, so that their
+/// page walks overlap.
 pub(crate) struct CacheLines {
     addresses: [*const i8; 64],
     len: usize,
@@ -129,7 +131,8 @@ impl CacheLines {
         lines.flush();
     }
 
-    /// Adds the line of `value`. An ordinary load stalls until the line arrives, so it is only the fallback for other architectures.
+    /// Adds the line of `value`. An ordinary load stalls until the line arrives, so it is only the fallback for other
+    /// architectures.
     #[inline]
     pub(crate) fn add<T: Copy>(&mut self, value: &T) {
         if !cfg!(target_arch = "x86_64") {
@@ -183,11 +186,11 @@ impl<T> HugePage<T> {
             handle_alloc_error(Layout::new::<[u8; BYTES]>())
         };
 
-        // Only newer kernels align a mapping by themselves. Addresses are handed out downwards, so the highest aligned part adjoins
-        // the previous chunk, and the kernel counts both as one mapping against `vm.max_map_count`.
+        // Only newer kernels align a mapping by themselves. Addresses are handed out downwards, so the highest aligned
+        // part adjoins the previous chunk, and the kernel counts both as one mapping against `vm.max_map_count`.
         let below = BYTES - mapped.addr() % BYTES;
-        // SAFETY: all three ranges are disjoint parts of the new mapping, to which nothing else refers. The advice does not change
-        // its contents.
+        // SAFETY: all three ranges are disjoint parts of the new mapping, to which nothing else refers. The advice does
+        // not change its contents.
         let memory = unsafe {
             let memory = mapped.byte_add(below);
             let _ = munmap(mapped, below);

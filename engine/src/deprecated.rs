@@ -1,4 +1,5 @@
-//! Methods that were renamed or have no purpose any more. They keep released programs compiling, and nothing in the workspace uses them.
+//! Methods that were renamed or have no purpose any more. They keep released programs compiling, and nothing in the
+//! workspace uses them.
 
 use crate::disk::Disk;
 use crate::disk::files::Files;

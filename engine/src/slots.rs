@@ -1,10 +1,10 @@
 //! A slab that grows without copying, and returns memory when its values are removed.
 //!
-//! Values have stable 32-bit indices. A new value goes into the lowest chunk with a free slot, so the higher chunks empty out
-//! when the slab shrinks, and an empty chunk is unmapped.
+//! Values have stable 32-bit indices. A new value goes into the lowest chunk with a free slot, so the higher chunks
+//! empty out when the slab shrinks, and an empty chunk is unmapped.
 //!
-//! **Invariants**: `vacant` has exactly the chunks that are not full; the last chunk is not empty; the same operations give the
-//! same indices.
+//! **Invariants**: `vacant` has exactly the chunks that are not full; the last chunk is not empty; the same operations
+//! give the same indices.
 
 use crate::chunk::{CacheLines, Chunk};
 use std::collections::BTreeSet;

@@ -2,9 +2,9 @@
 //! with the caller's mio poll (the load engine). [`BlockingClient`] sends a request and waits for the reply
 //! (tests, tools).
 //!
-//! Neither has a thread, a clock or retries. Both log in (`login`) if the endpoint says so. After an error, drop the connection and pass its [`Session`] to
-//! the next one, on this server or another. A [`Connection`] passes on the header and the undecoded body of
-//! each reply; the caller decodes it.
+//! Neither has a thread, a clock or retries. Both log in (`login`) if the endpoint says so. After an error, drop the
+//! connection and pass its [`Session`] to the next one, on this server or another. A [`Connection`] passes on the
+//! header and the undecoded body of each reply; the caller decodes it.
 //!
 //! **Invariants**: replies are passed on in the order received, which is the order of the requests; xids of a
 //! connection count up by one from 1, so the caller can check the order; after an error a connection cannot
@@ -36,8 +36,9 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// Upper bound of a reply's length, in bytes. It is below the length that a TLS alert seems to have. A [`Connection`] applies it
-/// only until it is ready, because a list of children can take up to 2 GiB. Memory grows only with the bytes received.
+/// Upper bound of a reply's length, in bytes. It is below the length that a TLS alert seems to have. A [`Connection`]
+/// applies it only until it is ready, because a list of children can take up to 2 GiB. Memory grows only with the bytes
+/// received.
 const REPLY_LIMIT: usize = 1 << 28;
 
 /// Why a connection cannot be used any more, or why one request failed (only [`ClientError::Refused`]). Each
@@ -255,8 +256,8 @@ impl Phase {
     }
 }
 
-/// A connection that never blocks, registered with a mio poll under the caller's token. (If it logs in with Kerberos, it
-/// may wait for a ticket once.)
+/// A connection that never blocks, registered with a mio poll under the caller's token. (If it logs in with Kerberos,
+/// it may wait for a ticket once.)
 ///
 /// On every event for the token, call [`Connection::receive`], queue further requests, then call
 /// [`Connection::flush`].
@@ -302,7 +303,8 @@ impl Connection {
         self.address
     }
 
-    /// Returns true once the server has granted the session, and the client has logged in. Before that, nothing may be sent.
+    /// Returns true once the server has granted the session, and the client has logged in. Before that, nothing may be
+    /// sent.
     pub fn is_ready(&self) -> bool {
         matches!(self.phase, Phase::Ready)
     }

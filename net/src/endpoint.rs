@@ -1,7 +1,7 @@
 //! Where a server listens, whether clients speak TLS with it, and as whom they log in.
 //!
-//! **Invariant**: with TLS, the certificate is checked against the name that the user gave, not against the address that
-//! it has now. Kerberos gets this name, too.
+//! **Invariant**: with TLS, the certificate is checked against the name that the user gave, not against the address
+//! that it has now. Kerberos gets this name, too.
 //!
 //! **Not here**: what is sent ([`crate::client`]).
 

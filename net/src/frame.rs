@@ -72,7 +72,8 @@ impl Frames {
         self.feed_with_lookahead(chunk, |frame, _| each(frame))
     }
 
-    /// Like [`Frames::feed`], but `each` also gets the bytes that follow the frame. They are unchecked, and may end in a frame.
+    /// Like [`Frames::feed`], but `each` also gets the bytes that follow the frame. They are unchecked, and may end in
+    /// a frame.
     ///
     /// # Errors
     /// As [`Frames::feed`].

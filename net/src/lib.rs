@@ -1,5 +1,5 @@
-//! The network layer: frames, listening sockets, TLS, SASL, host names, wake-ups between threads, and the small client that
-//! bench and tools share.
+//! The network layer: frames, listening sockets, TLS, SASL, host names, wake-ups between threads, and the small client
+//! that bench and tools share.
 //!
 //! **Not here**: the tree, the log, ZAB. This crate does not know what a request means.
 //!

@@ -53,7 +53,8 @@ fn is_foreign(error: &io::Error) -> bool {
 pub struct Listener(Vec<TcpListener>);
 
 impl Drop for Listener {
-    /// Frees the port at once. Closing the sockets would not while a child process shares them, between `fork` and `exec`.
+    /// Frees the port at once. Closing the sockets would not while a child process shares them, between `fork` and
+    /// `exec`.
     fn drop(&mut self) {
         for socket in &self.0 {
             let _ = SockRef::from(socket).shutdown(Shutdown::Both);

@@ -1,15 +1,15 @@
 //! Host names: their canonical form, and how a static program looks them up.
 //!
-//! glibc looks names up with the plug-ins that /etc/nsswitch.conf lists. A static program contains those for /etc/hosts and the
-//! DNS. It would load any other one from the system that it runs on, and one that belongs to another version of glibc can end
-//! the program.
+//! glibc looks names up with the plug-ins that /etc/nsswitch.conf lists. A static program contains those for /etc/hosts
+//! and the DNS. It would load any other one from the system that it runs on, and one that belongs to another version of
+//! glibc can end the program.
 //!
 //! **Not here**: ordinary look-ups. The standard library makes them.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-/// The canonical name of a host, as Java finds it: the name that the DNS has for its first address, if that name leads back to
-/// the address. Otherwise it is `host` itself. This waits for the DNS.
+/// The canonical name of a host, as Java finds it: the name that the DNS has for its first address, if that name leads
+/// back to the address. Otherwise it is `host` itself. This waits for the DNS.
 pub fn canonical_name(host: &str) -> String {
     // Java prefers IPv4.
     if let Some(address) = addresses_of(host).min_by_key(IpAddr::is_ipv6)
@@ -26,8 +26,8 @@ fn addresses_of(host: &str) -> impl Iterator<Item = IpAddr> + use<> {
     (host, 0).to_socket_addrs().unwrap_or_default().map(|address| address.ip())
 }
 
-/// Every program calls this first. In a static one, host names then come only from /etc/hosts and the DNS. In others it changes
-/// nothing.
+/// Every program calls this first. In a static one, host names then come only from /etc/hosts and the DNS. In others it
+/// changes nothing.
 pub fn need_no_plug_ins() {
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {

@@ -16,8 +16,8 @@ const MEMBER_HISTOGRAM_BYTES: usize = 1 << 20;
 /// The same for each core.
 const CORE_HISTOGRAM_BYTES: usize = 320 << 10;
 
-/// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/reference/limits.md` has the others too,
-/// each with its file and with what happens at the bound.
+/// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/reference/limits.md`
+/// has the others too, each with its file and with what happens at the bound.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Requests of one connection that wait for their turn.
@@ -56,21 +56,24 @@ impl Bounds {
         backlog: 64 << 20,
     };
 
-    /// The write window: writes that a leader has sequenced and not applied, or that a learner has forwarded and not got back.
-    /// It is far below the bound of a link, and a link that can carry it within `syncLimit` stays up under any load.
+    /// The write window: writes that a leader has sequenced and not applied, or that a learner has forwarded and not
+    /// got back. It is far below the bound of a link, and a link that can carry it within `syncLimit` stays up under
+    /// any load.
     pub const fn window(&self) -> usize {
         self.learner / 8
     }
 
-    /// Log on the disk that a leader keeps only for learners that are being synchronized, with a newest snapshot of this size.
+    /// Log on the disk that a leader keeps only for learners that are being synchronized, with a newest snapshot of
+    /// this size.
     pub fn learner_log(&self, snapshot_bytes: u64) -> u64 {
         (32 * self.learner as u64).max(4 * snapshot_bytes)
     }
 
-    /// The most memory that a member takes with a tree of this size, in bytes. `docs/reference/limits.md` has this formula with the bounds
-    /// of production, and the simulator compares it with what members really allocate.
+    /// The most memory that a member takes with a tree of this size, in bytes. `docs/reference/limits.md` has this
+    /// formula with the bounds of production, and the simulator compares it with what members really allocate.
     ///
-    /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half empty.
+    /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half
+    /// empty.
     pub fn memory_max(&self, tree: usize, shape: Shape) -> usize {
         let Shape { learners, cores, connections, item, chunk, read } = shape;
 
@@ -88,15 +91,15 @@ impl Bounds {
         tree + tree / 4 + own + learners * learner + cores * core + connections * connection
     }
 
-    /// The least bytes of disk space with which a server that purges never blocks writes for good. It has two snapshots for a moment,
-    /// and the rest of the third is a margin for the growth of the tree.
+    /// The least bytes of disk space with which a server that purges never blocks writes for good. It has two snapshots
+    /// for a moment, and the rest of the third is a margin for the growth of the tree.
     pub fn volume_min(snapshot: u64, segment: u64) -> u64 {
         3 * snapshot + 8 * segment
     }
 
-    /// The most bytes that the log takes on the disk, with `retained` snapshots and at most `interval` bytes of log between two of
-    /// them. Beside the retained intervals there are the one in progress, one of files that wait for reuse, and one by which
-    /// learners can exceed `learner_log` before the next snapshot checks that.
+    /// The most bytes that the log takes on the disk, with `retained` snapshots and at most `interval` bytes of log
+    /// between two of them. Beside the retained intervals there are the one in progress, one of files that wait for
+    /// reuse, and one by which learners can exceed `learner_log` before the next snapshot checks that.
     pub fn log_disk_max(retained: usize, interval: u64, learner_log: u64, segment: u64) -> u64 {
         (retained as u64 + 3) * interval + learner_log + 3 * segment
     }

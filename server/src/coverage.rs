@@ -45,7 +45,8 @@ corral_engine::probes! {
     AddressAnnounced,
 }
 
-/// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last call.
+/// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last
+/// call.
 pub fn take_hits() -> Vec<(&'static str, u64)> {
     [corral_engine::coverage::Probe::take_hits(), corral_zab::coverage::Probe::take_hits(), Probe::take_hits()].concat()
 }

@@ -1,13 +1,14 @@
 //! A coordination server that is wire-compatible with Apache ZooKeeper.
 //!
-//! The API of this crate is [`process::embedded`], which runs a server inside another program, and [`config`], which reads
-//! `zoo.cfg` into [`options`]. The other modules are public only for the simulator, the tools and the tests. They are hidden from
-//! this documentation, and may change in any release.
+//! The API of this crate is [`process::embedded`], which runs a server inside another program, and [`config`], which
+//! reads `zoo.cfg` into [`options`]. The other modules are public only for the simulator, the tools and the tests. They
+//! are hidden from this documentation, and may change in any release.
 //!
 //! Each module imports only from those listed above it:
 //! - `settings`, `membership_store`: the syntax of configuration files, and the members that are stored with the data;
 //! - [`options`], [`config`]: the configuration;
-//! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in [`corral_zab`];
+//! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in
+//!   [`corral_zab`];
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;

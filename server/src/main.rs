@@ -45,8 +45,8 @@ struct Options {
     /// Set one configuration key, overriding the file. May be repeated.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
-    /// Check the configuration, print each security setting with its source and what a start would do with the data, and
-    /// exit: 0 if the configuration is valid, 2 if not.
+    /// Check the configuration, print each security setting with its source and what a start would do with the data,
+    /// and exit: 0 if the configuration is valid, 2 if not.
     #[arg(long)]
     check_config: bool,
     /// Convert the data of this stopped server back into Apache ZooKeeper's format, in place, and exit.
@@ -283,8 +283,8 @@ fn raise_descriptor_limit() -> rustix::io::Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
 }
 
-/// Passes on SIGTERM and SIGINT. While `is_starting` is true, they end the process at once with `exit_code`. SIGHUP only
-/// leads to a message.
+/// Passes on SIGTERM and SIGINT. While `is_starting` is true, they end the process at once with `exit_code`. SIGHUP
+/// only leads to a message.
 ///
 /// The server starts no other processes. But as process 1 of a container it becomes the parent of those that have lost
 /// theirs, such as a part of a probe that was broken off. They must be waited for, or they fill the table of processes.

@@ -146,7 +146,8 @@ pub struct SequencerOptions {
     pub enforces_quotas: bool,
     /// Clients may use the extensions of ClickHouse Keeper (`keeper.extensions`).
     pub keeper_extensions: bool,
-    /// Upper bound on the bytes of a txn with a recursive removal (`jute.maxbuffer`), so that Apache's learners accept it.
+    /// Upper bound on the bytes of a txn with a recursive removal (`jute.maxbuffer`), so that Apache's learners accept
+    /// it.
     pub removal_bytes_max: usize,
 }
 

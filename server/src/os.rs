@@ -1,4 +1,5 @@
-//! Small wrappers around the operating system: threads, the number of cores, environment variables and file descriptors.
+//! Small wrappers around the operating system: threads, the number of cores, environment variables and file
+//! descriptors.
 
 #![expect(clippy::disallowed_methods, reason = "this is where threads are created")]
 

@@ -10,8 +10,9 @@
 //! - [`sim`] runs the simulator, [`corral_sim`].
 //! - [`notices`] prints the licences of all linked libraries, for packages.
 //!
-//! Each subcommand of `corral-tool` is a module here, with its options and a `run` function. (`lab` is a crate of its own,
-//! [`corral_lab`].) They share their errors and exit codes ([`failure`]) and their output formats ([`notation`], [`time`]).
+//! Each subcommand of `corral-tool` is a module here, with its options and a `run` function. (`lab` is a crate of its
+//! own, [`corral_lab`].) They share their errors and exit codes ([`failure`]) and their output formats ([`notation`],
+//! [`time`]).
 
 pub mod failure;
 mod http;

@@ -96,15 +96,15 @@ pub fn is_obeyed(c: char) -> bool {
     is_terminal_control(c)
 }
 
-/// True for characters that a terminal obeys instead of showing them: control characters, and those that change the direction of
-/// the text around them.
+/// True for characters that a terminal obeys instead of showing them: control characters, and those that change the
+/// direction of the text around them.
 pub fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns the text unchanged, or quoted and escaped if it is empty or contains whitespace, characters that a terminal obeys,
-/// quotes or backslashes.
+/// Returns the text unchanged, or quoted and escaped if it is empty or contains whitespace, characters that a terminal
+/// obeys, quotes or backslashes.
 pub fn plain(text: &str) -> Cow<'_, str> {
     let breaks = |c: char| c.is_whitespace() || is_terminal_control(c) || c == '"' || c == '\\';
     if text.is_empty() || text.contains(breaks) { Cow::Owned(format!("{text:?}")) } else { Cow::Borrowed(text) }

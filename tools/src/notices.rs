@@ -1,10 +1,10 @@
-//! `corral-tool notices`: the licences of everything that is linked into the programs, for the packages that contain them. Many
-//! licences ask for that.
+//! `corral-tool notices`: the licences of everything that is linked into the programs, for the packages that contain
+//! them. Many licences ask for that.
 //!
 //! `cargo metadata` names the crates, and each crate brings the files with its licence. Equal texts are printed once.
 //!
-//! **Invariant**: no linked crate is left out. One without a text of its own gets the text that its manifest names, or is an
-//! error.
+//! **Invariant**: no linked crate is left out. One without a text of its own gets the text that its manifest names, or
+//! is an error.
 
 use crate::failure::Failure;
 use serde_json::Value;
@@ -127,8 +127,8 @@ fn metadata(sources: &Path) -> Result<Value, Failure> {
     serde_json::from_slice(&output.stdout).map_err(|error| Failure::Failed(format!("cargo metadata: {error}")))
 }
 
-/// The crates from elsewhere that are linked into the programs of the workspace. Left out are those that only tests, builds
-/// or macros need.
+/// The crates from elsewhere that are linked into the programs of the workspace. Left out are those that only tests,
+/// builds or macros need.
 fn linked(metadata: &Value) -> Vec<Crate> {
     let packages = by_id(&metadata["packages"]);
     let nodes = by_id(&metadata["resolve"]["nodes"]);

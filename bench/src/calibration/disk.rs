@@ -100,8 +100,8 @@ pub(super) fn log_normal(random: &mut SmallRng, deviation: f64) -> f64 {
     (deviation * random.sample::<f64, _>(StandardNormal)).exp()
 }
 
-/// The metrics of the decision rule under sustained load: the p99 and the mean for writes that arrive at random times, and the
-/// median of the commits.
+/// The metrics of the decision rule under sustained load: the p99 and the mean for writes that arrive at random times,
+/// and the median of the commits.
 pub(super) fn truth(spec: Spec) -> [f64; 3] {
     let mut disk = Disk { busy: 600.0, ..Disk::new(spec, 1) };
     disk.resume();

@@ -1,7 +1,7 @@
 //! Measures how often the verdicts of `disks` and `compare` are wrong, on simulated disks whose truth is known.
 //!
-//! Each test is a row of the table in the manual. It runs a small sample unless `CORRAL_CALIBRATION_SEEDS` is set. With 1,000 seeds
-//! or more, every scenario must meet the target by itself, and otherwise all of them together.
+//! Each test is a row of the table in the manual. It runs a small sample unless `CORRAL_CALIBRATION_SEEDS` is set. With
+//! 1,000 seeds or more, every scenario must meet the target by itself, and otherwise all of them together.
 
 mod disk;
 mod simulation;

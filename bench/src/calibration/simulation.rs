@@ -1,7 +1,7 @@
 //! Runs `corral-bench disks` on simulated disks, in simulated time.
 //!
-//! **Invariant**: only the servers and the load generator are replaced. Options, scheduling, sampling, statistics and ranking are
-//! those of production.
+//! **Invariant**: only the servers and the load generator are replaced. Options, scheduling, sampling, statistics and
+//! ranking are those of production.
 
 use super::disk::{Disk, Model, Spec, log_normal};
 use crate::commands::disks::analysis::figures::Round;
@@ -21,7 +21,8 @@ use rand::{Rng, SeedableRng};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-/// The standard deviations of the logarithm of the noise: that which all cells share in a round, and that of one measurement.
+/// The standard deviations of the logarithm of the noise: that which all cells share in a round, and that of one
+/// measurement.
 const SHARED_NOISE: f64 = 0.2;
 const OWN_NOISE: f64 = 0.05;
 
@@ -31,7 +32,8 @@ pub(super) struct Simulation {
     pub plan: Plan,
     specs: Vec<Spec>,
     is_noisy: bool,
-    /// If set, it collects the first cell's latencies under the first load, with the same weight for every round of every run.
+    /// If set, it collects the first cell's latencies under the first load, with the same weight for every round of
+    /// every run.
     pub population: Option<Histogram<u64>>,
 }
 

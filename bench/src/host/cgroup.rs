@@ -75,7 +75,8 @@ const THROTTLES: [(&str, &str); 4] = [
     ("blkio.throttle.write_iops_device", "wiops"),
 ];
 
-/// Turns the texts of these files, with a line `254:0 1048576` for each device that has a limit, into lines of `io.max`.
+/// Turns the texts of these files, with a line `254:0 1048576` for each device that has a limit, into lines of
+/// `io.max`.
 fn throttled(limits: [(&str, Option<String>); 4]) -> Vec<String> {
     let mut devices: BTreeMap<String, String> = BTreeMap::new();
     for (name, text) in limits {

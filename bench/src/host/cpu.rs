@@ -134,8 +134,8 @@ fn virtual_machine(root: &Root, cpuinfo: &str) -> Option<String> {
     Some(if product.is_empty() { "maker unknown".to_owned() } else { product })
 }
 
-/// Returns true if this maker and product are those of a virtual machine. Amazon's machines without a hypervisor say so in
-/// their product names.
+/// Returns true if this maker and product are those of a virtual machine. Amazon's machines without a hypervisor say so
+/// in their product names.
 fn is_made_by_hypervisor(product: &str) -> bool {
     const MAKERS: [&str; 16] = [
         "QEMU",

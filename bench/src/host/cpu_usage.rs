@@ -1,5 +1,5 @@
-//! Measures the current utilization of the CPUs that this process may use. The load average is no substitute: it lags by a
-//! minute, and also counts threads that wait for a disk.
+//! Measures the current utilization of the CPUs that this process may use. The load average is no substitute: it lags
+//! by a minute, and also counts threads that wait for a disk.
 //!
 //! **Not here**: stolen time ([`super::cpu`]).
 

@@ -1,4 +1,5 @@
-//! The current state of the hardware behind a disk: its temperature, and the PCIe link and the interrupts of each controller.
+//! The current state of the hardware behind a disk: its temperature, and the PCIe link and the interrupts of each
+//! controller.
 //!
 //! Reading the temperature sends a command to the disk, so nothing here runs during a measurement.
 //!
@@ -226,8 +227,8 @@ impl Controller {
     }
 }
 
-/// The CPUs that handle an interrupt. `None` if it signals no I/O: it has no handler, or only that of NVMe's admin queue or of
-/// virtio's configuration changes. Each handler has a directory.
+/// The CPUs that handle an interrupt. `None` if it signals no I/O: it has no handler, or only that of NVMe's admin
+/// queue or of virtio's configuration changes. Each handler has a directory.
 fn io_interrupt_cpus(root: &Root, irq: &str) -> Option<BTreeSet<usize>> {
     let dir = root.path(&format!("/proc/irq/{irq}"));
     let is_control = |name: &str| (name.starts_with("nvme") && name.ends_with("q0")) || name.ends_with("-config");
@@ -241,10 +242,12 @@ fn io_interrupt_cpus(root: &Root, irq: &str) -> Option<BTreeSet<usize>> {
     Some(parse_list(&list))
 }
 
-/// Reads the first sensor of an NVMe controller or a SCSI device, in millidegrees. That of NVMe is the composite temperature.
+/// Reads the first sensor of an NVMe controller or a SCSI device, in millidegrees. That of NVMe is the composite
+/// temperature.
 fn temperature(device: &Path) -> Option<Temperature> {
     let mut parents = vec![device.to_owned(), device.join("hwmon")];
-    // Older kernels register the sensor of an NVMe controller at its PCI function. That of a host adapter is not the disk's.
+    // Older kernels register the sensor of an NVMe controller at its PCI function. That of a host adapter is not the
+    // disk's.
     if name(device).starts_with("nvme")
         && let Some(function) = pci_function(device)
     {

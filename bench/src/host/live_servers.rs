@@ -1,9 +1,11 @@
 //! Finds the running Corral and ZooKeeper servers that keep data on a volume.
 //!
-//! No single source sees every server. Open files are readable only for processes of the same user, a configuration file may be
-//! unreadable, and a server in another container has no entry in `/proc` at all. So all of them are consulted.
+//! No single source sees every server. Open files are readable only for processes of the same user, a configuration
+//! file may be unreadable, and a server in another container has no entry in `/proc` at all. So all of them are
+//! consulted.
 //!
-//! **Invariants**: no server is contacted. Servers that a benchmark has started in its scratch directories do not count.
+//! **Invariants**: no server is contacted. Servers that a benchmark has started in its scratch directories do not
+//! count.
 //!
 //! **Not here**: what a command does about such a server ([`super::volume`]).
 
@@ -68,7 +70,8 @@ fn recognize<'a>(command: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str])
     Some((product, arguments))
 }
 
-/// True if `locks`, the text of `/proc/locks`, has a lock of this process on this device. Every user may read that file.
+/// True if `locks`, the text of `/proc/locks`, has a lock of this process on this device. Every user may read that
+/// file.
 fn holds_lock(locks: &str, pid: u32, device: u64) -> bool {
     let owner = format!(" {pid} {:02x}:{:02x}:", major(device), minor(device));
     locks.lines().any(|line| line.contains(&owner))

@@ -25,7 +25,8 @@ const STOLEN_PERCENT: f64 = 1.0;
 const CPU_PRESSURE_PERCENT: f64 = 25.0;
 const DISK_PRESSURE_PERCENT: f64 = 25.0;
 const MEMORY_PRESSURE_PERCENT: f64 = 1.0;
-/// A card that holds packets back for less time than this, in µs, is no finding. A write between hosts takes a few hundred.
+/// A card that holds packets back for less time than this, in µs, is no finding. A write between hosts takes a few
+/// hundred.
 const RECEIVE_DELAY_US: u32 = 20;
 /// With fewer open files, a server runs out of connections early.
 const OPEN_FILES: u64 = 4096;

@@ -1,5 +1,5 @@
-//! The host settings that affect network latency: CPU sleep states, power settings and quotas, and the interrupt coalescing of
-//! network cards. A host can send them to another host.
+//! The host settings that affect network latency: CPU sleep states, power settings and quotas, and the interrupt
+//! coalescing of network cards. A host can send them to another host.
 //!
 //! **Invariant**: texts from another host are shown without control characters.
 //!

@@ -1,5 +1,5 @@
-//! Reads the interrupt coalescing settings of the network cards. A card may collect received packets for some time before it
-//! raises an interrupt. The kernel reports that time only over netlink, as shown by `ethtool -c`.
+//! Reads the interrupt coalescing settings of the network cards. A card may collect received packets for some time
+//! before it raises an interrupt. The kernel reports that time only over netlink, as shown by `ethtool -c`.
 //!
 //! **Invariants**: nothing is changed, and nothing leaves this host. What the kernel does not tell is left out.
 //!

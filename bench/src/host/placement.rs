@@ -1,10 +1,11 @@
-//! Runs each server that the benchmark starts on the NUMA node of its log disk, so that placement does not decide a comparison.
+//! Runs each server that the benchmark starts on the NUMA node of its log disk, so that placement does not decide a
+//! comparison.
 //!
-//! A server inherits the CPU affinity of the thread that starts it, and starts one core thread per CPU. The kernel allocates its
-//! memory on the node where it runs.
+//! A server inherits the CPU affinity of the thread that starts it, and starts one core thread per CPU. The kernel
+//! allocates its memory on the node where it runs.
 //!
-//! **Invariants**: a server only gets CPUs from this process's affinity mask, which the kernel keeps within the cpuset. All servers
-//! get the same number of CPUs, whatever their node. Nothing changes if the mask covers a single node.
+//! **Invariants**: a server only gets CPUs from this process's affinity mask, which the kernel keeps within the cpuset.
+//! All servers get the same number of CPUs, whatever their node. Nothing changes if the mask covers a single node.
 //!
 //! **Not here**: finding the node of a disk ([`corral_engine::disk::block`]).
 
@@ -41,8 +42,8 @@ impl Placement {
         Placement::choose(&Cpu::nodes(&Root::real()), &allowed, device.as_ref(), settings)
     }
 
-    /// Decides the placement from the CPU list of each node, the `allowed` CPUs and the log's device. A server whose disk has no
-    /// usable node goes to the first usable one, so that it does not get more CPUs than the others.
+    /// Decides the placement from the CPU list of each node, the `allowed` CPUs and the log's device. A server whose
+    /// disk has no usable node goes to the first usable one, so that it does not get more CPUs than the others.
     pub(super) fn choose(
         nodes: &BTreeMap<u64, String>,
         allowed: &BTreeSet<usize>,

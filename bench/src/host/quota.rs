@@ -1,6 +1,7 @@
 //! Detects that a cgroup's CPU or I/O quota has throttled a measurement, which would otherwise be blamed on the disk.
 //!
-//! The kernel counts the periods in which it throttled the CPU. For I/O it only counts the usage, which is compared with the limit.
+//! The kernel counts the periods in which it throttled the CPU. For I/O it only counts the usage, which is compared
+//! with the limit.
 
 use super::cgroup::{cpu_cores, groups, io_limits};
 use corral_measure::host::root::{Root, field};

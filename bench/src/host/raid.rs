@@ -1,7 +1,7 @@
 //! Finds a slow member of a software RAID from the members' own counters. The array's counters only show that it waits.
 //!
-//! **Invariants**: reading never fails. A member is only compared with those of the same array, and only if both completed enough
-//! writes.
+//! **Invariants**: reading never fails. A member is only compared with those of the same array, and only if both
+//! completed enough writes.
 //!
 //! **Not here**: the state and the settings of an array ([`super::device`]).
 

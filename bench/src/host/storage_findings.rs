@@ -90,8 +90,8 @@ pub(crate) fn latency(storage: &Storage, is_virtual: bool) -> Vec<Finding> {
     found
 }
 
-/// An SSD with many erased blocks needs no garbage collection. The file system's usage is the only evidence, and a virtual disk
-/// counts only if it accepts discards, as the local SSDs of cloud machines do.
+/// An SSD with many erased blocks needs no garbage collection. The file system's usage is the only evidence, and a
+/// virtual disk counts only if it accepts discards, as the local SSDs of cloud machines do.
 fn empty_ssd(storage: &Storage, is_virtual: bool) -> Option<Finding> {
     let space = storage.space?;
     if space.free_bytes <= space.total_bytes / 2 {

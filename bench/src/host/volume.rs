@@ -1,12 +1,15 @@
 //! Keeps a command from filling a volume, and warns if a live server uses the same one.
 //!
-//! A third of the space that is free at the start is the *reserve*. If no server is found, the reserve is [`RESERVE_MAX`] at
-//! most; it still protects servers that this process cannot see. A command that knows its size calls [`check_free_space`] before it
-//! writes. All others run under a [`VolumeGuard`], which stops them as an interrupt does.
+//! A third of the space that is free at the start is the *reserve*. If no server is found, the reserve is
+//! [`RESERVE_MAX`] at most; it still protects servers that this process cannot see. A command that knows its size calls
+//! [`check_free_space`] before it writes. All others run under a [`VolumeGuard`], which stops them as an interrupt
+//! does.
 //!
-//! **Invariant**: the guard stops a run one allocation before the reserve, if no allocation exceeds [`Volume::step_bytes`].
+//! **Invariant**: the guard stops a run one allocation before the reserve, if no allocation exceeds
+//! [`Volume::step_bytes`].
 //!
-//! **Not here**: how servers are found ([`super::live_servers`]); removing the files ([`corral_measure::host::scratch`]).
+//! **Not here**: how servers are found ([`super::live_servers`]); removing the files
+//! ([`corral_measure::host::scratch`]).
 
 #![expect(clippy::disallowed_methods, reason = "a thread polls the free space")]
 
@@ -25,7 +28,8 @@ use std::time::Duration;
 const RESERVE_MAX: u64 = 512 << 20;
 /// The default size of a log segment, which a server allocates at once.
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 20;
-/// The guard polls often enough for a run that writes this many bytes per millisecond, so it rarely wakes on a large volume.
+/// The guard polls often enough for a run that writes this many bytes per millisecond, so it rarely wakes on a large
+/// volume.
 const BYTES_PER_MS: u64 = 8 << 20;
 const POLL_MS_MIN: u64 = 10;
 const POLL_MS_MAX: u64 = 1_000;
@@ -124,7 +128,8 @@ fn inspect(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<Volume> {
     volumes
 }
 
-/// For a command that writes `bytes` to each of `dirs` and no more. Warns of live servers, and fails if a volume is too full.
+/// For a command that writes `bytes` to each of `dirs` and no more. Warns of live servers, and fails if a volume is too
+/// full.
 pub(crate) fn check_free_space(dirs: &[PathBuf], bytes: u64) -> Result<(), String> {
     for volume in inspect(dirs) {
         let sharing = dirs.iter().filter(|dir| dir.metadata().is_ok_and(|metadata| metadata.dev() == volume.device));

@@ -1,7 +1,7 @@
 //! A comparison of disks as one row of a Markdown table, so that results of many machines can be collected in one.
 //!
-//! **Invariants**: it is one line with as many cells as [`HEAD`], whatever the report says. Text from the machine and the user
-//! stands in code spans, so it is never markup, a link or a mention.
+//! **Invariants**: it is one line with as many cells as [`HEAD`], whatever the report says. Text from the machine and
+//! the user stands in code spans, so it is never markup, a link or a mention.
 //!
 //! **Not here**: which result that is ([`super::model::best`]).
 
@@ -35,7 +35,8 @@ fn time(percentile: Percentile, decimals: usize) -> String {
     cell(us, decimals) + &ends.unwrap_or_default()
 }
 
-/// Text as it is, in a code span. A table ends a cell at a vertical bar, even there, unless a backslash stands before it.
+/// Text as it is, in a code span. A table ends a cell at a vertical bar, even there, unless a backslash stands before
+/// it.
 fn code(text: Option<&str>) -> String {
     let plain = |c: char| match c {
         '`' => '\'',

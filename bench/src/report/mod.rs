@@ -1,4 +1,5 @@
-//! What can be done with the result of a command, from the lowest layer up: read it from a file, present it, and compare it.
+//! What can be done with the result of a command, from the lowest layer up: read it from a file, present it, and
+//! compare it.
 
 pub(crate) mod saved;
 

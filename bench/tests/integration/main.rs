@@ -1,7 +1,8 @@
 //! Runs the commands of `corral-bench` as users do.
 //!
-//! **Invariants**: no test needs root or another project's program, and none depends on speed. A busy machine can add problems to any
-//! report, so a test never expects a valid run. A test that needs requests uses an open loop, which fixes their number.
+//! **Invariants**: no test needs root or another project's program, and none depends on speed. A busy machine can add
+//! problems to any report, so a test never expects a valid run. A test that needs requests uses an open loop, which
+//! fixes their number.
 
 mod capture;
 mod compare;

@@ -1,5 +1,5 @@
-//! Runs all three parts of `corral-bench powercut` as users do, on one machine. Instead of a power cut, the writer is killed, the
-//! boot ID in the run's description is changed, and the test deletes what a disk would lose.
+//! Runs all three parts of `corral-bench powercut` as users do, on one machine. Instead of a power cut, the writer is
+//! killed, the boot ID in the run's description is changed, and the test deletes what a disk would lose.
 //!
 //! **Not here**: power cuts of a simulated disk (`src/powercut/tests.rs`).
 

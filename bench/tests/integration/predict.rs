@@ -15,7 +15,8 @@ fn predict(dir: &Path, arguments: &[&str]) -> Output {
 #[ignore = "slow; `.ci/full scale` runs it"]
 fn a_saved_prediction_gives_the_same_one_again() {
     let dir = temp_dir();
-    // No disk meets this p99, so the work does not depend on its speed. A timing test covers the search for the highest rate.
+    // No disk meets this p99, so the work does not depend on its speed. A timing test covers the search for the highest
+    // rate.
     let done = predict(dir.path(), &[".", "--load", "1x1", "--p99", "1us", "--json", "one.json"]);
     let text = String::from_utf8(done.stdout).unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

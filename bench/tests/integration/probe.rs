@@ -1,4 +1,5 @@
-//! Runs `corral-bench probe` for several disks, for other programs and between two hosts, and `predict` with the result.
+//! Runs `corral-bench probe` for several disks, for other programs and between two hosts, and `predict` with the
+//! result.
 
 use corral_testkit::{Process, temp_dir};
 use serde_json::{Value, json};

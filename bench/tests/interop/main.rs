@@ -1,4 +1,5 @@
-//! Runs `corral-bench` with ZooKeeper, kazoo, OpenSSH and Chromium. Some tests need root. None asserts anything about speed.
+//! Runs `corral-bench` with ZooKeeper, kazoo, OpenSSH and Chromium. Some tests need root. None asserts anything about
+//! speed.
 
 mod capture;
 mod disks;

@@ -1,4 +1,5 @@
-//! Runs `corral-bench` on file systems and networks that the tests create. They need root, and assert nothing about speed.
+//! Runs `corral-bench` on file systems and networks that the tests create. They need root, and assert nothing about
+//! speed.
 
 mod doctor;
 mod hosts;

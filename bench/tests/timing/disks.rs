@@ -48,7 +48,8 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
     assert!(log <= all, "{row}");
 }
 
-/// Runs the README's command at its full length, and checks what the README says about it and about the server's latency.
+/// Runs the README's command at its full length, and checks what the README says about it and about the server's
+/// latency.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it measures time")]
 fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {

@@ -1,7 +1,7 @@
 //! Compares the floor with what `fio` and `pg_test_fsync` measure on the same disk, and prints the medians.
 //!
-//! **Invariants**: the programs alternate, and each round yields one ratio, because the latency of a disk drifts. Single rounds differ
-//! by a fifth on a virtual disk, so only the median ratio is checked.
+//! **Invariants**: the programs alternate, and each round yields one ratio, because the latency of a disk drifts.
+//! Single rounds differ by a fifth on a virtual disk, so only the median ratio is checked.
 
 use corral_testkit::{Process, external, temp_dir};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -11,7 +11,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// What is written, and which program is the reference. `pg_test_fsync` reports only a mean; the other latencies are medians.
+/// What is written, and which program is the reference. `pg_test_fsync` reports only a mean; the other latencies are
+/// medians.
 const ROWS: [&str; 3] = [
     "4 KiB, direct, dsync; fio --sync=dsync",
     "4 KiB, fdatasync; fio --fdatasync=1",
@@ -39,7 +40,8 @@ fn pg_test_fsync() -> Option<PathBuf> {
     versions.map(|version| version.path().join("bin/pg_test_fsync")).find(|path| path.exists())
 }
 
-/// Prints the comparison. Returns for each of the [`ROWS`] the [`median`] ratio of our latency to that of the reference.
+/// Prints the comparison. Returns for each of the [`ROWS`] the [`median`] ratio of our latency to that of the
+/// reference.
 fn ratios(rounds: usize) -> [[f64; 3]; 3] {
     let pg_test_fsync = pg_test_fsync().expect("this test needs pg_test_fsync of PostgreSQL; run .ci/install");
     let dir = temp_dir();

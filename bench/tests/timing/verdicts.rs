@@ -1,4 +1,5 @@
-//! Checks the verdicts of `probe --for` against disks of known behaviour: a slow one, and one that is frozen half the time.
+//! Checks the verdicts of `probe --for` against disks of known behaviour: a slow one, and one that is frozen half the
+//! time.
 //!
 //! **Not here**: the rules themselves (`src/probe/programs/limit.rs`).
 

@@ -1,7 +1,7 @@
 //! The two trees that the benchmarks of the tree and of snapshots run on.
 //!
-//! The flat tree has all leaves below one parent. The deep tree resembles ClickHouse's: its leaves have paths of 115 bytes and
-//! eight levels, and its directories have 100 leaves each.
+//! The flat tree has all leaves below one parent. The deep tree resembles ClickHouse's: its leaves have paths of 115
+//! bytes and eight levels, and its directories have 100 leaves each.
 //!
 //! **Invariant**: the directories of the deep tree grow at the same time, so siblings are not adjacent in memory.
 

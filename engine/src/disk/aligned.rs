@@ -80,8 +80,8 @@ impl AsRef<[u8]> for AlignedBuf {
     }
 }
 
-/// Returns free heap memory to the kernel. glibc keeps an arena for each thread, and one does not use what is free in another. So
-/// without this, a tree that one thread builds comes on top of the freed tree that another had built.
+/// Returns free heap memory to the kernel. glibc keeps an arena for each thread, and one does not use what is free in
+/// another. So without this, a tree that one thread builds comes on top of the freed tree that another had built.
 pub fn release_free_memory() {
     // SAFETY: the call has no preconditions, and is thread-safe.
     #[cfg(target_env = "gnu")]

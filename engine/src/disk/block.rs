@@ -113,8 +113,8 @@ impl BlockDevice {
         below?.into_iter().chain(self.physical_block_bytes).max()
     }
 
-    /// Names for this device and all devices below it. They stay the same when the machine starts again and finds its disks in
-    /// another order.
+    /// Names for this device and all devices below it. They stay the same when the machine starts again and finds its
+    /// disks in another order.
     pub fn lasting_names(&self) -> Vec<String> {
         let own = self.id.as_ref().or(self.file.as_ref()).unwrap_or(&self.name);
         let below = self.below.iter().flat_map(BlockDevice::lasting_names);
@@ -227,8 +227,8 @@ pub(super) fn attribute(file: &Path) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-/// The directories of a disk's controllers, given the disk's link `device`. For a multipath NVMe namespace, that link leads to a
-/// virtual subsystem, which has a link to each controller, such as nvme0.
+/// The directories of a disk's controllers, given the disk's link `device`. For a multipath NVMe namespace, that link
+/// leads to a virtual subsystem, which has a link to each controller, such as nvme0.
 pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
     let Ok(hardware) = fs::canonicalize(hardware) else { return Vec::new() };
     if !hardware.file_name().is_some_and(|name| name.to_string_lossy().starts_with("nvme-subsys")) {
@@ -244,8 +244,9 @@ pub fn controllers(hardware: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Looks for the node at the disk's controller, then at what that is attached to, and so on. -1 is no node. A disk whose controllers
-/// are on different nodes has none, because the kernel then takes the path that is nearest to the writer.
+/// Looks for the node at the disk's controller, then at what that is attached to, and so on. -1 is no node. A disk
+/// whose controllers are on different nodes has none, because the kernel then takes the path that is nearest to the
+/// writer.
 fn numa_node(hardware: &Path) -> Option<u64> {
     let node = |folder: &Path| attribute(&folder.join("numa_node"))?.parse().ok();
     let mut nodes = controllers(hardware).into_iter().map(|controller| controller.ancestors().find_map(node));

@@ -1,5 +1,5 @@
-//! A file that is written in large pieces: a snapshot, or a segment that is being prepared. The writes bypass the page cache
-//! where the file system allows it, so that a later sync has no backlog to write at once.
+//! A file that is written in large pieces: a snapshot, or a segment that is being prepared. The writes bypass the page
+//! cache where the file system allows it, so that a later sync has no backlog to write at once.
 //!
 //! **Invariant**: a file system that rejects direct writes never causes the file to fail.
 //!
@@ -12,8 +12,9 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Makes a durable file of these pieces, for a measurement that stands for the log. Like a segment, it is overwritten in place,
-/// and is not in the page cache: large writes leave large pages there, in which each small write takes some microseconds more.
+/// Makes a durable file of these pieces, for a measurement that stands for the log. Like a segment, it is overwritten
+/// in place, and is not in the page cache: large writes leave large pages there, in which each small write takes some
+/// microseconds more.
 ///
 /// # Errors
 /// The I/O error.
@@ -97,7 +98,8 @@ mod tests {
     use super::*;
     use std::fs;
 
-    /// Regression test: such files were filled through the page cache, so `pwrite` seemed 5 to 8 % slower than it is in the log.
+    /// Regression test: such files were filled through the page cache, so `pwrite` seemed 5 to 8 % slower than it is in
+    /// the log.
     #[test]
     fn a_file_for_a_measurement_is_filled_as_a_segment_is() {
         let dir = tempfile::tempdir_in(".").unwrap();
@@ -110,8 +112,8 @@ mod tests {
         assert!(fs::read(&path).unwrap() == [zeros.as_slice(), ones.as_slice()].concat());
     }
 
-    /// Regression test: no snapshot was ever taken on a file system that refuses direct writes. Here, a write that is not
-    /// aligned is refused.
+    /// Regression test: no snapshot was ever taken on a file system that refuses direct writes. Here, a write that is
+    /// not aligned is refused.
     #[test]
     fn refused_direct_writes_go_through_the_page_cache() {
         let dir = tempfile::tempdir_in(".").unwrap();

@@ -20,8 +20,8 @@ const RAMFS: u64 = 0x8584_58f6;
 const FS_ENCRYPT_FL: u32 = 0x800;
 const FS_JOURNAL_DATA_FL: u32 = 0x4000;
 
-/// Checks that writes to `file`, which was opened with `O_DIRECT`, bypass the page cache. Returns the required alignment
-/// of offsets, lengths and memory in bytes, or `None` if it is unknown.
+/// Checks that writes to `file`, which was opened with `O_DIRECT`, bypass the page cache. Returns the required
+/// alignment of offsets, lengths and memory in bytes, or `None` if it is unknown.
 pub(super) fn alignment(file: &File) -> io::Result<Option<u64>> {
     let stat = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
     // Kernels before 6.1 and some file systems do not report it.
@@ -60,8 +60,8 @@ fn not_direct() -> io::Error {
     io::Error::other("the file system accepts O_DIRECT but still writes through the page cache")
 }
 
-/// Returns true if a call with this error failed because the file system does not support direct I/O (open(2), write(2)).
-/// Other errors, such as a full disk or too many open files, say nothing about it.
+/// Returns true if a call with this error failed because the file system does not support direct I/O (open(2),
+/// write(2)). Other errors, such as a full disk or too many open files, say nothing about it.
 pub(super) fn is_refusal(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP))
 }
@@ -71,9 +71,9 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
     error.raw_os_error().is_none() || is_refusal(error)
 }
 
-/// Tests direct I/O in `dir`: writes the second block of a file, from memory that is aligned only to the block. If the disk is
-/// full, the file system has at least accepted the flag, for this file or for another one in the directory. Returns the
-/// required alignment as [`alignment`] does.
+/// Tests direct I/O in `dir`: writes the second block of a file, from memory that is aligned only to the block. If the
+/// disk is full, the file system has at least accepted the flag, for this file or for another one in the directory.
+/// Returns the required alignment as [`alignment`] does.
 pub(super) fn test(dir: &Path, block: BlockSize) -> io::Result<Option<u64>> {
     let mut system = FileSystem::of(dir);
     // An overlay hides what stores its files.

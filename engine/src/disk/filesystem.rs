@@ -16,7 +16,8 @@ pub fn volume_bytes(dir: &Path) -> Option<u64> {
     system.f_blocks.checked_mul(system.f_frsize).filter(|bytes| *bytes > 0)
 }
 
-/// Bytes that this process can still write to the file system that holds `dir`. `None` if the system does not report it.
+/// Bytes that this process can still write to the file system that holds `dir`. `None` if the system does not report
+/// it.
 ///
 /// # Errors
 /// The I/O error.
@@ -113,8 +114,8 @@ impl FileSystem {
         self.options.split(',').any(|one| one == option)
     }
 
-    /// The directory in which an overlay stores what is written. `None` for other file systems, and if this process does not
-    /// see it, as in most containers.
+    /// The directory in which an overlay stores what is written. `None` for other file systems, and if this process
+    /// does not see it, as in most containers.
     pub(super) fn upper_dir(&self) -> Option<PathBuf> {
         if self.kind != "overlay" {
             return None;
@@ -180,8 +181,8 @@ pub fn find(mountinfo: &str, dir: &Path, mounted: MountedAs) -> Option<FileSyste
     found.map(|(_, file_system)| file_system)
 }
 
-/// Decodes a field of the mount table. The kernel writes spaces, line ends, commas in options and some other characters as `\ooo`,
-/// three octal digits.
+/// Decodes a field of the mount table. The kernel writes spaces, line ends, commas in options and some other characters
+/// as `\ooo`, three octal digits.
 pub fn unescape(field: &str) -> String {
     let mut parts = field.split('\\');
     let mut out = parts.next().unwrap_or_default().to_owned();

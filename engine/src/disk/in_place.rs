@@ -1,8 +1,8 @@
 //! Whether new data goes to the blocks that a file has, or always to new ones (copy on write).
 //!
-//! btrfs copies by default. Then each write of the log needs free space, also in a segment that was filled before, and since
-//! Linux 6.15 `O_DIRECT` goes through the page cache. So new segments get the attribute that `chattr +C` sets. btrfs keeps no
-//! checksums for them; the log has its own.
+//! btrfs copies by default. Then each write of the log needs free space, also in a segment that was filled before, and
+//! since Linux 6.15 `O_DIRECT` goes through the page cache. So new segments get the attribute that `chattr +C` sets.
+//! btrfs keeps no checksums for them; the log has its own.
 //!
 //! A btrfs RAID is the exception. Without checksums, btrfs cannot tell a stale copy from the current one after a crash
 //! or the return of a disk, and reads either. So all files are copied on write there.
@@ -20,8 +20,8 @@ use std::path::Path;
 
 const BTRFS: u64 = 0x9123_683e;
 
-/// Attributes of compressed files, and of those that are never compressed (FS_COMPR_FL and FS_NOCOMP_FL). A file inherits
-/// them from its directory, and btrfs does not let them change together with the other one.
+/// Attributes of compressed files, and of those that are never compressed (FS_COMPR_FL and FS_NOCOMP_FL). A file
+/// inherits them from its directory, and btrfs does not let them change together with the other one.
 const COMPRESSION: u32 = 0x4 | 0x400;
 
 /// The number of the file system's type, as in statfs(2).

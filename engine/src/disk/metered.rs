@@ -1,8 +1,9 @@
 //! Measures the heap memory of simulated processes that share one real process.
 //!
-//! [`Metered`] is a global allocator. It charges each allocation to the [`Account`] that the allocating thread has entered, and
-//! keeps that account in a header, so the bytes are credited to it whoever frees them. The simulator compares these bytes with the
-//! documented memory bound. They do not depend on the server's own accounting, which is what it wants to check.
+//! [`Metered`] is a global allocator. It charges each allocation to the [`Account`] that the allocating thread has
+//! entered, and keeps that account in a header, so the bytes are credited to it whoever frees them. The simulator
+//! compares these bytes with the documented memory bound. They do not depend on the server's own accounting, which is
+//! what it wants to check.
 //!
 //! **Not here**: the bound (the server), and when it is checked (the simulator). No server installs this allocator.
 
@@ -26,7 +27,8 @@ impl Account {
         Account(Box::leak(Box::default()))
     }
 
-    /// Bytes that were allocated on this account and are not freed yet. Always 0 unless [`Metered`] is the global allocator.
+    /// Bytes that were allocated on this account and are not freed yet. Always 0 unless [`Metered`] is the global
+    /// allocator.
     pub fn bytes(self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -123,8 +125,9 @@ impl Metered {
     }
 }
 
-// SAFETY: every block is one of the system's allocator, with a header in front that keeps the requested alignment. The same layout
-// always gives the same header size, so a block is freed or resized with the address and layout that the system gave it.
+// SAFETY: every block is one of the system's allocator, with a header in front that keeps the requested alignment. The
+// same layout always gives the same header size, so a block is freed or resized with the address and layout that the
+// system gave it.
 unsafe impl GlobalAlloc for Metered {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the header makes the size positive.

@@ -86,8 +86,8 @@ pub enum LogSync {
     Fdatasync,
     /// `fsync` after the write.
     Fsync,
-    /// Writes are not made durable: a power loss loses acknowledged writes, and may leave a log that recovery rightly calls
-    /// damaged.
+    /// Writes are not made durable: a power loss loses acknowledged writes, and may leave a log that recovery rightly
+    /// calls damaged.
     None,
 }
 
@@ -150,8 +150,8 @@ impl WriteMode {
         WriteMode::choose_fastest(dir, io, sync, block, || None)
     }
 
-    /// The same, but if `sync` is `None` and several modes work, the one that a trial has found to be clearly faster. `trial` is
-    /// called only in that case.
+    /// The same, but if `sync` is `None` and several modes work, the one that a trial has found to be clearly faster.
+    /// `trial` is called only in that case.
     ///
     /// # Errors
     /// As for [`WriteMode::choose`].

@@ -39,7 +39,8 @@ const SOCKET_BIT: u64 = 1 << 62;
 /// Upper bound for the sockets that a ring watches. With more, epoll is as fast.
 const WATCHED_MAX: usize = 32;
 
-/// The next number of a ring or a watch. None is used twice in a process, so a watch of one ring means nothing to another.
+/// The next number of a ring or a watch. None is used twice in a process, so a watch of one ring means nothing to
+/// another.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 fn next_number() -> u64 {
@@ -165,8 +166,8 @@ impl Ring {
         self.id
     }
 
-    /// From now on, an event of this socket ends [`Ring::wait`]. The events are edge-triggered, and the first one comes at once.
-    /// `None` if enough sockets are watched already, or the kernel is older than 6.1.
+    /// From now on, an event of this socket ends [`Ring::wait`]. The events are edge-triggered, and the first one comes
+    /// at once. `None` if enough sockets are watched already, or the kernel is older than 6.1.
     ///
     /// The kernel keeps the socket open until [`Ring::unwatch`], also when the descriptor is closed.
     pub fn watch(&mut self, socket: RawFd, number: u32) -> Option<WatchId> {
@@ -205,8 +206,9 @@ impl Ring {
         out.extend(self.events.drain(..).map(|(_, event)| event));
     }
 
-    /// Submits what is queued and sleeps until a write completes, a watched socket or `epoll` has an event, or `timeout` has
-    /// passed. Returns true if `epoll` is readable. On false the caller can skip its call of `epoll_wait`.
+    /// Submits what is queued and sleeps until a write completes, a watched socket or `epoll` has an event, or
+    /// `timeout` has passed. Returns true if `epoll` is readable. On false the caller can skip its call of
+    /// `epoll_wait`.
     pub fn wait(&mut self, epoll: RawFd, timeout: Duration) -> io::Result<bool> {
         self.arm_poll(epoll);
 
@@ -224,7 +226,8 @@ impl Ring {
         Ok(!self.poll_armed)
     }
 
-    /// Submits what is queued without sleeping. From now on, [`Ring::has_events`] tells when [`Ring::wait`] would return.
+    /// Submits what is queued without sleeping. From now on, [`Ring::has_events`] tells when [`Ring::wait`] would
+    /// return.
     pub fn begin_polling(&mut self, epoll: RawFd) {
         self.arm_poll(epoll);
         self.submit_queued();
@@ -507,7 +510,8 @@ mod tests {
         assert!(ring.has_events());
         assert_eq!(events(&mut ring, long), [(7, true, false)]);
 
-        // A closed socket stays open for the other side until it is not watched any more. Its last events are gone, too.
+        // A closed socket stays open for the other side until it is not watched any more. Its last events are gone,
+        // too.
         far.write_all(b"x").unwrap();
         while !ring.has_events() {}
         ring.completions(&mut Vec::new());

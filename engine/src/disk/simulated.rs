@@ -256,8 +256,8 @@ impl State {
         });
     }
 
-    /// Records that node `by` took the name `entry` over, with its newest change. A node that lost the name to a file that was
-    /// deleted since cannot get it back either.
+    /// Records that node `by` took the name `entry` over, with its newest change. A node that lost the name to a file
+    /// that was deleted since cannot get it back either.
     fn takes(&mut self, by: u64, entry: &Entry) {
         for node in &self.nodes {
             if node.inode != by && node.newest().contains(entry) {

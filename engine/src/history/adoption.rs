@@ -38,7 +38,8 @@ pub fn staging_dir(snapshots: &Path) -> PathBuf {
 /// # Errors
 /// [`StorageError::Io`]. The history is then either the old one or the new one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
-    // The next start would complete an adoption that an error has interrupted, and delete everything that was logged since.
+    // The next start would complete an adoption that an error has interrupted, and delete everything that was logged
+    // since.
     finish(&*options.files, &options.dir, log)?;
 
     // `finish` must not need room on a full disk, and here it has no segment to delete.
@@ -96,13 +97,14 @@ pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<
     }
 
     let Some((zxid, adopted)) = snapshot::list(&staging)?.into_iter().next() else {
-        // The previous process may have been killed between the final rename and its syncs. If a power loss undid that rename,
-        // the next start would complete the adoption again, and delete everything that was logged since.
+        // The previous process may have been killed between the final rename and its syncs. If a power loss undid that
+        // rename, the next start would complete the adoption again, and delete everything that was logged since.
         sync_dir(files, snapshots)?;
         sync_dir(files, &staging)?;
         return Ok(None);
     };
-    // The previous process may have been killed before it synced the adopted snapshot's name, and the old history is about to go.
+    // The previous process may have been killed before it synced the adopted snapshot's name, and the old history is
+    // about to go.
     sync_dir(files, &staging)?;
 
     clear_log(files, log)?;

@@ -226,9 +226,9 @@ pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     Err(StorageError::Refused { path: dir.to_owned(), why })
 }
 
-/// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing depends on
-/// them. Files above [`removal::PIECE`] (8 MiB, one step of incremental deletion) are slow to delete. They are renamed instead,
-/// because this server may need their names, and returned.
+/// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing
+/// depends on them. Files above [`removal::PIECE`] (8 MiB, one step of incremental deletion) are slow to delete. They
+/// are renamed instead, because this server may need their names, and returned.
 fn remove_unfinished(files: &dyn Files, dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let io = StorageError::io("clean up", dir);
     let mut large = Vec::new();

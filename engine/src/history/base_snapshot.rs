@@ -209,7 +209,8 @@ impl Selection {
         Ok(())
     }
 
-    /// Attributes a failed replay to the snapshots if all of them are corrupt, because a purged log cannot replace them.
+    /// Attributes a failed replay to the snapshots if all of them are corrupt, because a purged log cannot replace
+    /// them.
     fn attribute(&self, error: StorageError) -> StorageError {
         if self.base.is_some() {
             return error;

@@ -1,10 +1,10 @@
-//! Replaces a full segment by its compacted form. A server that keeps its whole log does this, because padding would otherwise
-//! take most of the disk.
+//! Replaces a full segment by its compacted form. A server that keeps its whole log does this, because padding would
+//! otherwise take most of the disk.
 //!
 //! The bytes are not interpreted, so corruption in a segment is preserved like everything else.
 //!
-//! **Invariants**: the new file gets the segment's name only when it is durable and has been read back from the disk with the same
-//! contents; a reader that has the old file open can finish reading it.
+//! **Invariants**: the new file gets the segment's name only when it is durable and has been read back from the disk
+//! with the same contents; a reader that has the old file open can finish reading it.
 //!
 //! **Not here**: the format (`txnlog::compacted`); which segments are compacted, and when (the server).
 
@@ -28,8 +28,9 @@ const SYNC_BYTES: u32 = 1 << 20;
 /// The directory beside the segments that has an empty file for each one that does not shrink.
 const INCOMPRESSIBLE: &str = "incompressible";
 
-/// Compacts the segment at `path`, to which nothing is written any more. Returns the bytes that this saves. It does nothing if the
-/// segment is compacted already, is gone, has another hard link, or would not shrink by a quarter, which it remembers.
+/// Compacts the segment at `path`, to which nothing is written any more. Returns the bytes that this saves. It does
+/// nothing if the segment is compacted already, is gone, has another hard link, or would not shrink by a quarter, which
+/// it remembers.
 ///
 /// # Errors
 /// A system call failed, or `series` was cancelled. The segment is intact then.
@@ -90,7 +91,8 @@ fn replace(files: &dyn Files, path: &Path, unnamed: &Path, series: &mut Series) 
     Ok(Some(u64::from(header.len) - stored))
 }
 
-/// The marker of a segment that does not shrink. Its name has the salt, because numbers are used again after a leader's snapshot.
+/// The marker of a segment that does not shrink. Its name has the salt, because numbers are used again after a leader's
+/// snapshot.
 fn marker(path: &Path, segment: &SegmentFile) -> io::Result<PathBuf> {
     let mut header = [0; FIRST_BATCH as usize];
     let len = segment.file().read_at(&mut header, 0)?;

@@ -98,7 +98,8 @@ impl Epochs {
     /// in the log, as both numbers.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the file is damaged and has no copy, or when the log holds an epoch above `accepted`.
+    /// [`StorageError::Corrupt`] when the file is damaged and has no copy, or when the log holds an epoch above
+    /// `accepted`.
     pub fn open(files: Arc<dyn Files>, dir: &Path, last: Zxid) -> Result<Epochs, StorageError> {
         Epochs::open_with_copy(files, dir, dir, last)
     }
@@ -130,7 +131,8 @@ impl Epochs {
         }
 
         if stored.own.is_some() {
-            // The process that made the promise may have ended before it was durable. From now on others may rely on it.
+            // The process that made the promise may have ended before it was durable. From now on others may rely on
+            // it.
             sync_dir(&*files, dir)?;
         }
 
@@ -195,8 +197,8 @@ impl Epochs {
         Ok(Epochs::peek(dir, copy_dir)?.is_some_and(|promised| promised.is_lost))
     }
 
-    /// Records that member `me` makes these promises, unless it is known. A disk that takes no writes does not matter: the
-    /// name is only a help.
+    /// Records that member `me` makes these promises, unless it is known. A disk that takes no writes does not matter:
+    /// the name is only a help.
     pub fn claim(&mut self, me: ServerId) {
         if self.record.member.is_none()
             && let Err(error) = self.replace(Record { member: Some(me), ..self.record.clone() })
@@ -205,8 +207,8 @@ impl Epochs {
         }
     }
 
-    /// The member's incarnation, and the incarnations that it knows for the other server ids. They are promises, too, so they are
-    /// kept here, as a line that only the protocol interprets. Earlier releases ignore and drop it.
+    /// The member's incarnation, and the incarnations that it knows for the other server ids. They are promises, too,
+    /// so they are kept here, as a line that only the protocol interprets. Earlier releases ignore and drop it.
     pub fn credentials(&self) -> Option<&str> {
         self.record.credentials.as_deref()
     }
@@ -270,8 +272,8 @@ impl Epochs {
         self.replace(Record { is_lost: true, ..self.record.clone() })
     }
 
-    /// Returns true if the history is a leader's snapshot without all that belongs to it. The tree in it may hold parts of
-    /// transactions that are yet to come, so clients must not see it.
+    /// Returns true if the history is a leader's snapshot without all that belongs to it. The tree in it may hold parts
+    /// of transactions that are yet to come, so clients must not see it.
     pub fn is_incomplete(&self) -> bool {
         self.record.is_incomplete
     }
@@ -353,8 +355,8 @@ impl Epochs {
         Ok(())
     }
 
-    /// Writes the copy, if there is one. The first file is enough, because the disk of the log may be full. But an old copy
-    /// must not count when the first file is damaged, so it is deleted.
+    /// Writes the copy, if there is one. The first file is enough, because the disk of the log may be full. But an old
+    /// copy must not count when the first file is damaged, so it is deleted.
     fn store_copy(&self) {
         if let Some(copy_dir) = &self.copy_dir
             && let Err(error) = MetadataFile::write_in_turn(&*self.files, copy_dir, FILE, &self.record.lines())

@@ -16,7 +16,8 @@ pub const LOG_DIR: &str = "corral-log";
 /// The directory of the snapshots, in `dataDir`.
 pub const SNAPSHOT_DIR: &str = "corral-snapshots";
 
-/// The directory in `dataDir` in which a member keeps its member list. It has the identity of the history that the list belongs to.
+/// The directory in `dataDir` in which a member keeps its member list. It has the identity of the history that the list
+/// belongs to.
 pub const MEMBERSHIP_DIR: &str = "membership";
 
 /// The directories of one server, and what the operator says about them.
@@ -50,8 +51,8 @@ impl DataLayout {
         [&self.data_dir, &self.log_home]
     }
 
-    /// Reads the epochs of this member. If its log is in another directory, a copy is there. So the log must belong to the
-    /// same history: the epochs of another one must not be taken over.
+    /// Reads the epochs of this member. If its log is in another directory, a copy is there. So the log must belong to
+    /// the same history: the epochs of another one must not be taken over.
     ///
     /// # Errors
     /// See [`Epochs::open`], and [`Epochs::check_owner`].

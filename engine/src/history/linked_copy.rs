@@ -32,8 +32,8 @@ pub(super) fn list(dir: &Path, why: &str) -> Vec<(u32, PathBuf)> {
     copies
 }
 
-/// Links `paths`, which are files in `dir`, into a new directory `name`, and returns that. It is beside `dir`, or inside
-/// it if `dir` is on another file system than its parent.
+/// Links `paths`, which are files in `dir`, into a new directory `name`, and returns that. It is beside `dir`, or
+/// inside it if `dir` is on another file system than its parent.
 pub(super) fn create(files: &dyn Files, dir: &Path, paths: &[PathBuf], name: &str) -> Result<PathBuf, StorageError> {
     match create_at(files, paths, dir.with_file_name(name)) {
         Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {

@@ -4,7 +4,8 @@
 //! The record is advisory: it need not survive a power loss, and a server consults it only for a log without an
 //! identity.
 //!
-//! **Not here**: locking ([`FILE`] is locked by the server); whether a log belongs to the directory ([`crate::history::identity`]).
+//! **Not here**: locking ([`FILE`] is locked by the server); whether a log belongs to the directory
+//! ([`crate::history::identity`]).
 
 use crate::error::StorageError;
 use std::ffi::OsStr;

@@ -10,8 +10,8 @@
 //!
 //! The [`catalog`] lists every file that the directories can hold.
 //!
-//! [`adoption`] installs a snapshot from the leader in a crash-safe way, and [`quarantine`] keeps a history that must no
-//! longer be used. A [`Hold`] is the lock that a tool holds on the directory of a stopped server.
+//! [`adoption`] installs a snapshot from the leader in a crash-safe way, and [`quarantine`] keeps a history that must
+//! no longer be used. A [`Hold`] is the lock that a tool holds on the directory of a stopped server.
 //!
 //! **Invariants**: a start that is refused changes nothing; the high-water mark file `corral-log-end` is deleted
 //! before the log is truncated or replaced.
@@ -146,9 +146,9 @@ impl History {
         self.from_backup.is_some()
     }
 
-    /// Returns the last zxid of the backup if the data was restored from one and has not been served since, and deletes the marker
-    /// file `corral-restored`. The marker only serves to warn the operator if synchronization with a leader has changed the
-    /// restored data.
+    /// Returns the last zxid of the backup if the data was restored from one and has not been served since, and deletes
+    /// the marker file `corral-restored`. The marker only serves to warn the operator if synchronization with a leader
+    /// has changed the restored data.
     pub fn take_from_backup(&mut self) -> Option<Zxid> {
         let last = self.from_backup.take()?;
         from_backup::forget(&*self.files, &self.layout.data_dir);
@@ -241,8 +241,8 @@ impl History {
         self.snapshots.check()
     }
 
-    /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories. Returns the
-    /// path of the quarantined data.
+    /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories.
+    /// Returns the path of the quarantined data.
     ///
     /// # Errors
     /// See [`quarantine::diverged`].
@@ -260,8 +260,8 @@ impl History {
         quarantine::copy(&*self.files, &self.layout)
     }
 
-    /// Opens the directories that have replaced the quarantined ones. Both get the identity, which lets an operator move
-    /// the log to another disk, and lets a start detect another server's snapshots.
+    /// Opens the directories that have replaced the quarantined ones. Both get the identity, which lets an operator
+    /// move the log to another disk, and lets a start detect another server's snapshots.
     fn open_again(&mut self) -> Result<(), StorageError> {
         let snapshot_dir = self.layout.snapshot_dir();
         let log_dir = self.layout.log_dir();

@@ -1,7 +1,8 @@
 //! Purges old snapshots according to the free space, and says how much of the log may go with them.
 //!
-//! The volumes should always have space for the next snapshot and the next segments. If they have less, fewer snapshots are
-//! retained than configured, as far as that helps, down to one. Purging writes nothing, so it works on a full volume.
+//! The volumes should always have space for the next snapshot and the next segments. If they have less, fewer snapshots
+//! are retained than configured, as far as that helps, down to one. Purging writes nothing, so it works on a full
+//! volume.
 //!
 //! **Invariant**: no part of the current history is deleted before the newest snapshot has been read back intact.
 //!
@@ -177,8 +178,8 @@ fn freed_space(order: &PurgeOrder, snapshots: &[(Zxid, PathBuf)], sizes: &[u64],
     freed
 }
 
-/// Shrinks a closed history to one snapshot of its last state, to make space for a leader's snapshot. That needs the memory for a
-/// second tree. The caller must have recorded that the newest snapshot may hold uncommitted transactions.
+/// Shrinks a closed history to one snapshot of its last state, to make space for a leader's snapshot. That needs the
+/// memory for a second tree. The caller must have recorded that the newest snapshot may hold uncommitted transactions.
 ///
 /// # Errors
 /// As for [`restore`] and [`adoption::adopt`]. The history has all its transactions in any case.

@@ -24,12 +24,12 @@ use std::sync::Arc;
 /// The reason in the name of a history that has diverged, from a leader's or from its own digests.
 const GIVEN_UP: &str = "given-up";
 
-/// Quarantines a history that cannot be restored. The epochs record that it is lost, so this member no longer votes. Returns
-/// the new place of the log.
+/// Quarantines a history that cannot be restored. The epochs record that it is lost, so this member no longer votes.
+/// Returns the new place of the log.
 ///
 /// # Errors
-/// Any [`StorageError`]; the next start quarantines the rest. Returns `corruption` if there are no epochs: then nobody knows
-/// what this member has promised, and it must not go on by itself.
+/// Any [`StorageError`]; the next start quarantines the rest. Returns `corruption` if there are no epochs: then nobody
+/// knows what this member has promised, and it must not go on by itself.
 pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
     if StoredEpochs::read(&layout.data_dir, &layout.log_home)?.promised_in_any_copy().is_none() {
         return Err(corruption);

@@ -1,10 +1,11 @@
-//! Takes one snapshot, and deletes the old ones. A restart needs the newest few snapshots, and the log after the oldest of
-//! them ([`retain`]).
+//! Takes one snapshot, and deletes the old ones. A restart needs the newest few snapshots, and the log after the oldest
+//! of them ([`retain`]).
 //!
-//! **Invariants**: a failed snapshot does not touch the log, so no data is lost; the snapshot that was just taken is always kept.
+//! **Invariants**: a failed snapshot does not touch the log, so no data is lost; the snapshot that was just taken is
+//! always kept.
 //!
-//! **Not here**: when a snapshot is due ([`crate::snapshot::schedule`]), the thread that takes it, and the log, which its
-//! owner releases.
+//! **Not here**: when a snapshot is due ([`crate::snapshot::schedule`]), the thread that takes it, and the log, which
+//! its owner releases.
 
 use crate::disk::removal;
 use crate::error::StorageError;

@@ -263,7 +263,8 @@ impl StoredHistory {
     }
 }
 
-/// The directory of segments that a user means by `path`: itself, the log in it, or the log of the server whose `dataDir` it is.
+/// The directory of segments that a user means by `path`: itself, the log in it, or the log of the server whose
+/// `dataDir` it is.
 ///
 /// # Errors
 /// [`StorageError::Refused`] when there is no log.

@@ -1,8 +1,8 @@
 //! Quarantines a history that a leader's snapshot or a truncation is about to delete.
 //!
-//! Its files get hard links in `corral-log.superseded-N` and `corral-snapshots.superseded-N`. Tools can read these directories, and
-//! no server does. If the original directory is a mount point, the new one is inside it.
-//! If the server purges, a copy stays as long as its files would have stayed in the history.
+//! Its files get hard links in `corral-log.superseded-N` and `corral-snapshots.superseded-N`. Tools can read these
+//! directories, and no server does. If the original directory is a mount point, the new one is inside it. If the server
+//! purges, a copy stays as long as its files would have stayed in the history.
 //!
 //! **Invariant**: the history itself is not changed, so a crash leaves at most a redundant copy.
 

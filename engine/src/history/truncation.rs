@@ -102,8 +102,8 @@ pub fn truncate_preserving(
     upto: Zxid,
     preserve: impl FnOnce() -> Result<(), StorageError>,
 ) -> Result<Truncated, StorageError> {
-    // An earlier attempt may have met a full disk after it had made a snapshot the whole history ([`reset_to_snapshot`]). The next
-    // start would complete that, and delete everything that was logged since.
+    // An earlier attempt may have met a full disk after it had made a snapshot the whole history
+    // ([`reset_to_snapshot`]). The next start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
 
     let (base, dropped) = select_base(snapshots, upto)?;
@@ -177,11 +177,11 @@ fn refusal(path: PathBuf, upto: Zxid, why: &str) -> StorageError {
     StorageError::Refused { path, why: format!("the log cannot be truncated to {upto}: {why}") }
 }
 
-/// Returns true if a history that ends with `end` is the state at `upto`. `log_continues` says that the log has records after
-/// `upto` which follow `end` without a gap.
+/// Returns true if a history that ends with `end` is the state at `upto`. `log_continues` says that the log has records
+/// after `upto` which follow `end` without a gap.
 ///
-/// No log holds the beginning of an epoch, but an Apache leader with nothing in memory names one as the target. Only a log that
-/// continues across it shows that nothing is missing before it.
+/// No log holds the beginning of an epoch, but an Apache leader with nothing in memory names one as the target. Only a
+/// log that continues across it shows that nothing is missing before it.
 fn reaches(end: Zxid, upto: Zxid, log_continues: bool) -> bool {
     let is_later_epoch_start = end.counter() == 0 && end > upto;
     end == upto || is_later_epoch_start || upto.counter() == 0 && log_continues

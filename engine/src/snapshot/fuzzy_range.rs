@@ -1,12 +1,13 @@
 //! The end of the fuzzy range of a snapshot that was stored before that end was known.
 //!
-//! A leader's snapshot may hold parts of any transaction that was applied while it was sent, and the protocol does not say which. The
-//! learner must store it at once, so the footer has an empty range. When the learner first serves, it records the real end in a file
-//! beside the snapshot, and [`super::reader`] puts that into the footer for every reader. An import does the same.
+//! A leader's snapshot may hold parts of any transaction that was applied while it was sent, and the protocol does not
+//! say which. The learner must store it at once, so the footer has an empty range. When the learner first serves, it
+//! records the real end in a file beside the snapshot, and [`super::reader`] puts that into the footer for every
+//! reader. An import does the same.
 //!
-//! **Invariants**: a history has one record, which names its snapshot by the zxid and the time in the header; the log is durable up
-//! to the recorded end. Without a valid record, as in earlier releases, the end is
-//! [derived from the log](crate::history::restore::derive_fuzzy_end).
+//! **Invariants**: a history has one record, which names its snapshot by the zxid and the time in the header; the log
+//! is durable up to the recorded end. Without a valid record, as in earlier releases, the end is [derived from the
+//! log](crate::history::restore::derive_fuzzy_end).
 
 use super::format::{Footer, Header};
 use crate::disk::files::Files;

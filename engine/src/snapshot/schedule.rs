@@ -2,9 +2,10 @@
 //! ensemble do not all take one at the same time.
 //!
 //! The rule is Apache's (`SyncRequestProcessor.shouldSnapshot`): after more than `snapCount/2 + r`
-//! transactions, with a random `r` below `snapCount/2`, or by the same rule for bytes of log. That would snapshot a large tree
-//! without a pause, so the rule for transactions can also wait for an amount of log ([`Schedule::wait_for_log`]). A failed snapshot
-//! is retried after a pause that doubles each time. The usual cause, a full disk, also makes the log grow.
+//! transactions, with a random `r` below `snapCount/2`, or by the same rule for bytes of log. That would snapshot a
+//! large tree without a pause, so the rule for transactions can also wait for an amount of log
+//! ([`Schedule::wait_for_log`]). A failed snapshot is retried after a pause that doubles each time. The usual cause, a
+//! full disk, also makes the log grow.
 //!
 //! **Not here**: whether a snapshot is still running. If the next one is due by then, it starts right
 //! afterwards.
@@ -57,8 +58,8 @@ impl Schedule {
         schedule
     }
 
-    /// Lets the number of transactions make a snapshot due only once the log has grown by a random half to all of `snapshot_bytes`.
-    /// The cost of snapshots is then proportional to that of the log, for a tree of any size.
+    /// Lets the number of transactions make a snapshot due only once the log has grown by a random half to all of
+    /// `snapshot_bytes`. The cost of snapshots is then proportional to that of the log, for a tree of any size.
     pub fn wait_for_log(&mut self, snapshot_bytes: u64) {
         self.bytes_min = self.random.random_range(snapshot_bytes / 2..=snapshot_bytes);
     }

@@ -70,7 +70,8 @@ pub struct Taken {
     pub took: Duration,
 }
 
-/// Takes a snapshot of `tree`. Returns `None` if `cancel` was set before the end, or if the tree [is tentative](Tree::is_tentative).
+/// Takes a snapshot of `tree`. Returns `None` if `cancel` was set before the end, or if the tree [is
+/// tentative](Tree::is_tentative).
 ///
 /// # Errors
 /// [`StorageError::Io`] and [`StorageError::Full`]; the unfinished file is deleted.

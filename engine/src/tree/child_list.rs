@@ -1,10 +1,10 @@
 //! Lists the children that a node had at one moment, in steps, while transactions are applied in between.
 //!
-//! New children are put in front of a node's list, so a walk towards its end never meets them. A child that is deleted before
-//! the walk has reached it is listed at once, from its [`Change`].
+//! New children are put in front of a node's list, so a walk towards its end never meets them. A child that is deleted
+//! before the walk has reached it is listed at once, from its [`Change`].
 //!
-//! **Invariants**: each child of that moment is listed once, and no other. For that, the caller passes in every change, in order,
-//! before the next step. Beside the names, a list takes one bit for each node of the tree.
+//! **Invariants**: each child of that moment is listed once, and no other. For that, the caller passes in every change,
+//! in order, before the next step. Beside the names, a list takes one bit for each node of the tree.
 //!
 //! **Not here**: a walk that needs no changes, and is not exact ([`super::child_walk`]).
 
@@ -111,7 +111,8 @@ impl ChildList {
         }
     }
 
-    /// Returns true if the node was not settled before. A number that the tree did not have at the beginning always was.
+    /// Returns true if the node was not settled before. A number that the tree did not have at the beginning always
+    /// was.
     fn settle(&mut self, NodeId(number): NodeId) -> bool {
         let Some(word) = self.settled.get_mut(number as usize / 64) else { return false };
         let bit = 1 << (number % 64);

@@ -5,8 +5,8 @@
 //! quota numbers).
 //!
 //! The number is stored with the node, so that a change only needs the new number. To store a checksum of path and data
-//! instead was slower (703,000 instead of 735,000 writes/s). So is the crate crc-fast for such short inputs: 20 to 45 ns instead
-//! of 7 to 11.
+//! instead was slower (703,000 instead of 735,000 writes/s). So is the crate crc-fast for such short inputs: 20 to 45
+//! ns instead of 7 to 11.
 //!
 //! A leader puts its digest into each transaction. `DigestHistory` records where a tree's digest differs from its
 //! leader's. After a difference, one of the two trees does not match the transactions.
@@ -134,8 +134,9 @@ pub(super) struct DigestHistory {
     differences: u64,
     /// The tree may hold parts of transactions that are yet to be applied, up to an unknown one.
     pub(super) is_fuzzy: bool,
-    /// The tree is from an image, and has not had the leader's digest since. The file of an image that a leader has sent does not say
-    /// how far it is fuzzy, so the differences before the first agreement do not count once that has come.
+    /// The tree is from an image, and has not had the leader's digest since. The file of an image that a leader has
+    /// sent does not say how far it is fuzzy, so the differences before the first agreement do not count once that has
+    /// come.
     pub(super) is_unconfirmed: bool,
 }
 

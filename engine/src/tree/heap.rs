@@ -26,7 +26,8 @@ const UNIT: usize = 4;
 const OWNER: usize = size_of::<u32>();
 /// Length in bytes of the longest string that lies in a slot.
 const SHORT_MAX: usize = 1024;
-/// The chunks of a row before its first huge one. A huge chunk is resident as a whole, so it adds at most a quarter to a row.
+/// The chunks of a row before its first huge one. A huge chunk is resident as a whole, so it adds at most a quarter to
+/// a row.
 const SMALL_CHUNKS: usize = 4;
 
 /// The location and the lengths of a string. It has no meaning outside its heap.

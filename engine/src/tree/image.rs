@@ -56,8 +56,8 @@ const SLOTS_PER_NODE: usize = 16;
 
 impl Tree {
     /// Passes the nodes in the slots from `from` on to `each`, until `limit` nodes were passed or `each`
-    /// returns false. Returns the slot to continue from, or `None` at the end. It may return earlier, and without a node,
-    /// because slots of deleted nodes take time, too.
+    /// returns false. Returns the slot to continue from, or `None` at the end. It may return earlier, and without a
+    /// node, because slots of deleted nodes take time, too.
     pub fn walk(&self, from: u32, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> Option<u32> {
         let mut path = String::new();
         let slots = u32::try_from(limit.saturating_mul(SLOTS_PER_NODE)).unwrap_or(u32::MAX);
@@ -83,7 +83,8 @@ impl Tree {
         stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
     }
 
-    /// The same without `/zookeeper/config`, which each member writes without a transaction. An image holds a part of this one.
+    /// The same without `/zookeeper/config`, which each member writes without a transaction. An image holds a part of
+    /// this one.
     pub fn newest_write(&self) -> Zxid {
         let config = self.find(CONFIG);
         let stats =
@@ -91,8 +92,8 @@ impl Tree {
         stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
     }
 
-    /// The end of the image's fuzzy range, as far as its footer and the replay so far have shown it. The other evidence is the
-    /// image's [`Tree::newest_write`].
+    /// The end of the image's fuzzy range, as far as its footer and the replay so far have shown it. The other evidence
+    /// is the image's [`Tree::newest_write`].
     pub fn exact_from(&self) -> Zxid {
         self.fuzzy_until.max(self.last_repeated)
     }
@@ -129,7 +130,8 @@ impl Tree {
         self.last_applied < self.fuzzy_until || self.placeholders > 0 || self.acls.find(AclList::UNKNOWN).is_some()
     }
 
-    /// The part of [`Tree::check_whole`] that also holds while a learner still waits for the transactions after its leader's snapshot.
+    /// The part of [`Tree::check_whole`] that also holds while a learner still waits for the transactions after its
+    /// leader's snapshot.
     pub(crate) fn has_reached_fuzzy_end(&self) -> Result<(), PartialTree> {
         if self.last_applied < self.fuzzy_until {
             return Err(PartialTree::ShortLog { needed: self.fuzzy_until, last: self.last_applied });
@@ -195,11 +197,13 @@ impl Tree {
     }
 }
 
-/// A walk that passes siblings in a row, whereas [`Tree::walk`] passes nodes in the order of their slots. Such an image compresses
-/// better and loads faster, and the tree that is built from it has the children of a node next to each other in memory.
+/// A walk that passes siblings in a row, whereas [`Tree::walk`] passes nodes in the order of their slots. Such an image
+/// compresses better and loads faster, and the tree that is built from it has the children of a node next to each other
+/// in memory.
 ///
-/// It also goes through all slots, but after each node it continues with the newer siblings, and marks their slots so that it skips
-/// them later. So a node that exists during the whole walk is passed exactly once. The marks take one bit for each slot.
+/// It also goes through all slots, but after each node it continues with the newer siblings, and marks their slots so
+/// that it skips them later. So a node that exists during the whole walk is passed exactly once. The marks take one bit
+/// for each slot.
 #[derive(Debug)]
 pub struct SiblingWalk {
     next_slot: u32,
@@ -220,8 +224,8 @@ impl SiblingWalk {
         SiblingWalk { next_slot: 0, end_slot, sibling: NodeId::NONE, passed, path: String::new() }
     }
 
-    /// Passes nodes to `each`, until `limit` nodes were passed or `each` returns false. Returns false at the end of the walk. Like
-    /// [`Tree::walk`], it may return earlier, and without a node.
+    /// Passes nodes to `each`, until `limit` nodes were passed or `each` returns false. Returns false at the end of the
+    /// walk. Like [`Tree::walk`], it may return earlier, and without a node.
     pub fn step(&mut self, tree: &Tree, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> bool {
         let mut work_left = limit.saturating_mul(SLOTS_PER_NODE);
         while work_left > 0 {

@@ -1,11 +1,11 @@
 //! Finds a node by its path, with one probe at any depth: a hash table of node numbers, without the paths.
 //!
-//! The table uses linear probing, so a lookup usually reads one cache line, whose address follows from the hash and can be
-//! prefetched. It is split into parts that grow and shrink one at a time, so no single insert has to move the entries of a million
-//! nodes.
+//! The table uses linear probing, so a lookup usually reads one cache line, whose address follows from the hash and can
+//! be prefetched. It is split into parts that grow and shrink one at a time, so no single insert has to move the
+//! entries of a million nodes.
 //!
-//! **Invariants**: there is no empty slot between an entry and its home slot; a part that has slots has an empty one; nothing
-//! depends on the order of the entries, which depends on the seed.
+//! **Invariants**: there is no empty slot between an entry and its home slot; a part that has slots has an empty one;
+//! nothing depends on the order of the entries, which depends on the seed.
 
 use super::node::NodeId;
 use crate::chunk::CacheLines;

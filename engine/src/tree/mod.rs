@@ -355,17 +355,20 @@ impl Tree {
         self.children_within(id, usize::MAX, raw).expect("there is no limit")
     }
 
-    /// Like [`Tree::children`], but gives up and returns `None` as soon as it finds that the names take more than `bytes_max`.
+    /// Like [`Tree::children`], but gives up and returns `None` as soon as it finds that the names take more than
+    /// `bytes_max`.
     pub fn children_within(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         self.nodes.put_children(id, bytes_max, raw)
     }
 
-    /// The names that [`Tree::children`] would append, if they are at hand without a copy because the node was listed recently.
+    /// The names that [`Tree::children`] would append, if they are at hand without a copy because the node was listed
+    /// recently.
     pub fn cached_children(&self, id: NodeId) -> Option<StrList<'_>> {
         self.nodes.cached_names(id).map(|names| StrList::from_encoded(self.num_children(id) as u32, names))
     }
 
-    /// How often a transaction has set an access control list. No [`Change`] reports that, because it triggers no watch.
+    /// How often a transaction has set an access control list. No [`Change`] reports that, because it triggers no
+    /// watch.
     pub fn acl_changes(&self) -> u64 {
         self.acl_changes
     }
@@ -406,7 +409,8 @@ impl Tree {
         self.ephemerals.keys().map(|session| (*session, self.ephemerals(*session)))
     }
 
-    /// The ephemeral nodes after `after`, with their sessions, in a stable order in which those of a session stand together.
+    /// The ephemeral nodes after `after`, with their sessions, in a stable order in which those of a session stand
+    /// together.
     pub fn ephemerals_after(&self, after: Option<(SessionId, NodeId)>) -> impl Iterator<Item = (SessionId, NodeId)> {
         let first = after.map_or(Bound::Unbounded, |(session, _)| Bound::Included(session));
         self.ephemerals.range((first, Bound::Unbounded)).flat_map(move |(session, ids)| {
@@ -633,8 +637,8 @@ impl Tree {
         }
     }
 
-    /// The path and the node of the parent of `path`, at which there is the node `existing`. `None` if the parent does not exist,
-    /// and for a path with an empty name, whose node could not be found again.
+    /// The path and the node of the parent of `path`, at which there is the node `existing`. `None` if the parent does
+    /// not exist, and for a path with an empty name, whose node could not be found again.
     fn parent<'a>(&self, path: &'a str, existing: Option<NodeId>) -> Option<(&'a str, NodeId)> {
         let (parent_path, name) = path::split(path)?;
         if name.is_empty() || path.starts_with("//") {

@@ -1,11 +1,12 @@
-//! Keeps the encoded names of a node's children in one buffer, so that a getChildren is a copy instead of two cache misses per child.
+//! Keeps the encoded names of a node's children in one buffer, so that a getChildren is a copy instead of two cache
+//! misses per child.
 //!
-//! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until so many have
-//! come without a read that another walk is cheaper. A periodic sweep evicts buffers that are neither read nor updated.
-//! So a directory that nobody lists costs neither memory nor time.
+//! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until so
+//! many have come without a read that another walk is cheaper. A periodic sweep evicts buffers that are neither read
+//! nor updated. So a directory that nobody lists costs neither memory nor time.
 //!
-//! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as its names,
-//! which take at most [`BYTES_MAX`]. All buffers together take at most [`TOTAL_BYTES_MAX`].
+//! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as
+//! its names, which take at most [`BYTES_MAX`]. All buffers together take at most [`TOTAL_BYTES_MAX`].
 //!
 //! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
 
@@ -83,7 +84,8 @@ impl Names {
 
 type Page = Box<[OnceLock<Names>; PAGE]>;
 
-/// The buffers of all parents. Readers share the tree, so they can only fill an entry. Every other change needs its write lock.
+/// The buffers of all parents. Readers share the tree, so they can only fill an entry. Every other change needs its
+/// write lock.
 #[derive(Debug, Default)]
 pub(super) struct NameCache {
     pages: Vec<OnceLock<Page>>,
@@ -185,7 +187,8 @@ impl NameCache {
         self.update(parent, |names| names.insert(name));
     }
 
-    /// A child is deleted. The buffer is dropped before the last one goes, so the next parent with this number finds none.
+    /// A child is deleted. The buffer is dropped before the last one goes, so the next parent with this number finds
+    /// none.
     pub(super) fn remove(&mut self, parent: RareId, name: &[u8]) {
         self.update(parent, |names| names.remove(name));
     }

@@ -1,8 +1,8 @@
 //! One znode, in little memory: with a name of 10 bytes and data of 100, it takes about 190 bytes in all.
 //!
-//! [`Node`] has the fields that every node needs, in one cache line. [`RareFields`] has the fields that few nodes need: children,
-//! an owner, a changed access control list. A node gets its [`RareFields`] with the first of these and keeps them until it is
-//! deleted. Name and data lie together in the [heap](super::heap). A [`NodeId`] has 32 bits.
+//! [`Node`] has the fields that every node needs, in one cache line. [`RareFields`] has the fields that few nodes need:
+//! children, an owner, a changed access control list. A node gets its [`RareFields`] with the first of these and keeps
+//! them until it is deleted. Name and data lie together in the [heap](super::heap). A [`NodeId`] has 32 bits.
 
 use super::acl::AclId;
 use super::heap::StringRef;

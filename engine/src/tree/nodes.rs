@@ -1,8 +1,8 @@
 //! The nodes of a tree in a slab, and the links between them.
 //!
 //! Children form a doubly linked list through the nodes themselves, so a parent needs no memory per child. The
-//! number of a deleted node is reused. A node stores only its name. A parent also stores its own path once, as the *prefix* of its
-//! children, so a node's path is compared or built without visiting its ancestors.
+//! number of a deleted node is reused. A node stores only its name. A parent also stores its own path once, as the
+//! *prefix* of its children, so a node's path is compared or built without visiting its ancestors.
 //!
 //! **Invariants**: every node but the root is in its parent's list once; `num_children` is the length of that
 //! list; a node without [`RareFields`] has no children and never had any; every node knows the number of nodes
@@ -157,8 +157,8 @@ impl Nodes {
             return None;
         }
 
-        // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets the CPU
-        // overlap two of them.
+        // Each step along the list is a cache miss that depends on the one before it. Walking in from both ends lets
+        // the CPU overlap two of them.
         let mut names: Vec<Option<StringRef>> = vec![None; count];
         for at in 0..count.div_ceil(2) {
             let front = self.get(newer);

@@ -16,8 +16,8 @@ pub fn is_valid(path: &str) -> bool {
     names(rest).all(|name| !matches!(name, b"" | b"." | b"..")) && rest.chars().all(is_allowed)
 }
 
-/// Returns true if all names are printable ASCII, and none is empty or begins with a dot. Every write is checked here. Without
-/// branches, the processor takes many bytes at once.
+/// Returns true if all names are printable ASCII, and none is empty or begins with a dot. Every write is checked here.
+/// Without branches, the processor takes many bytes at once.
 fn is_plain(path: &[u8]) -> bool {
     let is_odd =
         |(before, byte): (&u8, &u8)| !matches!(byte, b' '..=b'~') | ((*before == b'/') & matches!(byte, b'/' | b'.'));

@@ -1,7 +1,8 @@
 //! Loads the nodes of several upcoming operations into the CPU's cache at once.
 //!
-//! A lookup in a large tree is a chain of dependent cache misses: the index, the node, its parent's fields, and the two parts of its
-//! path. Taking each step for a whole batch before the next one lets the CPU overlap the misses of different lookups.
+//! A lookup in a large tree is a chain of dependent cache misses: the index, the node, its parent's fields, and the two
+//! parts of its path. Taking each step for a whole batch before the next one lets the CPU overlap the misses of
+//! different lookups.
 //!
 //! **Invariant**: prefetching has no effect on any result. A path need not exist, or be valid.
 //!
@@ -19,7 +20,8 @@ const NODES_MIN: usize = 16 << 10;
 /// The lookups of one batch. Further ones are ignored, because they would evict the first ones before these are used.
 const LOOKUPS_MAX: usize = 256;
 
-/// The number of operations that callers should prefetch together. It is enough to keep a core's memory requests saturated.
+/// The number of operations that callers should prefetch together. It is enough to keep a core's memory requests
+/// saturated.
 pub const BATCH: usize = 16;
 
 /// A batch of lookups.
@@ -100,8 +102,8 @@ impl Tree {
         }
     }
 
-    /// Prefetches the nodes that the first few of these encoded transactions change. Returns how many may be applied before the
-    /// next call, at least one.
+    /// Prefetches the nodes that the first few of these encoded transactions change. Returns how many may be applied
+    /// before the next call, at least one.
     pub fn prefetch_txns<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> usize {
         let mut covered = BATCH;
         self.prefetch(|batch| {

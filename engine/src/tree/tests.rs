@@ -292,7 +292,8 @@ proptest! {
     }
 }
 
-/// Regression: a server's first own write always has the expected digest, and it erased the differences that the replay had found.
+/// Regression: a server's first own write always has the expected digest, and it erased the differences that the replay
+/// had found.
 #[test]
 fn differences_stay_counted_once_the_tree_is_served() {
     let mut tree = super::image::Builder::new(1).finish(Zxid::ZERO, Zxid::ZERO, None);

@@ -74,8 +74,8 @@ impl SegmentMaker {
         !self.inbox.is_empty() || self.has_chores.get()
     }
 
-    /// Carries out the remaining jobs and ends the work, as at every shutdown of a log. The deletion of a segment of more than
-    /// `long_bytes` takes too long for that, so it stays for the next run, with all later segments.
+    /// Carries out the remaining jobs and ends the work, as at every shutdown of a log. The deletion of a segment of
+    /// more than `long_bytes` takes too long for that, so it stays for the next run, with all later segments.
     pub fn shut_down(&self, factory: &mut SegmentFactory, long_bytes: u64) {
         for job in self.inbox.try_iter() {
             self.execute(job, factory);
@@ -148,8 +148,8 @@ impl SegmentMaker {
 /// Called by the thread that prepares segments when one is ready, to wake up a log that waits for it.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// A segment that could not be created, usually because the disk is full, or a write that had no room. Both are retried until
-/// they succeed.
+/// A segment that could not be created, usually because the disk is full, or a write that had no room. Both are retried
+/// until they succeed.
 #[derive(Debug)]
 pub struct AllocationFailure {
     /// The last error.
@@ -249,8 +249,9 @@ impl SegmentAllocator {
         }
     }
 
-    /// Records that the log has used `part` of the `whole` bytes of its segment, and the last `written` bytes of that in one
-    /// write. Has the next segment prepared accordingly: at the log's next [`SegmentAllocator::pause`], or soon if there is none.
+    /// Records that the log has used `part` of the `whole` bytes of its segment, and the last `written` bytes of that
+    /// in one write. Has the next segment prepared accordingly: at the log's next [`SegmentAllocator::pause`], or soon
+    /// if there is none.
     pub fn note_used(&mut self, part: u64, whole: u64, written: u64) {
         // The server calls this for every write.
         if self.order.is_some() {
@@ -291,8 +292,8 @@ impl SegmentAllocator {
         self.report_usage();
     }
 
-    /// The log waits for a segment of `size` bytes. It gets one as soon as there is room for that, even if it is shorter than
-    /// the others.
+    /// The log waits for a segment of `size` bytes. It gets one as soon as there is room for that, even if it is
+    /// shorter than the others.
     pub fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
         if let Some(order) = &mut self.order
@@ -477,7 +478,8 @@ mod tests {
         assert!(names.starts_with(&[5, 7]), "the segment that was too small is reused: {names:?}");
     }
 
-    /// Regression: the retry waited for writes that a member with a full log never gets, so that member never voted again.
+    /// Regression: the retry waited for writes that a member with a full log never gets, so that member never voted
+    /// again.
     #[test]
     fn a_failed_segment_is_completed_without_further_writes() {
         let dir = tempfile::tempdir_in(".").unwrap();
@@ -548,8 +550,8 @@ mod tests {
         }
     }
 
-    /// The log writes blocks of 4 KiB at any speed. The maker hears of it in steps, only while it prepares a segment, and
-    /// only when it has heard the last report.
+    /// The log writes blocks of 4 KiB at any speed. The maker hears of it in steps, only while it prepares a segment,
+    /// and only when it has heard the last report.
     #[test]
     fn the_maker_hears_what_the_log_uses() {
         let dir = tempfile::tempdir_in(".").unwrap();

@@ -1,5 +1,5 @@
-//! The chain of batches. Each batch names the one before it by its end and its checksum. So the log is followed from batch
-//! to batch and from segment to segment: by recovery, by the reader of a log in use, and by the tools.
+//! The chain of batches. Each batch names the one before it by its end and its checksum. So the log is followed from
+//! batch to batch and from segment to segment: by recovery, by the reader of a log in use, and by the tools.
 //!
 //! **Invariants**: zxids grow along the chain; one batch is in memory at a time, and one file is open.
 //!
@@ -41,15 +41,15 @@ impl BatchRef {
 pub struct Links(BTreeMap<BatchRef, usize>);
 
 impl Links {
-    /// Takes the header of each segment's first batch, with the index of the segment. If several name the same batch, the latest
-    /// segment counts.
+    /// Takes the header of each segment's first batch, with the index of the segment. If several name the same batch,
+    /// the latest segment counts.
     pub fn new(firsts: impl IntoIterator<Item = (usize, BatchHeader)>) -> Links {
         Links(firsts.into_iter().map(|(index, header)| (BatchRef::before(&header), index)).collect())
     }
 
-    /// The segment behind `index` that goes on after `batch`, if there is one. Then a restarted server had found the end
-    /// of the log at `batch`. Any other batch that follows it came too late: a write that a killed process had handed to
-    /// the kernel may land after its successor has read the log.
+    /// The segment behind `index` that goes on after `batch`, if there is one. Then a restarted server had found the
+    /// end of the log at `batch`. Any other batch that follows it came too late: a write that a killed process had
+    /// handed to the kernel may land after its successor has read the log.
     pub fn later(&self, batch: BatchRef, index: usize) -> Option<usize> {
         self.0.get(&batch).copied().filter(|later| *later > index)
     }
@@ -105,8 +105,8 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Begins after the batch `end`. The next one is at `stop`, an index and an offset in that segment, or is the first one
-    /// of a later segment.
+    /// Begins after the batch `end`. The next one is at `stop`, an index and an offset in that segment, or is the first
+    /// one of a later segment.
     pub fn new(links: Links, end: BatchRef, stop: (usize, u32)) -> Chain {
         Chain { links, end, stop }
     }

@@ -1,11 +1,11 @@
 //! Compacted segments: their format, and how they are read.
 //!
-//! A batch is padded to a whole block, so a log of single writes consists mostly of zeros. A compacted file has the name of its
-//! segment and holds the same bytes, compressed in chunks. Positions, checksums and the chain of batches are unchanged, and
-//! readers see no difference. `engine/README.md` has the layout.
+//! A batch is padded to a whole block, so a log of single writes consists mostly of zeros. A compacted file has the
+//! name of its segment and holds the same bytes, compressed in chunks. Positions, checksums and the chain of batches
+//! are unchanged, and readers see no difference. `engine/README.md` has the layout.
 //!
-//! **Invariants**: a chunk that cannot be decompressed reads as [`FILLER`], which is neither a batch nor unwritten space; no length
-//! in the file is trusted beyond the size of a chunk.
+//! **Invariants**: a chunk that cannot be decompressed reads as [`FILLER`], which is neither a batch nor unwritten
+//! space; no length in the file is trusted beyond the size of a chunk.
 //!
 //! **Not here**: how a segment is replaced by its compacted form ([`crate::history::compaction`]).
 
@@ -16,7 +16,8 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Bytes of a segment in one chunk. A reader decompresses this much for one batch, and one flipped bit can destroy this much.
+/// Bytes of a segment in one chunk. A reader decompresses this much for one batch, and one flipped bit can destroy this
+/// much.
 pub(crate) const CHUNK: usize = 256 << 10;
 /// Upper bound in bytes for a compressed chunk.
 const PACKED_MAX: usize = 2 * CHUNK;
@@ -154,7 +155,8 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// The frame of a chunk. Its end is taken from the frame if the next entry of the index is wrong, so that costs only one chunk.
+    /// The frame of a chunk. Its end is taken from the frame if the next entry of the index is wrong, so that costs
+    /// only one chunk.
     fn packed(&self, chunk: usize) -> io::Result<Vec<u8>> {
         let mut entries = [0; 2 * ENTRY];
         if !read_fully(&self.file, &mut entries, (HEADER_LEN + chunk * ENTRY) as u64)? {

@@ -247,8 +247,9 @@ impl BatchHeader {
         })
     }
 
-    /// A salt with which `bytes` are a valid header, if they look like that of a batch that directly follows another one at `at`. It
-    /// need not be the segment's salt, but gives the same checksums. It is found by running the CRC backwards.
+    /// A salt with which `bytes` are a valid header, if they look like that of a batch that directly follows another
+    /// one at `at`. It need not be the segment's salt, but gives the same checksums. It is found by running the CRC
+    /// backwards.
     pub(super) fn implied_salt(bytes: &[u8], at: Position) -> Option<u64> {
         const POLYNOMIAL: u32 = 0x82f6_3b78;
 

@@ -64,7 +64,8 @@ impl FullSegments {
             inherited.push_back(FullSegment { number, path: path.clone(), last: *last, extent: *extent });
         }
 
-        // Recovery knows only an upper bound for the segments that it has skipped. The next segment says where each one ends.
+        // Recovery knows only an upper bound for the segments that it has skipped. The next segment says where each one
+        // ends.
         let mut next_after = None;
         for segment in inherited.iter_mut().rev() {
             if let Some(after) = next_after {

@@ -1,17 +1,18 @@
 //! Group commit: collects transactions in an open batch, and decides when the batch is sealed.
 //!
 //! While a write is in flight, new transactions join the open batch. When the disk may take another write, the batch is
-//! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to the
-//! commit latency and gained nothing. An optional delay exists only so that the benchmark can show this.
+//! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to
+//! the commit latency and gained nothing. An optional delay exists only so that the benchmark can show this.
 //!
-//! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy slice, for
-//! replication and for applying it. That can happen before its batch is written, even before it is sealed ([`GroupCommit::cut`]).
+//! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy
+//! slice, for replication and for applying it. That can happen before its batch is written, even before it is sealed
+//! ([`GroupCommit::cut`]).
 //!
 //! A record's *head* is its header. A *mark* is an empty batch that starts a new segment ([`GroupCommit::mark`]).
 //!
 //! **Invariants**: zxids of appended records grow; a sealed batch has at least one record (only a mark has none),
-//! fits into one write, and never changes except for its header, which is filled in when its position in a segment is known
-//! ([`SealedBatch::place`]); each record is cut once, in order.
+//! fits into one write, and never changes except for its header, which is filled in when its position in a segment is
+//! known ([`SealedBatch::place`]); each record is cut once, in order.
 //!
 //! **Not here**: the choice of segment and offset, the disk, and what is durable ([`super::log`]).
 
@@ -31,8 +32,8 @@ pub const BATCH_BYTES: usize = 1 << 20;
 /// The group-commit buffer, which holds the batches that have not been submitted to the disk yet.
 pub struct GroupCommit {
     pool: Pool,
-    /// The minimum free space for starting a batch in the current buffer (*chunk*). With less, the batch starts in a new chunk,
-    /// because it would otherwise fill up early and cost a disk write for little data.
+    /// The minimum free space for starting a batch in the current buffer (*chunk*). With less, the batch starts in a
+    /// new chunk, because it would otherwise fill up early and cost a disk write for little data.
     min_free_bytes: usize,
     /// The unused rest of the chunk that holds the newest sealed batch.
     rest: Option<Region>,
@@ -86,9 +87,9 @@ pub struct RecordSlice {
     pub zxid: Zxid,
     /// The encoded transaction.
     pub bytes: Bytes,
-    /// Bytes of memory that the slice keeps alive. A slice pins its whole buffer, so each transaction is charged all bytes
-    /// since the previous transaction: its own bytes, headers, and the padding of the previous batch. Its own batch's
-    /// padding is not known yet when it is cut early.
+    /// Bytes of memory that the slice keeps alive. A slice pins its whole buffer, so each transaction is charged all
+    /// bytes since the previous transaction: its own bytes, headers, and the padding of the previous batch. Its own
+    /// batch's padding is not known yet when it is cut early.
     pub held: usize,
 }
 
@@ -218,8 +219,8 @@ impl GroupCommit {
         sealed.chain(open).sum()
     }
 
-    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::uncut`] returns those that were not handed out
-    /// before their batch was submitted to the disk.
+    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::uncut`] returns those that were not
+    /// handed out before their batch was submitted to the disk.
     pub fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
         let cut = self.sealed.partition_point(|sealed| sealed.batch.records.are_cut());
         let sealed = self.sealed.range_mut(cut..).map(|sealed| &mut sealed.batch);
@@ -306,8 +307,8 @@ impl SealedBatch {
     }
 
     /// Fills in the header for position `at` and freezes the bytes. The batch before this one ended at `prev`
-    /// and has the checksum `prev_crc`. Everything before `durable` is durable now. `salt` is the segment's random checksum seed.
-    /// It changes when the file is recycled, so that stale batches fail their checksums.
+    /// and has the checksum `prev_crc`. Everything before `durable` is durable now. `salt` is the segment's random
+    /// checksum seed. It changes when the file is recycled, so that stale batches fail their checksums.
     pub fn place(self, salt: u64, at: Position, prev: Position, prev_crc: u32, durable: Position) -> PlacedBatch {
         let mut batch = self.batch;
         let header = BatchHeader {

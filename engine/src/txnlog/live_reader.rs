@@ -29,8 +29,8 @@ use std::fmt;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::{Path, PathBuf};
 
-/// Upper bound for the open files of a reader: the newest segments, which are still written to, and the next ones to read,
-/// which may be deleted soon.
+/// Upper bound for the open files of a reader: the newest segments, which are still written to, and the next ones to
+/// read, which may be deleted soon.
 const OPEN_MAX: usize = 16;
 /// Number of newest segments that stay open.
 const NEWEST: usize = 3;
@@ -44,8 +44,8 @@ const AHEAD: u64 = 4 << 20;
 pub enum Stop {
     /// Nothing was written here yet, in this file at this offset.
     End(PathBuf, u64),
-    /// The batch here is not whole. It is being written, or its server died meanwhile, or it is damaged: nothing behind it
-    /// says that it was durable.
+    /// The batch here is not whole. It is being written, or its server died meanwhile, or it is damaged: nothing behind
+    /// it says that it was durable.
     Unfinished(Corruption),
     /// The transactions here were durable, and cannot be read.
     Damaged(Corruption),
@@ -115,8 +115,8 @@ impl LiveLogReader {
             }
         }
 
-        // If the first batch of the oldest segment is damaged, the log may reach back. The reader stops there at once, as it
-        // does in an empty log.
+        // If the first batch of the oldest segment is damaged, the log may reach back. The reader stops there at once,
+        // as it does in an empty log.
         let is_damaged = match (segments.last(), firsts.last()) {
             (Some(oldest), Some(None)) => oldest.trace(FIRST_BATCH, from)? == TailKind::Something,
             _ => false,
@@ -168,8 +168,8 @@ impl LiveLogReader {
         self.batch
     }
 
-    /// Skips to the batch at this position, which an earlier reader has returned. Does nothing if there is none now, or if it
-    /// follows a later transaction than `from`.
+    /// Skips to the batch at this position, which an earlier reader has returned. Does nothing if there is none now, or
+    /// if it follows a later transaction than `from`.
     ///
     /// # Errors
     /// When a system call fails.
@@ -190,8 +190,8 @@ impl LiveLogReader {
     /// [`Stop::Damaged`] or [`Stop::Unfinished`].
     ///
     /// # Errors
-    /// [`StorageError::Refused`] when the log has a gap, or the next segment was reused; [`StorageError::Corrupt`] when a
-    /// record is not a transaction; [`StorageError::Io`], also when the server has deleted the next segment.
+    /// [`StorageError::Refused`] when the log has a gap, or the next segment was reused; [`StorageError::Corrupt`] when
+    /// a record is not a transaction; [`StorageError::Io`], also when the server has deleted the next segment.
     pub fn next_batch(&mut self, mut each: impl FnMut(LogRecord<'_>)) -> Result<ControlFlow<Stop>, StorageError> {
         let found = match self.chain.next_batch(&self.segments)? {
             Some(found) => found,
@@ -230,7 +230,8 @@ impl LiveLogReader {
         Ok(found)
     }
 
-    /// Fails if the segment at `index` or the next one was reused. The oldest go first, so a later one is not reused before these.
+    /// Fails if the segment at `index` or the next one was reused. The oldest go first, so a later one is not reused
+    /// before these.
     fn check_not_reused(&self, index: usize) -> Result<(), StorageError> {
         for segment in self.segments[index..].iter().take(2) {
             if segment.is_reused()? {
@@ -247,8 +248,8 @@ impl LiveLogReader {
             return self.end(index, at).map(Break);
         }
 
-        // What was durable can be read now, unless it is damaged or its file has lost its name. So look again, by name and
-        // past the cache.
+        // What was durable can be read now, unless it is damaged or its file has lost its name. So look again, by name
+        // and past the cache.
         let rest = &self.segments[index..];
         for segment in rest {
             segment.drop_cache();
@@ -420,7 +421,8 @@ mod tests {
         assert_eq!(read(dir.path(), 4).unwrap(), (4, (5..10).collect()));
     }
 
-    /// Regression: a reader that was slower than the server took a reused segment for the end of the log, or for damage.
+    /// Regression: a reader that was slower than the server took a reused segment for the end of the log, or for
+    /// damage.
     #[test]
     fn a_reused_segment_is_neither_the_end_nor_damage() {
         for after in [[0; 2 * BLOCK], [7; 2 * BLOCK]] {

@@ -141,9 +141,9 @@ pub enum Released {
 /// Number of full segments that [`Log::find_missing`] checks in one call.
 const SEGMENTS_PER_CHECK: usize = 16;
 
-/// Upper bound for writes in flight. It is 1 where a cache reports a failed sync only once per descriptor: the page cache, or
-/// that of the program or host that stores the files. Of two syncs in flight, the second could succeed although the first
-/// lost its data.
+/// Upper bound for writes in flight. It is 1 where a cache reports a failed sync only once per descriptor: the page
+/// cache, or that of the program or host that stores the files. Of two syncs in flight, the second could succeed
+/// although the first lost its data.
 fn depth(options: &LogOptions) -> usize {
     let is_cached = match (options.mode.io, options.mode.sync) {
         (LogIo::UringBuffered, sync) => sync != LogSync::None,
@@ -291,9 +291,9 @@ impl<D: Disk> Log<D> {
         batch.into_iter().chain(retry).chain(self.allocator.deadline()).min()
     }
 
-    /// Why a write had no room, or else why the last segment could not be created. `None` once that works again. Without
-    /// another segment, batches are still written while there is space ([`Log::free_bytes`]), then they wait. The log retries on its
-    /// own.
+    /// Why a write had no room, or else why the last segment could not be created. `None` once that works again.
+    /// Without another segment, batches are still written while there is space ([`Log::free_bytes`]), then they wait.
+    /// The log retries on its own.
     pub fn shortage(&self) -> Option<&AllocationFailure> {
         self.write_failure.as_ref().or(self.allocator.shortage())
     }
@@ -476,8 +476,8 @@ impl<D: Disk> Log<D> {
         self.full.numbers().chain(current).collect()
     }
 
-    /// The full segments from number `from` on that a durable batch in a later segment follows, and the number after them. `None`
-    /// if the log has not moved past segment `from` yet.
+    /// The full segments from number `from` on that a durable batch in a later segment follows, and the number after
+    /// them. `None` if the log has not moved past segment `from` yet.
     pub fn finished_segments(&self, from: u32) -> Option<(Vec<PathBuf>, u32)> {
         let next = self.durable_to.segment;
         (from < next).then(|| (self.full.paths_in(from..next), next))
@@ -500,8 +500,8 @@ impl<D: Disk> Log<D> {
         self.full.parts().chain(current).map(durable).collect()
     }
 
-    /// The oldest transaction after which a learner can be sent the log on the disk when that may be at most `limit` bytes.
-    /// `None` if there is none.
+    /// The oldest transaction after which a learner can be sent the log on the disk when that may be at most `limit`
+    /// bytes. `None` if there is none.
     pub fn oldest_start_within(&self, limit: u64) -> Option<Zxid> {
         self.sync_horizon.oldest_within(limit)
     }
@@ -523,7 +523,8 @@ impl<D: Disk> Log<D> {
         self.replayed
     }
 
-    /// Makes new segments leave this much space free from now on. With `drops_spares`, also deletes the files that wait for reuse.
+    /// Makes new segments leave this much space free from now on. With `drops_spares`, also deletes the files that wait
+    /// for reuse.
     pub fn leave_free(&mut self, reserve: Reserve, drops_spares: bool) {
         self.allocator.leave_free(reserve, drops_spares);
     }
@@ -542,7 +543,8 @@ impl<D: Disk> Log<D> {
     /// to `upto`. A segment stays as long as nothing after it is durable. The remaining log must begin with a
     /// durable batch: otherwise a torn first batch would look like damage.
     pub fn release(&mut self, upto: Zxid, files: Released) {
-        // The beginning of an epoch is never logged, so without writes several epochs may begin after the last transaction here.
+        // The beginning of an epoch is never logged, so without writes several epochs may begin after the last
+        // transaction here.
         let is_durable = upto.counter() == 0 || upto <= self.durable;
         assert!(is_durable, "{upto} is in a snapshot before it is durable here, up to {}", self.durable);
 

@@ -30,8 +30,8 @@ const CHUNK_MAX: usize = 1 << 20;
 /// Bytes that are due from the beginning, whatever the log has used. Smaller segments are made in one go.
 const DUE_MIN: u64 = 64 << 10;
 
-/// How many writes of the log are between two reports of what it has used. The next segment is filled in pieces of about
-/// twice that, so the share of its time that a write may wait for a piece does not depend on the load.
+/// How many writes of the log are between two reports of what it has used. The next segment is filled in pieces of
+/// about twice that, so the share of its time that a write may wait for a piece does not depend on the load.
 pub(super) const STEP: u64 = 4;
 
 /// A part of a segment.

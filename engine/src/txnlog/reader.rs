@@ -6,8 +6,8 @@
 //! with the header. A record with a valid checksum is good even if the next one is corrupt.
 //!
 //! **Invariants**: nothing is written here; files are opened read-only; no read goes beyond the end of the
-//! file; no length is trusted before its checksum is verified; a file that loses its name while it is opened is reported as missing, never
-//! as corrupt.
+//! file; no length is trusted before its checksum is verified; a file that loses its name while it is opened is
+//! reported as missing, never as corrupt.
 //!
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
@@ -193,7 +193,8 @@ impl OpenSegment {
         *self.file.lock() = None;
     }
 
-    /// Returns true if the file got another header after it was opened: its segment was released, and a new one reuses it.
+    /// Returns true if the file got another header after it was opened: its segment was released, and a new one reuses
+    /// it.
     ///
     /// # Errors
     /// When a system call fails.
@@ -216,8 +217,8 @@ impl OpenSegment {
         let opened = file.metadata().map_err(StorageError::io("read the metadata of", &path))?;
         let examined = OpenSegment::read_header(number, path.clone(), file);
         if !matches!(examined, Ok((_, None))) {
-            // A server may have recycled or deleted the file since it was opened. It takes the name away before it changes
-            // the contents, so only a file that still has its name is corrupt.
+            // A server may have recycled or deleted the file since it was opened. It takes the name away before it
+            // changes the contents, so only a file that still has its name is corrupt.
             let named = fs::metadata(&path).map_err(StorageError::io("open", &path))?;
             if (named.dev(), named.ino()) != (opened.dev(), opened.ino()) {
                 return Err(StorageError::io("open", &path)(io::ErrorKind::NotFound.into()));

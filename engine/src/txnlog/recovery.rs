@@ -17,7 +17,8 @@
 //! result.
 //!
 //! **Invariants**: zxids grow along the chain; nothing is written here; memory is bounded by one batch for each thread
-//! that opens segments, and a batch by its segment; only a few files are open at a time, however many segments there are.
+//! that opens segments, and a batch by its segment; only a few files are open at a time, however many segments there
+//! are.
 //!
 //! **Not here**: reading a segment ([`super::reader`]); applying transactions (the caller does); snapshots.
 
@@ -122,8 +123,8 @@ pub fn recover_after(dir: &Path, from: Zxid, mut each: impl FnMut(LogRecord<'_>)
     })
 }
 
-/// Estimates the number of transactions after `from`, for a progress message. It reads only the first batch of each segment, so it
-/// leaves out the newest segment, and the end of an epoch that shares a segment with the next epoch.
+/// Estimates the number of transactions after `from`, for a progress message. It reads only the first batch of each
+/// segment, so it leaves out the newest segment, and the end of an epoch that shares a segment with the next epoch.
 ///
 /// # Errors
 /// As [`recover_after`].
@@ -374,8 +375,8 @@ fn open_all(dir: &Path) -> Result<Opened, StorageError> {
     Ok(opened)
 }
 
-/// Opens a part of the segments. The first of them is number `begin` of all, and those from `newest` on may differ from the
-/// disk.
+/// Opens a part of the segments. The first of them is number `begin` of all, and those from `newest` on may differ from
+/// the disk.
 fn open_part(begin: usize, found: &[(u32, PathBuf)], newest: usize) -> Result<Opened, StorageError> {
     let mut opened =
         Opened { segments: Vec::with_capacity(found.len()), firsts: Vec::new(), corrupt_headers: Vec::new() };

@@ -4,8 +4,8 @@
 //!
 //! **Invariants**: contents are synced before they get a name that recovery reads; the directory is synced
 //! before a segment is handed out; nothing is built on recovered data before that data is synced
-//! ([`SegmentFactory::adopt`]); old segments lose their names from the oldest to the newest, so one that stays, after an
-//! error or at a shutdown, keeps all later ones.
+//! ([`SegmentFactory::adopt`]); old segments lose their names from the oldest to the newest, so one that stays, after
+//! an error or at a shutdown, keeps all later ones.
 //!
 //! **Not here**: when a segment is created, and the thread that does it ([`super::allocator`]); how fast it is filled
 //! (`super::preparation`).
@@ -64,9 +64,9 @@ impl Chore {
     }
 }
 
-/// Closes one of these segments where it begins, because the others are about to be deleted: a snapshot holds everything. A
-/// log without any segment counts as missing, and the first one of the next run takes time to fill. Returns the empty
-/// segment and the others.
+/// Closes one of these segments where it begins, because the others are about to be deleted: a snapshot holds
+/// everything. A log without any segment counts as missing, and the first one of the next run takes time to fill.
+/// Returns the empty segment and the others.
 ///
 /// # Errors
 /// [`StorageError::Io`].
@@ -125,7 +125,8 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Returns true if a segment may take `wanted` of the `free` bytes. A snapshot in progress has used a part of the reserve.
+    /// Returns true if a segment may take `wanted` of the `free` bytes. A snapshot in progress has used a part of the
+    /// reserve.
     fn allows(&self, wanted: u64, free: u64) -> bool {
         let Some(remaining) = free.checked_sub(wanted) else { return false };
         if remaining >= self.bytes {
@@ -177,7 +178,8 @@ impl SegmentFactory {
     /// Takes the settings of the log. `random` supplies the salts. Spares from an earlier run are reused.
     pub fn new(options: &LogOptions, random: SmallRng) -> SegmentFactory {
         let dir = &options.dir;
-        // A spare that a killed server had begun to delete has a name that ends in `.new`. Another thread may be freeing its room.
+        // A spare that a killed server had begun to delete has a name that ends in `.new`. Another thread may be
+        // freeing its room.
         let is_spare = |path: &PathBuf| {
             path.extension().is_none()
                 && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("spare-"))
@@ -420,8 +422,8 @@ impl SegmentFactory {
         while self.chore() {}
     }
 
-    /// Ends the work in the directory. The first deletion of more than `long_bytes` and all later removals are left to the next
-    /// run, which finds the same files. What was prepared of a segment becomes a spare.
+    /// Ends the work in the directory. The first deletion of more than `long_bytes` and all later removals are left to
+    /// the next run, which finds the same files. What was prepared of a segment becomes a spare.
     pub(super) fn end(&mut self, long_bytes: u64) {
         self.spares_max = usize::MAX;
 

@@ -50,8 +50,8 @@ pub(crate) fn tempdir() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
-/// A new temporary directory in memory if possible. It is for tests that simulate the disk or corrupt files themselves, and so
-/// decide what is durable.
+/// A new temporary directory in memory if possible. It is for tests that simulate the disk or corrupt files themselves,
+/// and so decide what is durable.
 pub(crate) fn memory_dir() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempdir() }

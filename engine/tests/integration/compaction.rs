@@ -1,4 +1,5 @@
-//! Compacted segments: every reader finds the same log in them, and their corruption is never mistaken for the end of the log.
+//! Compacted segments: every reader finds the same log in them, and their corruption is never mistaken for the end of
+//! the log.
 //!
 //! **Not here**: a power loss during a compaction (`power_cut.rs`).
 
@@ -23,7 +24,8 @@ fn series() -> Series {
     Series::new(0, Default::default())
 }
 
-/// Appends records of these sizes, each in its own batch. Returns the whole history, and the segments that may be compacted.
+/// Appends records of these sizes, each in its own batch. Returns the whole history, and the segments that may be
+/// compacted.
 fn write(dir: &Path, sizes: impl IntoIterator<Item = usize>) -> (Vec<Vec<u8>>, Vec<DurablePart>) {
     let mut run = LogRun::on_device(dir, &held_mode(), SEGMENT_BYTES, 1);
     sizes.into_iter().for_each(|len| run.commit_one(len));
@@ -145,7 +147,8 @@ fn corruption_of_a_compacted_segment_is_never_a_shorter_log() {
     assert!(reported > offsets().count() * 3 / 2, "{reported}");
 }
 
-/// Regression: a flipped bit in the header or in the first chunk cost the whole segment, and one in the index two chunks.
+/// Regression: a flipped bit in the header or in the first chunk cost the whole segment, and one in the index two
+/// chunks.
 #[test]
 fn one_flipped_bit_costs_at_most_one_chunk() {
     let dir = memory_dir();

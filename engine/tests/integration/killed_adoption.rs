@@ -13,8 +13,8 @@ use parking_lot::RwLock;
 use std::fs;
 use std::sync::Arc;
 
-/// Regression: the final rename was visible but not durable. The power loss undid it, and the next start deleted the log with
-/// the writes that were acknowledged since.
+/// Regression: the final rename was visible but not durable. The power loss undid it, and the next start deleted the
+/// log with the writes that were acknowledged since.
 #[test]
 fn an_adoption_that_a_restart_finds_complete_stays_complete() {
     for calls in 0.. {
@@ -46,8 +46,8 @@ fn tree_at(zxid: Zxid) -> RwLock<Tree> {
     RwLock::new(tree)
 }
 
-/// Regression: the adopted snapshot's name was visible but not durable, and the next start deleted the old history. A power loss
-/// then left neither.
+/// Regression: the adopted snapshot's name was visible but not durable, and the next start deleted the old history. A
+/// power loss then left neither.
 #[test]
 fn a_restart_deletes_the_old_history_only_when_the_adopted_one_is_durable() {
     let (old, new) = (Zxid(1), Zxid(2));

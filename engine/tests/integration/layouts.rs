@@ -1,12 +1,12 @@
-//! The bytes of everything that the engine stores. Data of released versions must open in every later one, so **a layout
-//! never changes under the same version**. Whoever changes one
+//! The bytes of everything that the engine stores. Data of released versions must open in every later one, so **a
+//! layout never changes under the same version**. Whoever changes one
 //!
 //! 1. raises its version, and still reads the old one;
 //! 2. writes the row in "Versions" of `engine/README.md`;
 //! 3. adds directories that the new version has stored to `engine/tests/released`.
 //!
-//! **Not here**: whether old directories open (`server/tests/integration/released.rs`); the records of transactions, whose bytes are
-//! Apache's (`net/proto/tests/golden.rs`).
+//! **Not here**: whether old directories open (`server/tests/integration/released.rs`); the records of transactions,
+//! whose bytes are Apache's (`net/proto/tests/golden.rs`).
 
 use crate::common::{snapshots_in, tempdir};
 use corral_engine::disk::BlockSize;

@@ -122,7 +122,8 @@ fn a_restart_reuses_what_was_prepared() {
     assert_eq!(segment::list(dir.path()).unwrap().len(), 2, "the closed segment and the new one");
 }
 
-/// Regression: a new segment was made of such a file, and the thread that was deleting it cut off what was logged there.
+/// Regression: a new segment was made of such a file, and the thread that was deleting it cut off what was logged
+/// there.
 #[test]
 fn a_file_that_is_being_deleted_is_no_spare() {
     let dir = tempdir();
@@ -146,7 +147,8 @@ fn a_log_that_ends_during_a_release_loses_nothing() {
     assert_same(&records[100..], &history[100..], "after the release");
 }
 
-/// Regression: without any writes, three leaders one after the other and a snapshot in the epoch of each ended the server.
+/// Regression: without any writes, three leaders one after the other and a snapshot in the epoch of each ended the
+/// server.
 #[test]
 fn a_snapshot_of_the_beginning_of_an_epoch_releases_the_log_before_it() {
     let dir = tempdir();

@@ -125,7 +125,8 @@ fn a_lost_first_batch_is_no_damage_if_the_log_begins_in_a_later_segment() {
     check_hole(dir.path(), &[], 15);
 }
 
-/// Regression test: after a member had taken over a leader's snapshot, a crash in its first two writes looked like damage.
+/// Regression test: after a member had taken over a leader's snapshot, a crash in its first two writes looked like
+/// damage.
 #[test]
 fn a_lost_first_batch_is_no_damage_if_a_snapshot_holds_everything_before_the_log() {
     for reaches in [false, true] {

@@ -260,8 +260,8 @@ fn opening_the_log_does_not_change_the_history() {
     changes(resume, OLD);
 }
 
-/// After an import, or in an idle member that has taken over a leader's history, the log is empty. It must not look like one
-/// that is missing, whenever the next run ends.
+/// After an import, or in an idle member that has taken over a leader's history, the log is empty. It must not look
+/// like one that is missing, whenever the next run ends.
 #[test]
 fn an_empty_log_is_never_without_a_segment() {
     let home = Home::empty();
@@ -291,8 +291,8 @@ fn an_empty_log_is_never_without_a_segment() {
     }
 }
 
-/// A new run makes its first segments, of which the second is filled while the first is used. Meanwhile it frees the room
-/// behind the old end, and releases segments of its own.
+/// A new run makes its first segments, of which the second is filled while the first is used. Meanwhile it frees the
+/// room behind the old end, and releases segments of its own.
 #[test]
 fn segments_that_come_and_go_do_not_change_the_history() {
     let run = |home: &Home, files: Arc<dyn Files>| {
@@ -347,8 +347,8 @@ fn a_history_is_cut_back_or_stays_as_it_was() {
     }
 }
 
-/// A member on a full disk waits, tries again, and goes on. Regression: the next start completed the first attempt, and deleted
-/// what was logged after the second one.
+/// A member on a full disk waits, tries again, and goes on. Regression: the next start completed the first attempt, and
+/// deleted what was logged after the second one.
 #[test]
 fn a_cut_that_is_tried_again_leaves_nothing_for_the_next_start() {
     let whole = Home::new();
@@ -384,8 +384,8 @@ fn a_promised_epoch_and_a_current_epoch_are_durable_or_unchanged() {
     });
 }
 
-/// A full data disk must not keep a member out of an election. And a copy that was made with hard links before an upgrade is
-/// the way back.
+/// A full data disk must not keep a member out of an election. And a copy that was made with hard links before an
+/// upgrade is the way back.
 #[test]
 fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
     let home = memory_dir();

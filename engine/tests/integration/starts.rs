@@ -1,7 +1,8 @@
 //! Startup of a member whose disks changed while it was down: it either starts with all its data, or refuses to start
 //! and changes nothing.
 //!
-//! **Not here**: whole servers (`server/tests/integration/missing_disks.rs`); any sequence of such starts (the simulator).
+//! **Not here**: whole servers (`server/tests/integration/missing_disks.rs`); any sequence of such starts (the
+//! simulator).
 
 use crate::common::{LogRun, memory_dir, mode, snapshots_in};
 use corral_engine::disk::files::{Files, real};
@@ -79,8 +80,8 @@ fn lose_history(layout: &DataLayout) {
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
 }
 
-/// Regression: a member was killed between the rename of a snapshot and the sync of its directory. It restarted from that snapshot,
-/// a power loss undid the rename, and the log that continued from it was corrupt.
+/// Regression: a member was killed between the rename of a snapshot and the sync of its directory. It restarted from
+/// that snapshot, a power loss undid the rename, and the log that continued from it was corrupt.
 #[test]
 fn a_start_makes_the_snapshot_that_it_loads_durable() {
     let survives = |seed: u64, restarts: bool| {

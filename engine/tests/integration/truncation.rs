@@ -205,8 +205,8 @@ fn a_log_without_its_beginning_is_cut_back_no_further_than_to_a_snapshot() {
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(6), 0));
 }
 
-/// Regression: an empty log counted as a log that reaches back to its beginning, so the only snapshot was deleted, and the
-/// member went on with an empty tree.
+/// Regression: an empty log counted as a log that reaches back to its beginning, so the only snapshot was deleted, and
+/// the member went on with an empty tree.
 #[test]
 fn a_leaders_snapshot_is_not_deleted_by_a_truncation_below_it() {
     let mut store = Store::new();

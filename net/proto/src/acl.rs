@@ -68,7 +68,8 @@ impl<'a> AclList<'a> {
     /// `world:anyone` with READ. The list of `/zookeeper/config`.
     pub const READ_ONLY: AclList<'static> = AclList { encoded: b"\0\0\0\x01\0\0\0\x01\0\0\0\x05world\0\0\0\x06anyone" };
 
-    /// Stands for a list that a fuzzy snapshot lacks, until the replay sets it. It grants nothing, and no client can set it.
+    /// Stands for a list that a fuzzy snapshot lacks, until the replay sets it. It grants nothing, and no client can
+    /// set it.
     pub const UNKNOWN: AclList<'static> = AclList { encoded: b"\0\0\0\x01\0\0\0\0\0\0\0\x06corral\0\0\0\x07unknown" };
 
     /// The null list. It has no entries.

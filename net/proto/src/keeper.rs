@@ -1,8 +1,9 @@
-//! The extensions that ClickHouse Keeper adds to the client protocol: its feature flags, its operations, and the multi and
-//! multiRead requests that may contain them.
+//! The extensions that ClickHouse Keeper adds to the client protocol: its feature flags, its operations, and the multi
+//! and multiRead requests that may contain them.
 //!
-//! These types wrap those of ZooKeeper's protocol instead of extending them, so a program that speaks only that protocol never meets
-//! an extension. Like a [`MultiRequest`](crate::MultiRequest), a [`Batch`] is validated once and stays encoded.
+//! These types wrap those of ZooKeeper's protocol instead of extending them, so a program that speaks only that
+//! protocol never meets an extension. Like a [`MultiRequest`](crate::MultiRequest), a [`Batch`] is validated once and
+//! stays encoded.
 //!
 //! **Not here**: the meaning of the operations, and which of them a server offers (`corral-server`).
 
@@ -29,7 +30,8 @@ pub const CREATE_IF_NOT_EXISTS: i32 = 502;
 /// The operation number of [`Write::RemoveRecursive`].
 pub const REMOVE_RECURSIVE: i32 = 503;
 
-/// A set of feature flags. Flag 0 is the most significant bit, so the big-endian bytes are the data of [`FEATURE_FLAGS_PATH`].
+/// A set of feature flags. Flag 0 is the most significant bit, so the big-endian bytes are the data of
+/// [`FEATURE_FLAGS_PATH`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Features(pub u64);
 
@@ -271,8 +273,8 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
 
 /// The result of one operation of a [`Batch`].
 ///
-/// Keeper reports a failed read with the number of its operation and no body. ZooKeeper uses [`OpCode::Error`] and repeats the code
-/// as the body, and both do so for the operations of a failed multi.
+/// Keeper reports a failed read with the number of its operation and no body. ZooKeeper uses [`OpCode::Error`] and
+/// repeats the code as the body, and both do so for the operations of a failed multi.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpResult<'a> {
     /// The operation number.

@@ -340,8 +340,8 @@ impl<'a> TxnEntry<'a> {
         Ok(TxnEntry { header, txn, digest: digest(d.rest()) })
     }
 
-    /// The nodes that an encoded entry creates, deletes or sets, each with its operation. Nothing else is decoded or checked, and the
-    /// result for an invalid entry is unspecified.
+    /// The nodes that an encoded entry creates, deletes or sets, each with its operation. Nothing else is decoded or
+    /// checked, and the result for an invalid entry is unspecified.
     pub fn peek_paths(bytes: &'a [u8]) -> impl Iterator<Item = (OpCode, &'a [u8])> {
         let mut d = Decoder::new(bytes.get(TxnHeader::LEN - size_of::<i32>()..).unwrap_or_default());
         let whole = d.int().ok().map(|op| (op, d.rest()));

@@ -5,14 +5,16 @@
 //! Hadoop:
 //!
 //! - `DEFAULT` takes the first part if the realm is the default one;
-//! - `RULE:[n:format](regex)s/from/to/g` is for principals with `n` parts. In `format`, `$0` is the realm and `$1` the first part.
-//!   The expression must match the whole result, which is then changed as the program sed does. All but the brackets may be missing.
+//! - `RULE:[n:format](regex)s/from/to/g` is for principals with `n` parts. In `format`, `$0` is the realm and `$1` the
+//!   first part. The expression must match the whole result, which is then changed as the program sed does. All but the
+//!   brackets may be missing.
 //!
 //! **Not here**: authenticating the principal.
 
 use regex_lite::{Captures, Regex};
 
-/// One rule, with its parts as groups: `DEFAULT`, then number, format, expression, `from`, `to` and `g` of the other form.
+/// One rule, with its parts as groups: `DEFAULT`, then number, format, expression, `from`, `to` and `g` of the other
+/// form.
 const RULE: &str = r"^\s*(?:(DEFAULT)|RULE:\[(\d+):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?)";
 
 /// How principals become names.
@@ -64,7 +66,8 @@ impl<'a> Principal<'a> {
     }
 }
 
-/// Returns true if a text can be the identity of a client in an access control list: a name, or a principal with its realm.
+/// Returns true if a text can be the identity of a client in an access control list: a name, or a principal with its
+/// realm.
 pub fn is_principal(text: &str) -> bool {
     Principal::parse(text).is_some()
 }

@@ -1,4 +1,5 @@
-//! DIGEST-MD5 (RFC 2831) with `qop=auth`, as Java does it: a client proves that it knows a password, and so does the server.
+//! DIGEST-MD5 (RFC 2831) with `qop=auth`, as Java does it: a client proves that it knows a password, and so does the
+//! server.
 //!
 //! | who | token |
 //! |---|---|
@@ -7,8 +8,8 @@
 //! | client | the response: user, nonce, and a hash with the password |
 //! | server | `rspauth`, a hash that only somebody with the password can make |
 //!
-//! **Invariants**: an unknown user takes the same work and gets the same answer as a wrong password; hashes are compared in
-//! constant time; of the passwords, only hashes stay in memory on the accepting side.
+//! **Invariants**: an unknown user takes the same work and gets the same answer as a wrong password; hashes are
+//! compared in constant time; of the passwords, only hashes stay in memory on the accepting side.
 //!
 //! **Not here**: whether DIGEST-MD5 is wanted at all ([`super::Login`]).
 

@@ -1,6 +1,7 @@
 //! One section of a JAAS file: which mechanism it asks for, and its options.
 //!
-//! **Invariant**: no message and no debug output has the value of an option. Some are passwords, and all of them may be.
+//! **Invariant**: no message and no debug output has the value of an option. Some are passwords, and all of them may
+//! be.
 //!
 //! **Not here**: the syntax of the file ([`super::jaas`]); what each mechanism does with the options.
 
@@ -44,8 +45,8 @@ impl Login {
         SaslError(format!("{}: {why}", self.location))
     }
 
-    /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any other module,
-    /// such as Kafka's, only carries the names and passwords.
+    /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any
+    /// other module, such as Kafka's, only carries the names and passwords.
     pub(super) fn is_kerberos(&self) -> Result<bool, SaslError> {
         if self.modules.is_empty() {
             return Err(self.error("it has no login module"));

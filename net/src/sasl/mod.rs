@@ -1,8 +1,8 @@
 //! SASL authentication of clients and other members, with a password or a Kerberos ticket.
 //!
 //! A [`Jaas`] file has a section for each role of a process, a [`Login`]. At the start it becomes [`Acceptors`] or
-//! [`Initiators`]. These have what all connections share. Each connection then has an [`Acceptor`] or an [`Initiator`] of its
-//! own, which takes the tokens of the other side and returns those to send:
+//! [`Initiators`]. These have what all connections share. Each connection then has an [`Acceptor`] or an [`Initiator`]
+//! of its own, which takes the tokens of the other side and returns those to send:
 //!
 //! ```text
 //! let jaas = Jaas::parse(path, &text, &|_| None)?;
@@ -14,8 +14,8 @@
 //! The module that a section names decides between the two mechanisms, DIGEST-MD5 and GSSAPI (Kerberos). They are not
 //! negotiated.
 //!
-//! **Invariants**: no state is shared between connections, except what the file says; nothing here has a clock or a socket,
-//! and random numbers are passed in; no message contains a password or a token.
+//! **Invariants**: no state is shared between connections, except what the file says; nothing here has a clock or a
+//! socket, and random numbers are passed in; no message contains a password or a token.
 //!
 //! **Not here**: the packets that carry the tokens, and what a name may do.
 
@@ -112,8 +112,8 @@ impl Acceptors {
         Acceptors::with_replay_cache(login, names, None)
     }
 
-    /// The same with a file in which Kerberos remembers the tickets that it has seen. It is opened at each login, not now. `None`
-    /// leaves the choice to the library.
+    /// The same with a file in which Kerberos remembers the tickets that it has seen. It is opened at each login, not
+    /// now. `None` leaves the choice to the library.
     ///
     /// # Errors
     /// As for [`Acceptors::new`].
@@ -187,9 +187,9 @@ impl Initiators {
 
     /// Begins an exchange. The nonce must be new ([`fresh_nonce`]).
     ///
-    /// `server` is the Kerberos name of the other side: `service/host`, for which the library finds the realm and, if it is
-    /// configured so, the canonical name of the host; or `service/host@REALM`, which stays as it is. An empty realm is the
-    /// default one. DIGEST-MD5 needs no name.
+    /// `server` is the Kerberos name of the other side: `service/host`, for which the library finds the realm and, if
+    /// it is configured so, the canonical name of the host; or `service/host@REALM`, which stays as it is. An empty
+    /// realm is the default one. DIGEST-MD5 needs no name.
     ///
     /// With Kerberos, [`Initiator::first`] may ask the KDC for a ticket, and wait for it.
     pub fn begin(&self, server: &str, nonce: Nonce) -> Initiator {

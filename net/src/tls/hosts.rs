@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The hosts of an ensemble. Whoever connects must prove to be one of them.
 ///
-/// Which one it is does not matter. Its address would tell, but not reliably: containers and gateways change it, and whoever
-/// has an address decides which name the DNS gives for it. So nobody asks the DNS.
+/// Which one it is does not matter. Its address would tell, but not reliably: containers and gateways change it, and
+/// whoever has an address decides which name the DNS gives for it. So nobody asks the DNS.
 #[derive(Debug, Default)]
 pub struct Hosts(Mutex<Vec<String>>);
 
@@ -48,8 +48,8 @@ impl Hosts {
     }
 }
 
-/// Returns true if a certificate is for a name or address. As in Java, the common name counts if the certificate lists no hosts.
-/// The name constraints of its CAs apply to that, too (`leaf`).
+/// Returns true if a certificate is for a name or address. As in Java, the common name counts if the certificate lists
+/// no hosts. The name constraints of its CAs apply to that, too (`leaf`).
 pub(super) fn is_for(certificate: &Certificate, host: &str) -> bool {
     let Ok(name) = ServerName::try_from(host) else { return false };
     match &certificate.common_name {

@@ -4,12 +4,13 @@
 //! The validator gets a *normalized* copy of the leaf:
 //!
 //! - it has X.509 version 3, because `openssl x509 -req` makes version 1;
-//! - it has no basic constraints, because `openssl req -x509` writes `CA:TRUE`, and no policies, which nobody evaluates;
-//! - a common name that looks like a host is among its alternative names. The CAs' name constraints then apply to it, as in Java.
-//!   So do those on e-mail addresses if its subject has one.
+//! - it has no basic constraints, because `openssl req -x509` writes `CA:TRUE`, and no policies, which nobody
+//!   evaluates;
+//! - a common name that looks like a host is among its alternative names. The CAs' name constraints then apply to it,
+//!   as in Java. So do those on e-mail addresses if its subject has one.
 //!
-//! **Invariants**: the issuer's signature is verified over the original bytes; the copy has the key, names, dates and all other
-//! extensions of the original; the copy is no CA, so it cannot appear higher in a path.
+//! **Invariants**: the issuer's signature is verified over the original bytes; the copy has the key, names, dates and
+//! all other extensions of the original; the copy is no CA, so it cannot appear higher in a path.
 //!
 //! **Not here**: the validation (`trust`).
 
@@ -75,8 +76,8 @@ impl<'a> Leaf<'a> {
     }
 }
 
-/// A common name as an encoded alternative name. `None` if it is no host's for Java. With `is_of_host`, it is one whenever it could
-/// match a host here, which includes wildcards and underscores.
+/// A common name as an encoded alternative name. `None` if it is no host's for Java. With `is_of_host`, it is one
+/// whenever it could match a host here, which includes wildcards and underscores.
 fn as_host(name: &str, is_of_host: bool) -> Option<Vec<u8>> {
     let consists_of = |text: &str, more: &[u8]| {
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte))
@@ -94,8 +95,8 @@ fn as_host(name: &str, is_of_host: bool) -> Option<Vec<u8>> {
     }
 }
 
-/// The encoded extensions of the copy. `host` is added unless there is an alternative name of its kind, and `email` unless
-/// there is any.
+/// The encoded extensions of the copy. `host` is added unless there is an alternative name of its kind, and `email`
+/// unless there is any.
 fn extensions(listed: &[Element<'_>], mut host: Option<Vec<u8>>, mut email: Option<Vec<u8>>) -> Option<Vec<u8>> {
     let with_names =
         |names: &[&[u8]]| element(SEQUENCE, &[ALTERNATIVE_NAMES, &element(OCTET_STRING, &[&element(SEQUENCE, names)])]);

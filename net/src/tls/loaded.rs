@@ -58,8 +58,9 @@ impl<C> Loaded<C> {
         }
     }
 
-    /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which names they
-    /// dial. But they accept the old certificate, so the new one must share a host with it, and must be trusted if that was.
+    /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which
+    /// names they dial. But they accept the old certificate, so the new one must share a host with it, and must be
+    /// trusted if that was.
     ///
     /// # Errors
     /// Others would probably reject the new certificate.
@@ -100,8 +101,8 @@ pub trait Stores {
     /// A file cannot be used, or others would reject the certificate.
     fn load(&self, now: i64) -> Result<Loaded<Self::Config>, TlsError>;
 
-    /// Reads only the revocation lists, and keeps the key and the trust store of `old`. A revocation thus counts even while the other
-    /// files are rejected. `None` if there are no lists, or they cannot be used.
+    /// Reads only the revocation lists, and keeps the key and the trust store of `old`. A revocation thus counts even
+    /// while the other files are rejected. `None` if there are no lists, or they cannot be used.
     fn load_revocations(&self, _old: &Loaded<Self::Config>, _now: i64) -> Option<Loaded<Self::Config>> {
         None
     }

@@ -63,8 +63,8 @@ impl OwnKey {
     }
 }
 
-/// Returns a certificate, its issuer's, and so on, as far as the store has them. Of several with the issuer's name, it takes the
-/// first that is within its dates.
+/// Returns a certificate, its issuer's, and so on, as far as the store has them. Of several with the issuer's name, it
+/// takes the first that is within its dates.
 fn chain(own: &Certificate, certificates: &[Certificate], now: i64) -> Vec<Certificate> {
     let mut chain = vec![own.clone()];
     while let Some(last) = chain.last().filter(|last| !last.is_self_issued()) {

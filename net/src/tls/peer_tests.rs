@@ -97,7 +97,8 @@ fn a_member_need_not_know_its_own_host_or_pin_itself() {
     assert_eq!(load_as_member(pinning, Some("localhost")), Ok(()));
 }
 
-/// Regression: a list that revoked the member's own certificate was rejected as a whole, so it revoked nobody else either.
+/// Regression: a list that revoked the member's own certificate was rejected as a whole, so it revoked nobody else
+/// either.
 #[test]
 fn new_revocations_count_although_the_member_rejects_its_own_certificate() {
     let hosts = MemberHosts { own: Some("localhost".into()), others: vec!["127.0.0.1".into(); 2] };

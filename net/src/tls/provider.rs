@@ -1,4 +1,5 @@
-//! The cryptography that TLS uses: that of AWS-LC, with the key exchange groups and cipher suites that Java's peers need.
+//! The cryptography that TLS uses: that of AWS-LC, with the key exchange groups and cipher suites that Java's peers
+//! need.
 //!
 //! **Invariant**: there is one provider, and it is always passed on explicitly.
 //!
@@ -11,10 +12,11 @@ use rustls::crypto::{ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, Share
 use rustls::{Error, NamedGroup, PeerMisbehaved, SupportedCipherSuite, Tls12CipherSuite};
 use std::sync::LazyLock;
 
-/// The most plaintext that one side of a TLS 1.2 connection encrypts, in bytes. That version cannot change keys. With this
-/// volume, an attacker's advantage against AES-GCM stays below 2⁻³², and a link at 1 GB/s lasts for 26 days.
+/// The most plaintext that one side of a TLS 1.2 connection encrypts, in bytes. That version cannot change keys. With
+/// this volume, an attacker's advantage against AES-GCM stays below 2⁻³², and a link at 1 GB/s lasts for 26 days.
 pub(super) const TLS12_BYTES_MAX: u64 = 1 << 51;
-/// The most records for the same key. The library's own limit of 2²⁴ assumes records of 16 KiB, and a reply has one of its own.
+/// The most records for the same key. The library's own limit of 2²⁴ assumes records of 16 KiB, and a reply has one of
+/// its own.
 const TLS12_RECORDS_MAX: u64 = 1 << 46;
 
 /// The groups that nearly every peer has. The others take most of the time of a handshake.
@@ -27,7 +29,8 @@ static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     suites
 });
 
-/// The provider with all groups and suites. In TLS 1.2, a client's groups also say which curves a server's certificate may have.
+/// The provider with all groups and suites. In TLS 1.2, a client's groups also say which curves a server's certificate
+/// may have.
 pub(super) fn provider() -> CryptoProvider {
     let kx_groups = FAST_GROUPS.into_iter().chain([kx_group::SECP384R1, &Secp521r1]).collect();
     CryptoProvider { kx_groups, cipher_suites: SUITES.clone(), ..default_provider() }

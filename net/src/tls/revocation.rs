@@ -1,10 +1,11 @@
 //! Certificate revocation lists (CRLs) from a file.
 //!
-//! The file is configuration, like the trust store, and a list can only take rights away. So every list counts, whatever its age,
-//! its version or its place in the file. As in RFC 5280, a CA is known by its name, so its lists survive a
-//! change of its key. A signature only decides whether the operator is warned that a CA has no list.
+//! The file is configuration, like the trust store, and a list can only take rights away. So every list counts,
+//! whatever its age, its version or its place in the file. As in RFC 5280, a CA is known by its name, so its lists
+//! survive a change of its key. A signature only decides whether the operator is warned that a CA has no list.
 //!
-//! **Invariant**: a certificate is revoked if any list of its issuer names it. Otherwise the lists change nothing for it.
+//! **Invariant**: a certificate is revoked if any list of its issuer names it. Otherwise the lists change nothing for
+//! it.
 //!
 //! **Not here**: reading the file (`store`), which certificates are looked up (`trust`).
 

@@ -1,7 +1,8 @@
-//! Handshakes of a server with itself, in memory. A certificate that others would reject is thus noticed when it is loaded, and not
-//! at the next election.
+//! Handshakes of a server with itself, in memory. A certificate that others would reject is thus noticed when it is
+//! loaded, and not at the next election.
 //!
-//! **Not here**: what each kind of server tests (`server`, `peer`), whether new files may replace those in use (`loaded`).
+//! **Not here**: what each kind of server tests (`server`, `peer`), whether new files may replace those in use
+//! (`loaded`).
 
 use super::client::client_config;
 use super::explain::PortKind;
@@ -24,7 +25,8 @@ use std::time::Duration;
 /// A handshake with a retry of the hello has three round trips.
 const ROUNDS_MAX: usize = 8;
 
-/// Tests what every client would object to, whomever it trusts: the certificate's usage, and a key that fits no cipher suite.
+/// Tests what every client would object to, whomever it trusts: the certificate's usage, and a key that fits no cipher
+/// suite.
 ///
 /// # Errors
 /// The reason, and what to do.

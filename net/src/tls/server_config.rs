@@ -1,10 +1,11 @@
 //! The server-side configuration of the TLS library.
 //!
-//! Of the key exchange groups that a client offers, the library's server chooses P-384 or P-521, whatever either side prefers. That
-//! takes most of the time of a handshake, and one more round trip. So only a client that has nothing else is offered these.
+//! Of the key exchange groups that a client offers, the library's server chooses P-384 or P-521, whatever either side
+//! prefers. That takes most of the time of a handshake, and one more round trip. So only a client that has nothing else
+//! is offered these.
 //!
-//! **Invariant**: sessions are not resumed, so each connection proves its identity anew, and a change of the trust store counts for
-//! the next connection.
+//! **Invariant**: sessions are not resumed, so each connection proves its identity anew, and a change of the trust
+//! store counts for the next connection.
 
 use super::TlsError;
 use super::offer::Offer;

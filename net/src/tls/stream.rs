@@ -21,8 +21,8 @@ use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
 
-/// Upper bound for reads from the socket that bring nothing, one after the other. Records may have no content, and who sends
-/// nothing else must not keep a thread for itself.
+/// Upper bound for reads from the socket that bring nothing, one after the other. Records may have no content, and who
+/// sends nothing else must not keep a thread for itself.
 const IDLE_READS_MAX: usize = 64;
 
 /// A plain or an encrypted stream over a socket.
@@ -169,7 +169,8 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// After [`ErrorKind::WouldBlock`]: returns true if this side waits for room in the socket, and not for the other side.
+    /// After [`ErrorKind::WouldBlock`]: returns true if this side waits for room in the socket, and not for the other
+    /// side.
     pub fn wants_write(&self) -> bool {
         matches!(self, Stream::Secure(secure) if secure.connection.wants_write())
     }
@@ -179,8 +180,9 @@ impl<T: Read + Write> Stream<T> {
         matches!(self, Stream::Secure(secure) if secure.has_more)
     }
 
-    /// Writes frames, each in a record of its own. ZooKeeper's C client takes one frame from a record, and finds the others only when
-    /// more bytes come. With 16 connections and 64 requests in flight on each, this costs a third of the reads/s.
+    /// Writes frames, each in a record of its own. ZooKeeper's C client takes one frame from a record, and finds the
+    /// others only when more bytes come. With 16 connections and 64 requests in flight on each, this costs a third of
+    /// the reads/s.
     ///
     /// The calls must pass all frames in order, and nothing else before a frame.
     ///

@@ -1,10 +1,11 @@
 //! Whose certificates are accepted, on both sides of a connection.
 //!
-//! A certificate that is itself in the trust store is *pinned*: as in Java, its extensions do not matter. For every other one,
-//! webpki builds and validates the path to a CA, from a normalized copy of the leaf (`leaf`). Key usage and revocation, which
-//! webpki leaves out or judges differently from Java, are checked on each path that it finds.
+//! A certificate that is itself in the trust store is *pinned*: as in Java, its extensions do not matter. For every
+//! other one, webpki builds and validates the path to a CA, from a normalized copy of the leaf (`leaf`). Key usage and
+//! revocation, which webpki leaves out or judges differently from Java, are checked on each path that it finds.
 //!
-//! **Invariant**: only a certificate that says that it is a CA, and whose key may sign certificates, can vouch for others.
+//! **Invariant**: only a certificate that says that it is a CA, and whose key may sign certificates, can vouch for
+//! others.
 //!
 //! **Not here**: reading the trust store (`store`), hosts (`hosts`), the proof of the private key (`verifiers`).
 

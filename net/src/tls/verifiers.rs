@@ -1,8 +1,8 @@
 //! The certificate verifiers that the TLS library calls to check the peer's certificate: whether it is trusted, whether
 //! it is for the right host, and whether the other side has its private key.
 //!
-//! **Invariants**: the signature of the handshake is checked in every case, so a certificate without its private key is worth
-//! nothing; a rejection names the certificate's subject and issuer.
+//! **Invariants**: the signature of the handshake is checked in every case, so a certificate without its private key is
+//! worth nothing; a rejection names the certificate's subject and issuer.
 //!
 //! **Not here**: who is trusted (`trust`), hostname matching (`hosts`).
 

@@ -1,5 +1,5 @@
-//! The output of `envi`: facts about the machine and the process, under the names that Apache ZooKeeper uses, and facts about
-//! the log's disk, with which a load generator on another host can record what it has measured.
+//! The output of `envi`: facts about the machine and the process, under the names that Apache ZooKeeper uses, and facts
+//! about the log's disk, with which a load generator on another host can record what it has measured.
 //!
 //! **Not here**: the configuration (`conf`).
 
@@ -42,7 +42,8 @@ pub fn environment() -> Vec<(&'static str, String)> {
     all
 }
 
-/// The lines of `envi` about the storage under `log_dir`, which is written in `write_mode`. A volume has a value for each of its disks.
+/// The lines of `envi` about the storage under `log_dir`, which is written in `write_mode`. A volume has a value for
+/// each of its disks.
 pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, String)> {
     let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
     let stack = StorageStack::of(log_dir);

@@ -80,7 +80,8 @@ impl Protected {
         self.check_sender(authorization, &Identities::from_address(remote), access, tree)
     }
 
-    /// The same for a sender whose connection has given it these identities: its address, and the subject of its certificate.
+    /// The same for a sender whose connection has given it these identities: its address, and the subject of its
+    /// certificate.
     ///
     /// # Errors
     /// The response.

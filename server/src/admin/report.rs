@@ -54,7 +54,8 @@ impl Extra {
         matches!(self, Extra::Sessions | Extra::Connections | Extra::Watches | Extra::WatchSummary)
     }
 
-    /// What the reply to a four-letter word needs. Words that print only numbers need nothing that grows with the clients.
+    /// What the reply to a four-letter word needs. Words that print only numbers need nothing that grows with the
+    /// clients.
     pub fn of(word: &str) -> &'static [Extra] {
         match word {
             "dump" => &[Extra::Sessions, Extra::Connections],
@@ -244,7 +245,8 @@ pub type Watched = (SessionId, Box<str>);
 pub struct WatchSummary {
     /// Number of connections that watch data.
     pub conns: usize,
-    /// A hash of the path of each watch, with one watch for each connection and path. Equal paths have equal hashes on all cores.
+    /// A hash of the path of each watch, with one watch for each connection and path. Equal paths have equal hashes on
+    /// all cores.
     pub paths: Vec<u64>,
 }
 

@@ -1,8 +1,8 @@
 //! The status page at `/`.
 //!
 //! The server renders the whole page. A short script refetches it and replaces its content, so the browser has no state
-//! to synchronize. Latencies cover the last few seconds: the difference between two readings of the histograms. If there were no
-//! writes in that time, the page shows the most recent ones.
+//! to synchronize. Latencies cover the last few seconds: the difference between two readings of the histograms. If
+//! there were no writes in that time, the page shows the most recent ones.
 //!
 //! **Invariants**: the page loads nothing but itself. All text goes through `maud`, which escapes it.
 //!
@@ -48,8 +48,8 @@ struct Reading {
     writes: u64,
 }
 
-/// What the page remembers: two earlier readings, of which the older one is compared with the present, the last writes, and the
-/// last hour.
+/// What the page remembers: two earlier readings, of which the older one is compared with the present, the last writes,
+/// and the last hour.
 #[derive(Debug, Default)]
 pub struct Readings {
     older: Option<Reading>,

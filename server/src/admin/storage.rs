@@ -53,8 +53,8 @@ impl StorageStats {
 }
 
 impl DirectoryStats {
-    /// Reads them. This takes as long as the file system takes. The time for the size grows with the number of files, so the one
-    /// that is known can be used again.
+    /// Reads them. This takes as long as the file system takes. The time for the size grows with the number of files,
+    /// so the one that is known can be used again.
     pub fn read(dir: &Path, known_size: Option<u64>) -> DirectoryStats {
         let free = free_bytes(dir).map_or(0, |free| free.unwrap_or(UNKNOWN_FREE_BYTES));
         DirectoryStats { size: known_size.unwrap_or_else(|| size_of(dir)), free }

@@ -1,11 +1,11 @@
 //! The certificates of a running server. Changed files are reloaded within seconds.
 //!
-//! A dedicated thread polls the files every few seconds, because a disk may hang. It follows symbolic links: Kubernetes updates a
-//! secret by pointing a link at another directory.
+//! A dedicated thread polls the files every few seconds, because a disk may hang. It follows symbolic links: Kubernetes
+//! updates a secret by pointing a link at another directory.
 //!
-//! **Invariants**: the key store and the trust store are reloaded together or not at all; files that are unusable, or whose
-//! certificate peers would reject, are not applied and are reported until they are corrected; a new revocation list takes effect
-//! even then; established connections are not affected.
+//! **Invariants**: the key store and the trust store are reloaded together or not at all; files that are unusable, or
+//! whose certificate peers would reject, are not applied and are reported until they are corrected; a new revocation
+//! list takes effect even then; established connections are not affected.
 //!
 //! **Not here**: reading the files ([`corral_net::tls`]).
 
@@ -104,8 +104,8 @@ pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerO
     Ok(Some(Arc::new(certificates)))
 }
 
-/// Reads the settings file of a client for a program between clients and servers. It shows its certificate to both sides, and takes only clients
-/// whose certificates it trusts, because the servers know them by its own.
+/// Reads the settings file of a client for a program between clients and servers. It shows its certificate to both
+/// sides, and takes only clients whose certificates it trusts, because the servers know them by its own.
 ///
 /// # Errors
 /// One line: a setting is wrong, a file cannot be used, or there is no certificate to show.
@@ -168,7 +168,8 @@ impl<S: Stores> Certificates<S> {
         CertificateReport { subject, not_after, is_reload_rejected: self.has_rejected.load(Ordering::Relaxed) }
     }
 
-    /// Starts to look for changes, until the result is dropped. The thread is not waited for: it may hang with its disk.
+    /// Starts to look for changes, until the result is dropped. The thread is not waited for: it may hang with its
+    /// disk.
     pub(crate) fn watch(self: &Arc<Self>) -> Result<Sender<()>, String>
     where
         S: Send + Sync + 'static,

@@ -65,8 +65,8 @@ pub fn describe(config: &Config) -> Result<Option<String>, String> {
     Ok(load(config, &mut Vec::new())?.map(|options| options.acceptors.to_string()))
 }
 
-/// The file in which Kerberos remembers the tickets that it has seen. The library's own choice, `/var/tmp`, is read-only in many
-/// containers.
+/// The file in which Kerberos remembers the tickets that it has seen. The library's own choice, `/var/tmp`, is
+/// read-only in many containers.
 pub(crate) fn replay_cache(config: &Config) -> PathBuf {
     config.data_dir.join("kerberos-replay-cache")
 }

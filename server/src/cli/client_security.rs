@@ -12,8 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Reads the settings file of a client, if there is one, the flags of Java, and the files that they name. Prints a warning
-/// for each security setting that has no effect.
+/// Reads the settings file of a client, if there is one, the flags of Java, and the files that they name. Prints a
+/// warning for each security setting that has no effect.
 ///
 /// # Errors
 /// One line: a setting is wrong, or a file cannot be used.

@@ -1,7 +1,7 @@
 //! Log messages for operators, on stderr: one line each, as text, as JSON or for systemd's journal.
 //!
-//! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per second, and
-//! its next message says how many were suppressed. The audit log is not rate-limited.
+//! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per
+//! second, and its next message says how many were suppressed. The audit log is not rate-limited.
 //!
 //! **Not here**: waiting for whoever reads the messages (`super::stderr`), the transaction log
 //! ([`corral_engine::txnlog`]), the contents of the audit log ([`crate::requests::audit`]).

@@ -1,4 +1,5 @@
-//! `--write-manuals DIR`: writes a program's man pages and shell completions, which are generated from its command line.
+//! `--write-manuals DIR`: writes a program's man pages and shell completions, which are generated from its command
+//! line.
 //!
 //! The files are laid out below `DIR` as they are below `/usr/share` on Debian.
 

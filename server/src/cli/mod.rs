@@ -1,4 +1,5 @@
-//! The command-line support that Corral's programs share: help and errors, man pages, logging, and a client's TLS and SASL options.
+//! The command-line support that Corral's programs share: help and errors, man pages, logging, and a client's TLS and
+//! SASL options.
 
 pub mod client_options;
 pub mod client_security;

@@ -1,11 +1,11 @@
-//! Writes log lines to stderr without blocking the caller. The reader of a pipe may stall: a log shipper, systemd's journal
-//! during a slow flush, or a terminal after Ctrl-S. A dedicated thread therefore does the writing, fed by a bounded queue. Lines
-//! that do not fit are counted and dropped.
+//! Writes log lines to stderr without blocking the caller. The reader of a pipe may stall: a log shipper, systemd's
+//! journal during a slow flush, or a terminal after Ctrl-S. A dedicated thread therefore does the writing, fed by a
+//! bounded queue. Lines that do not fit are counted and dropped.
 //!
 //! The audit log has its own queue, so other messages never displace its lines.
 //!
-//! If stderr is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the file when the
-//! call returns.
+//! If stderr is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the
+//! file when the call returns.
 //!
 //! **Not here**: what a line looks like ([`super::logging`]).
 

@@ -4,8 +4,8 @@ use clap::error::{ContextKind, ErrorKind};
 use std::io::Write as _;
 use std::process::ExitCode;
 
-/// Prints help as clap renders it, and an error as one line. Clap renders an error as several lines, with the usage after
-/// it. Returns the exit code: 2 after an error.
+/// Prints help as clap renders it, and an error as one line. Clap renders an error as several lines, with the usage
+/// after it. Returns the exit code: 2 after an error.
 pub fn explain(program: &str, error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
     let arguments: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();

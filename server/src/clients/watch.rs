@@ -6,13 +6,13 @@
 //! one path in several ways. Registering the same watch twice gives one watch.
 //!
 //! Clients may have millions of watches, so each one is small. Paths and watchers are in slabs and refer to
-//! each other by index. Each watcher is in two lists: that of its path and that of its connection. Many clients may watch
-//! one path, and one client many paths. So nothing but an event for all of them goes through a whole list. Where several clients
-//! watch a path, an index finds the watcher of each.
+//! each other by index. Each watcher is in two lists: that of its path and that of its connection. Many clients may
+//! watch one path, and one client many paths. So nothing but an event for all of them goes through a whole list. Where
+//! several clients watch a path, an index finds the watcher of each.
 //!
 //! **Invariants**: a connection gets at most one event per change, even if several of its watches match; a
-//! closed connection leaves nothing behind; the filter, if there is one, has an entry for each kind of watch on each path, and one
-//! for each recursive watch.
+//! closed connection leaves nothing behind; the filter, if there is one, has an entry for each kind of watch on each
+//! path, and one for each recursive watch.
 //!
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
@@ -88,8 +88,8 @@ struct Watcher {
     modes: u8,
 }
 
-// With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and its
-// entry in the index.
+// With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and
+// its entry in the index.
 const _: () = assert!(Slots::<Watched>::SLOT_BYTES == 24 && Slots::<Watcher>::SLOT_BYTES == 28);
 
 impl Watcher {
@@ -588,8 +588,8 @@ mod tests {
         }
     }
 
-    /// Regression: each new watch on a path, and each closed connection, went through all other watchers of the path. With
-    /// 100,000 clients and one node that all of them watch, the server stood still for seconds after each change.
+    /// Regression: each new watch on a path, and each closed connection, went through all other watchers of the path.
+    /// With 100,000 clients and one node that all of them watch, the server stood still for seconds after each change.
     #[test]
     fn a_path_may_have_very_many_watchers() {
         const CLIENTS: u32 = 100_000;
@@ -622,8 +622,8 @@ mod tests {
         assert!(notified.iter().map(|slot| slot.0).eq((0..1000).rev()));
     }
 
-    /// Regression: to find out whether a connection watches a path already, the shorter list of the two was searched. With
-    /// many clients that watch the same many paths, both are long.
+    /// Regression: to find out whether a connection watches a path already, the shorter list of the two was searched.
+    /// With many clients that watch the same many paths, both are long.
     #[test]
     fn many_clients_may_watch_the_same_many_paths() {
         const MANY: u32 = 1000;

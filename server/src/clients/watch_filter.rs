@@ -1,11 +1,13 @@
-//! A counting Bloom filter of the paths that each core watches, so that a write wakes only the cores that may have to send an event.
+//! A counting Bloom filter of the paths that each core watches, so that a write wakes only the cores that may have to
+//! send an event.
 //!
-//! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64 cores. Each core
-//! keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never saturate, so the false positive
-//! rate depends only on the watches that exist now. A false positive costs a needless wake-up.
+//! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64
+//! cores. Each core keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never
+//! saturate, so the false positive rate depends only on the watches that exist now. A false positive costs a needless
+//! wake-up.
 //!
-//! **Invariant**: there are no false negatives. A core adds entries only under the tree's read lock, and `core-0` looks changes up
-//! under the write lock, which orders the two. An entry may be removed at any time.
+//! **Invariant**: there are no false negatives. A core adds entries only under the tree's read lock, and `core-0` looks
+//! changes up under the write lock, which orders the two. An entry may be removed at any time.
 //!
 //! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::machine`]).
 
@@ -24,8 +26,8 @@ pub const BUCKETS: usize = 1 << 17;
 /// The buckets of one entry, and the bits of its hash that choose each.
 const PROBES: usize = 3;
 const PROBE_BITS: usize = 21;
-/// A recursive watch on a longer path is entered for its deepest ancestor within this length. That bounds the ancestors that are
-/// hashed for a change.
+/// A recursive watch on a longer path is entered for its deepest ancestor within this length. That bounds the ancestors
+/// that are hashed for a change.
 const SUBTREE_PATH_MAX: usize = 256;
 
 /// The changes that an entry stands for.

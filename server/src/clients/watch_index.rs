@@ -1,5 +1,5 @@
-//! A hash table of the numbers of watches or their paths. It is split into parts that grow one at a time, so that no new watch
-//! has to move a million others.
+//! A hash table of the numbers of watches or their paths. It is split into parts that grow one at a time, so that no
+//! new watch has to move a million others.
 //!
 //! **Not here**: what a number stands for, and its hash ([`super::watch`]).
 

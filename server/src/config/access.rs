@@ -1,6 +1,6 @@
 //! The settings for access control and authentication: `skipACL`, `enableEagerACLCheck`,
-//! `DigestAuthenticationProvider.*`, `X509AuthenticationProvider.superUser`, `superUser`, `letAnySaslUserDoX`, `enforce.auth.*`,
-//! `sessionRequireClientSASLAuth`, `audit.enable`.
+//! `DigestAuthenticationProvider.*`, `X509AuthenticationProvider.superUser`, `superUser`, `letAnySaslUserDoX`,
+//! `enforce.auth.*`, `sessionRequireClientSASLAuth`, `audit.enable`.
 //!
 //! **Not here**: the access checks ([`crate::requests::acl`]), how clients log in ([`super::sasl`]).
 
@@ -51,7 +51,8 @@ pub(super) fn access(
     Ok(AccessOptions { skip, digest, super_subject, sasl, enforced, checks_early, audited_by })
 }
 
-/// The values of `superUser`, and of `superUser.1` and so on. Apache's guide has them with the prefix of system properties.
+/// The values of `superUser`, and of `superUser.1` and so on. Apache's guide has them with the prefix of system
+/// properties.
 fn super_users(given: &EffectiveSettings) -> Vec<String> {
     let settings = given.family("superUser").chain(given.family("zookeeper.superUser"));
     settings.filter(|setting| !setting.value.is_empty()).map(|setting| setting.value.clone()).collect()

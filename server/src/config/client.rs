@@ -1,7 +1,8 @@
-//! Client settings, from the same sources as in `zkCli.sh`: the `-client-configuration` file and Java system properties. Only
-//! TLS and SASL are of interest.
+//! Client settings, from the same sources as in `zkCli.sh`: the `-client-configuration` file and Java system
+//! properties. Only TLS and SASL are of interest.
 //!
-//! **Invariant**: a TLS setting that cannot be honored is an error, wherever it is set. The file overrides the properties.
+//! **Invariant**: a TLS setting that cannot be honored is an error, wherever it is set. The file overrides the
+//! properties.
 //!
 //! **Not here**: reading the stores and the JAAS file ([`corral_net`]).
 
@@ -53,8 +54,8 @@ pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigEr
     from_sources(path, None, &environment).map(|(settings, _)| settings)
 }
 
-/// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns warnings,
-/// one line each.
+/// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns
+/// warnings, one line each.
 ///
 /// # Errors
 /// The first problem.
@@ -131,7 +132,8 @@ fn login(settings: &[Setting], flags: BTreeMap<String, String>) -> Option<LoginS
     })
 }
 
-/// Reports TLS keys in another letter case, which Java ignores. It is an error if the connection would be plaintext as a result.
+/// Reports TLS keys in another letter case, which Java ignores. It is an error if the connection would be plaintext as
+/// a result.
 fn check_letter_case(settings: &[Setting], warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     let secure = settings.iter().rfind(|setting| setting.key == SECURE);
     let secure = secure.and_then(|setting| keys::parse_bool(&setting.value));

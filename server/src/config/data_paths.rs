@@ -1,5 +1,5 @@
-//! Finds data directories whose contents a restarted server may not find again. Only their paths are examined, because the
-//! configuration may be that of another host.
+//! Finds data directories whose contents a restarted server may not find again. Only their paths are examined, because
+//! the configuration may be that of another host.
 
 use super::Setting;
 use std::path::Path;

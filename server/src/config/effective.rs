@@ -57,7 +57,8 @@ impl EffectiveSettings {
         Ok(warnings)
     }
 
-    /// A warning for each of `all` settings that has no effect, because a file or a flag of Java with precedence has another value.
+    /// A warning for each of `all` settings that has no effect, because a file or a flag of Java with precedence has
+    /// another value.
     pub(super) fn overruled(&self, all: &[Setting]) -> impl Iterator<Item = String> {
         all.iter().filter_map(|Setting { key, value, origin }| {
             let last = self.get(key).filter(|last| last.origin != Origin::CommandLine && last.value != *value)?;

@@ -1,11 +1,12 @@
 //! The system properties that ZooKeeper's scripts would pass to Java with `-Dname=value`.
 //!
-//! As in `zkEnv.sh`, the environment comes first, then `zookeeper-env.sh`, then `java.env`. A server gets `SERVER_JVMFLAGS` and a
-//! client `CLIENT_JVMFLAGS`. `JVMFLAGS` follows and wins. The JVM adds three variables of its own.
-//! The files of Debian's package are evaluated separately, so that a leftover cannot displace any of these sources.
+//! As in `zkEnv.sh`, the environment comes first, then `zookeeper-env.sh`, then `java.env`. A server gets
+//! `SERVER_JVMFLAGS` and a client `CLIENT_JVMFLAGS`. `JVMFLAGS` follows and wins. The JVM adds three variables of its
+//! own. The files of Debian's package are evaluated separately, so that a leftover cannot displace any of these
+//! sources.
 //!
-//! **Invariant**: a property of ZooKeeper that is written in one of these places is returned, or is for the other side, or is named
-//! in a warning or an error. No message has its value, which may be a password.
+//! **Invariant**: a property of ZooKeeper that is written in one of these places is returned, or is for the other side,
+//! or is named in a warning or an error. No message has its value, which may be a password.
 //!
 //! **Not here**: the syntax of the scripts ([`super::shell`]), what the properties mean ([`super::java_settings`],
 //! [`super::client`]).
@@ -332,7 +333,8 @@ impl JavaFlags {
     }
 }
 
-/// Keeps the last copy of a word that reaches Java through several variables, as with Puppet's `SERVER_JVMFLAGS=$JAVA_OPTS`.
+/// Keeps the last copy of a word that reaches Java through several variables, as with Puppet's
+/// `SERVER_JVMFLAGS=$JAVA_OPTS`.
 fn without_copies(mut words: Vec<Word>) -> Vec<Word> {
     let mut seen = BTreeSet::new();
     words.reverse();
@@ -380,7 +382,8 @@ fn name_in(text: &str) -> &str {
     text.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).next().unwrap_or_default()
 }
 
-/// The path in a property that may be a URL. A second `=` before it means that no other file counts, which is always so here.
+/// The path in a property that may be a URL. A second `=` before it means that no other file counts, which is always so
+/// here.
 pub(super) fn path(value: &str) -> PathBuf {
     let value = value.strip_prefix('=').unwrap_or(value);
     let path = value.strip_prefix("file:").unwrap_or(value);

@@ -1,9 +1,10 @@
 //! Merges a server's Java system properties with its `zoo.cfg`, with the precedence that ZooKeeper gives them.
 //!
-//! ZooKeeper copies most keys of the file into properties with the prefix `zookeeper.`, so the file wins over a flag. A few
-//! properties have no prefix, so only the flag counts. And some keys are read from the file alone.
+//! ZooKeeper copies most keys of the file into properties with the prefix `zookeeper.`, so the file wins over a flag. A
+//! few properties have no prefix, so only the flag counts. And some keys are read from the file alone.
 //!
-//! **Invariant**: each property of ZooKeeper becomes a setting, or is for clients, or is named in a warning or an error.
+//! **Invariant**: each property of ZooKeeper becomes a setting, or is for clients, or is named in a warning or an
+//! error.
 //!
 //! **Not here**: where the properties are found ([`super::java_flags`]), checking their values (`resolve`).
 

@@ -1,12 +1,12 @@
 //! The configuration: `corral-server [--config zoo.cfg] [-o key=value]…` becomes one [`Config`].
 //!
-//! Each step has its own file: [`text`] decodes it, `file` parses it, [`keys`] lists the known keys, `resolve` checks every
-//! setting and fills in the defaults, `server_lines` parses the `server.N` lines, and `tls` and `sasl` the settings for these,
-//! `peer_tls` and `peer_sasl` those for connections between servers.
-//! ZooKeeper's keys keep their names and meaning. Corral's own keys are dotted and in lower camel case. Without any
-//! configuration the server runs standalone on 127.0.0.1:2181 with its data in `./corral-data`. A file has no such defaults:
-//! as with Apache, it must set `dataDir` and a port for clients, and clients are then served on all addresses. Settings on
-//! the command line override the file. Java's system properties are a third source (`java_flags`, `java_settings`).
+//! Each step has its own file: [`text`] decodes it, `file` parses it, [`keys`] lists the known keys, `resolve` checks
+//! every setting and fills in the defaults, `server_lines` parses the `server.N` lines, and `tls` and `sasl` the
+//! settings for these, `peer_tls` and `peer_sasl` those for connections between servers. ZooKeeper's keys keep their
+//! names and meaning. Corral's own keys are dotted and in lower camel case. Without any configuration the server runs
+//! standalone on 127.0.0.1:2181 with its data in `./corral-data`. A file has no such defaults: as with Apache, it must
+//! set `dataDir` and a port for clients, and clients are then served on all addresses. Settings on the command line
+//! override the file. Java's system properties are a third source (`java_flags`, `java_settings`).
 //!
 //! **Invariants**: a [`Config`] is complete and consistent, and no other code reads the keys; a
 //! [`ConfigError`] is displayed on one line with the place, the key, the problem and the allowed values; nothing is
@@ -132,7 +132,8 @@ pub struct Config {
     pub peer_tls: Option<PeerTlsConfig>,
     /// How members prove who they are with SASL. `None`: they do not.
     pub peer_sasl: Option<PeerSaslConfig>,
-    /// The hosts of the members, in the current and in the last-seen configuration. Who connects proves to be one of them.
+    /// The hosts of the members, in the current and in the last-seen configuration. Who connects proves to be one of
+    /// them.
     pub hosts: Arc<Hosts>,
     /// Directory of snapshots, epochs and `myid`. It need not exist yet.
     pub data_dir: PathBuf,

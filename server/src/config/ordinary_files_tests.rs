@@ -1,5 +1,5 @@
-//! Tests with typical configuration files from ZooKeeper, its container image and other projects' guides: what they mean
-//! here, and what the operator is told.
+//! Tests with typical configuration files from ZooKeeper, its container image and other projects' guides: what they
+//! mean here, and what the operator is told.
 //!
 //! **Not here**: encodings and line ends (`text`), each key by itself (`keys`, `resolve`).
 

@@ -1,4 +1,5 @@
-//! The settings for TLS between members (`sslQuorum`, `portUnification`), for HTTPS (`admin.*`), and for both (`ssl.quorum.*`).
+//! The settings for TLS between members (`sslQuorum`, `portUnification`), for HTTPS (`admin.*`), and for both
+//! (`ssl.quorum.*`).
 //!
 //! **Invariant**: without a connection that may use TLS there is no [`PeerTlsConfig`]; with one there are both stores.
 //!
@@ -96,8 +97,8 @@ pub(super) fn peer_tls(
     }))
 }
 
-/// In containers and behind a NAT, a member's own server line often has the address on which it listens, and the others dial
-/// something else.
+/// In containers and behind a NAT, a member's own server line often has the address on which it listens, and the others
+/// dial something else.
 fn member_hosts(members: &Members) -> MemberHosts {
     let others: Vec<String> =
         members.all.iter().filter(|(id, _)| **id != members.me).map(|(_, member)| member.host.clone()).collect();

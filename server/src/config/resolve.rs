@@ -45,8 +45,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest request that is accepted, whatever `jute.maxbuffer` says. Its transaction must fit into a segment of the log,
-/// which has at most 2 GiB, and a transaction is a little longer than its request.
+/// The longest request that is accepted, whatever `jute.maxbuffer` says. Its transaction must fit into a segment of the
+/// log, which has at most 2 GiB, and a transaction is a little longer than its request.
 const FRAME_BYTES_MAX: u32 = (1 << 31) - (16 << 20);
 
 /// The minimum number of snapshots to keep, as in Apache: the newest one may turn out to be unreadable.

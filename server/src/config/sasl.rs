@@ -1,7 +1,7 @@
 //! The settings for SASL: the JAAS file, and how clients log in.
 //!
-//! **Invariant**: the JAAS file is only named here, and read at the start ([`JaasFile::read`]). So a configuration can be
-//! checked on another machine.
+//! **Invariant**: the JAAS file is only named here, and read at the start ([`JaasFile::read`]). So a configuration can
+//! be checked on another machine.
 //!
 //! **Not here**: the syntax of the file ([`corral_net::sasl`]), what users may do ([`super::access`]).
 
@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// The section for clients, if no other one is named.
 const SERVER: &str = "Server";
 
-/// The file that says how this process logs in, and who may log in here. Clients and members have sections of their own.
+/// The file that says how this process logs in, and who may log in here. Clients and members have sections of their
+/// own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JaasFile {
     /// The file.

@@ -1,11 +1,12 @@
 //! Parses the `server.N=…` lines: the members of the ensemble and their addresses, which of them this server
 //! is, and where it serves clients (its own line may contain the client address).
 //!
-//! A configuration that lists a single server means standalone, as with Apache, unless `standaloneEnabled` is false. Some
-//! deployments write such a line also for a single server, and the official container image sets the client port only there.
+//! A configuration that lists a single server means standalone, as with Apache, unless `standaloneEnabled` is false.
+//! Some deployments write such a line also for a single server, and the official container image sets the client port
+//! only there.
 //!
-//! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, or else in
-//! the data directory ([`crate::membership_store`]).
+//! **Invariants**: a member of an ensemble knows its own server id, and has a line. That is in the configuration, or
+//! else in the data directory ([`crate::membership_store`]).
 //!
 //! **Not here**: resolving host names, the definition of a quorum ([`corral_zab::ensemble`]).
 
@@ -62,7 +63,8 @@ fn member(setting: &Setting) -> Result<ServerLine<'_>, ConfigError> {
     }
 }
 
-/// The line of the server whose id is in `myid`. `None` if the file does not exist, which is valid for a standalone server.
+/// The line of the server whose id is in `myid`. `None` if the file does not exist, which is valid for a standalone
+/// server.
 pub(super) fn own_line<'a>(
     listed: &[ServerLine<'a>],
     merged: &'a MergedMembers,
@@ -117,7 +119,8 @@ pub(super) fn members(
     }
     let Some(last) = listed.last() else { return Ok(None) };
 
-    // A member that has shrunk to one voter stays a member, whatever its own setting says. Otherwise it would split off.
+    // A member that has shrunk to one voter stays a member, whatever its own setting says. Otherwise it would split
+    // off.
     let is_reconfigurable = given.flag("reconfigEnabled");
     let is_established = is_reconfigurable && merged.version > Zxid::ZERO && voters > 0;
     if voters < 2 && given.flag("standaloneEnabled") && !is_established {

@@ -1,7 +1,7 @@
 //! The settings for clients with TLS: `secureClientPort`, `client.portUnification` and `ssl.*`.
 //!
-//! **Invariants**: without a port for TLS there is no [`TlsConfig`]; with one there are a key store and, if clients have to
-//! show certificates, a trust store.
+//! **Invariants**: without a port for TLS there is no [`TlsConfig`]; with one there are a key store and, if clients
+//! have to show certificates, a trust store.
 //!
 //! **Not here**: reading the stores ([`corral_net::tls`]), TLS between servers (`peer_tls`).
 
@@ -112,8 +112,8 @@ fn port(
     }
 }
 
-/// Whether those who connect have to show a certificate. Keys for clients begin with `ssl.`, those for other servers with
-/// `ssl.quorum.`.
+/// Whether those who connect have to show a certificate. Keys for clients begin with `ssl.`, those for other servers
+/// with `ssl.quorum.`.
 pub(super) fn client_auth(given: &EffectiveSettings, prefix: &str) -> ClientAuth {
     match given.text(&format!("{prefix}clientAuth")).to_ascii_lowercase().as_str() {
         "none" => ClientAuth::None,

@@ -1,10 +1,10 @@
 //! Decides which unknown keys of a configuration file are dropped with a warning, and which stop the server.
 //!
-//! ZooKeeper ignores every unknown key, so files that it has run with may have some. A key that resembles no known one is
-//! dropped. A likely typo is an error, except in a container, where changing the image must be enough.
+//! ZooKeeper ignores every unknown key, so files that it has run with may have some. A key that resembles no known one
+//! is dropped. A likely typo is an error, except in a container, where changing the image must be enough.
 //!
-//! **Invariants**: a dropped key is named in a warning. A key that looks like a security setting is never dropped, and neither is
-//! one on the command line.
+//! **Invariants**: a dropped key is named in a warning. A key that looks like a security setting is never dropped, and
+//! neither is one on the command line.
 //!
 //! **Not here**: the error for the keys that remain ([`super::effective`]).
 

@@ -1,4 +1,5 @@
-//! Interprets the command line of `corral-server` when it is called through one of the image's links, such as `zkServer.sh`.
+//! Interprets the command line of `corral-server` when it is called through one of the image's links, such as
+//! `zkServer.sh`.
 //!
 //! `server/packaging/image-tree` creates the links. Under any other name, the program is the ordinary server.
 

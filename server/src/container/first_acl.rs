@@ -1,7 +1,7 @@
 //! Restricts the first nodes of a new ensemble to its SASL users, as Bitnami's image does on server 1.
 //!
-//! **Invariants**: a file in the data directory stands for the pending work, so a restart continues it. An ACL that was ever changed
-//! is left alone, so a server 1 that has lost its disk does not reset it.
+//! **Invariants**: a file in the data directory stands for the pending work, so a restart continues it. An ACL that was
+//! ever changed is left alone, so a server 1 that has lost its disk does not reset it.
 
 use super::layouts::plan::FirstAcl;
 use super::probes::{TIMEOUT, local_server, retry};

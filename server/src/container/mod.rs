@@ -2,8 +2,8 @@
 //!
 //! [`enter`] either runs a command to its end, or prepares the files for a server and returns its [`Launch`].
 //!
-//! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a read-only root file
-//! system.
+//! **Invariant**: it writes only into the data directory and the `runtime_dir`, so it works with any uid and a
+//! read-only root file system.
 //!
 //! The decisions do no I/O: `command` interprets the command line, `layouts` the variables, and `volumes` the mounts.
 
@@ -183,7 +183,8 @@ fn write_client_jaas(environment: &Environment) -> Result<Option<PathBuf>, Strin
 }
 
 impl Launch {
-    /// A server that was called under its own name. In the image, it gets the checks of a container, but none of its defaults.
+    /// A server that was called under its own name. In the image, it gets the checks of a container, but none of its
+    /// defaults.
     fn direct(environment: Environment) -> Result<Launch, Failure> {
         let is_in_image = std::env::current_exe().is_ok_and(|program| real_path(Path::new(ENTRY_POINT)) == program);
         let base = if is_in_image || environment.contains_key(IMAGE_VARIABLE) {

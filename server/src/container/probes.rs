@@ -1,7 +1,8 @@
-//! The health checks, which run in processes of their own and ask the server with `srvr`, the word that is always allowed.
+//! The health checks, which run in processes of their own and ask the server with `srvr`, the word that is always
+//! allowed.
 //!
-//! The server publishes its address in the runtime directory, so a check needs neither the variables nor the configuration. It uses
-//! the plaintext port if there is one, and otherwise TLS with the server's own stores.
+//! The server publishes its address in the runtime directory, so a check needs neither the variables nor the
+//! configuration. It uses the plaintext port if there is one, and otherwise TLS with the server's own stores.
 
 #![expect(clippy::disallowed_methods, reason = "a check waits for a server")]
 

@@ -1,6 +1,8 @@
-//! The private directory for the files that the entry point generates. They may contain passwords, so they are kept off the volumes.
+//! The private directory for the files that the entry point generates. They may contain passwords, so they are kept off
+//! the volumes.
 //!
-//! It is below `/tmp`, or below `/dev/shm`, which container runtimes keep writable when the root file system is read-only.
+//! It is below `/tmp`, or below `/dev/shm`, which container runtimes keep writable when the root file system is
+//! read-only.
 //!
 //! **Invariant**: only its owner can enter it, and a server uses it only if it is that owner.
 
@@ -51,7 +53,8 @@ impl RuntimeDir {
         Ok(path)
     }
 
-    /// Deletes the state of an earlier run in this container. The data directory has its own copy of a pending reconfiguration.
+    /// Deletes the state of an earlier run in this container. The data directory has its own copy of a pending
+    /// reconfiguration.
     pub(super) fn forget_last_run(&self) {
         for name in [REVERTED, "zoo.cfg.dynamic.next"] {
             _ = fs::remove_file(self.0.join(name));

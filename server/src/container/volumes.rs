@@ -1,7 +1,8 @@
 //! What the entry point knows of a container's mounts, and of the data on them.
 //!
-//! **Invariants**: no I/O except through [`Container`]. A server does not start empty beside a volume that has data, or on top of one,
-//! unless the operator asks for that. A directory that does not outlive the container is named in a warning.
+//! **Invariants**: no I/O except through [`Container`]. A server does not start empty beside a volume that has data, or
+//! on top of one, unless the operator asks for that. A directory that does not outlive the container is named in a
+//! warning.
 //!
 //! **Not here**: choosing the directories ([`super::layouts`]); the rules for an empty start ([`policy`]).
 
@@ -223,7 +224,8 @@ impl Directories<'_> {
         }
     }
 
-    /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may hide.
+    /// One warning for each directory that is on no volume, and one for the data on a volume that such a `dataDir` may
+    /// hide.
     pub(super) fn warnings(&self, container: &dyn Container) -> Vec<String> {
         let mut dirs = vec![("dataDir", self.data)];
         if self.log != self.data {

@@ -130,8 +130,8 @@ impl Export {
 
     /// Like [`Export::write`], with a log in the directory `log_dir`, which may be `dir`.
     ///
-    /// A member's last transactions may be uncommitted, and ZooKeeper can truncate only its log. So the snapshot is of the first
-    /// exact state after the member's own snapshot, which is committed, and the log has the rest.
+    /// A member's last transactions may be uncommitted, and ZooKeeper can truncate only its log. So the snapshot is of
+    /// the first exact state after the member's own snapshot, which is committed, and the log has the rest.
     ///
     /// # Errors
     /// When a file cannot be read or written.
@@ -177,8 +177,9 @@ impl Export {
     }
 }
 
-/// Begins a log with a placeholder for the snapshot's last transaction. ZooKeeper truncates its log after the first record from the
-/// leader's zxid on, so without this one it would keep an uncommitted transaction that follows the snapshot.
+/// Begins a log with a placeholder for the snapshot's last transaction. ZooKeeper truncates its log after the first
+/// record from the leader's zxid on, so without this one it would keep an uncommitted transaction that follows the
+/// snapshot.
 fn begin_log(dir: &Path, last: Zxid) -> Result<LogWriter, StorageError> {
     make_dir(&RealFiles, dir)?;
     let header = TxnHeader { session: SessionId::NONE, cxid: Xid(0), zxid: last, time_ms: 0 };

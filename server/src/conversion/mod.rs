@@ -1,5 +1,5 @@
-//! Converts the data of a stopped server between Apache ZooKeeper's format and Corral's. The server does this on its own
-//! volumes, and `corral-tool` between two directories.
+//! Converts the data of a stopped server between Apache ZooKeeper's format and Corral's. The server does this on its
+//! own volumes, and `corral-tool` between two directories.
 //!
 //! - [`apache`] reads and writes ZooKeeper's files.
 //! - [`log_writer`] and [`new_dir`] write the files of a new Corral server.

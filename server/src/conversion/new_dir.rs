@@ -126,9 +126,9 @@ impl NewServer {
         Ok(applied)
     }
 
-    /// Opens the sessions that have ephemeral nodes but are not open. Only a snapshot without its log has them: its server
-    /// wrote the sessions first, and the nodes later. Clients may resume these sessions. The others expire, and their nodes
-    /// are deleted.
+    /// Opens the sessions that have ephemeral nodes but are not open. Only a snapshot without its log has them: its
+    /// server wrote the sessions first, and the nodes later. Clients may resume these sessions. The others expire, and
+    /// their nodes are deleted.
     ///
     /// # Errors
     /// When a write fails.
@@ -149,8 +149,8 @@ impl NewServer {
         Ok(())
     }
 
-    /// Writes the server's only snapshot now, unless it has one. Later transactions are then only in the log, from which a leader
-    /// can have them truncated.
+    /// Writes the server's only snapshot now, unless it has one. Later transactions are then only in the log, from
+    /// which a leader can have them truncated.
     ///
     /// # Errors
     /// When the file cannot be written.

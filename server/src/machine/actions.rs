@@ -1,11 +1,11 @@
 //! Messages from other members, and the peer's actions other than logging and applying: votes, links,
 //! epochs, memberships, and histories that are sent.
 //!
-//! **Invariants**: actions are carried out in order; an epoch, a roster or a membership is durable before anything is sent that
-//! depends on it.
+//! **Invariants**: actions are carried out in order; an epoch, a roster or a membership is durable before anything is
+//! sent that depends on it.
 //!
-//! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send queues of
-//! links ([`super::links`]), sockets and threads ([`CoreEnvironment`]).
+//! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send
+//! queues of links ([`super::links`]), sockets and threads ([`CoreEnvironment`]).
 
 use super::deferred::session_of;
 use super::links::{LINKS_MAX, LinkEvent};
@@ -416,7 +416,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.complete_snapshot()?;
 
         let epochs = self.replica.epochs();
-        // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log does.
+        // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log
+        // does.
         if let Some(last) = self.history.take_from_backup()
             && self.replica.follows()
             && last != epochs.last

@@ -1,16 +1,18 @@
-//! Admission control: decides when the replica takes the next write. This is the one place where backpressure on writes begins.
+//! Admission control: decides when the replica takes the next write. This is the one place where backpressure on writes
+//! begins.
 //!
-//! A write is charged from its admission until it is applied, or on a learner until it comes back from the leader, whatever
-//! happens to its connection. While the charges fill the window ([`Bounds::window`]), or the log's backlog is at its bound, writes
-//! wait where they are: in the bounded queues of the cores, and on the links of learners. When those are full, sockets are not
-//! read. Reads, acknowledgements, session activity and reconnects do not wait.
+//! A write is charged from its admission until it is applied, or on a learner until it comes back from the leader,
+//! whatever happens to its connection. While the charges fill the window ([`Bounds::window`]), or the log's backlog is
+//! at its bound, writes wait where they are: in the bounded queues of the cores, and on the links of learners. When
+//! those are full, sockets are not read. Reads, acknowledgements, session activity and reconnects do not wait.
 //!
-//! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link that is not
-//! read may therefore hold what would open the window. After a tick of such congestion, its waiting writes are *shed*, so that it
-//! is read on ([`super::deferred`]).
+//! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link
+//! that is not read may therefore hold what would open the window. After a tick of such congestion, its waiting writes
+//! are *shed*, so that it is read on ([`super::deferred`]).
 //!
-//! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their order; the
-//! learners and the cores get equal shares of the bytes, and the cores take turns by batches, so none of them starves.
+//! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their
+//! order; the learners and the cores get equal shares of the bytes, and the cores take turns by batches, so none of
+//! them starves.
 //!
 //! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
 
@@ -51,7 +53,8 @@ impl Admission {
         }
     }
 
-    /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no memory.
+    /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no
+    /// memory.
     pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
         let has_capacity = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
         has_capacity

@@ -2,7 +2,8 @@
 //! tree.
 //!
 //! **Invariant** (R3 of the design): a worker reads the tree only under its lock, and only after it got every
-//! delivery that led to that state of the tree. It does not read it after the member's lease has ended, even if `core-0` hangs.
+//! delivery that led to that state of the tree. It does not read it after the member's lease has ended, even if
+//! `core-0` hangs.
 //!
 //! **Not here**: what a worker does ([`crate::clients::worker`]), sockets.
 
@@ -126,8 +127,8 @@ impl Clients {
         result
     }
 
-    /// Disconnects the clients of this core when the member's lease has ended. The replica does that for all cores, but it runs on
-    /// `core-0`, which a disk can block.
+    /// Disconnects the clients of this core when the member's lease has ended. The replica does that for all cores, but
+    /// it runs on `core-0`, which a disk can block.
     fn check_lease(&mut self, now: Duration) {
         let end = self.exchange.lease_end();
         if now >= end && self.ended_lease != end {
@@ -168,8 +169,8 @@ impl Clients {
         interest
     }
 
-    /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if collected
-    /// requests can be handed over. `local_writes` is where writes wait on the replica's own core.
+    /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if
+    /// collected requests can be handed over. `local_writes` is where writes wait on the replica's own core.
     pub(super) fn has_work(&self, local_writes: Option<&RequestBatch>) -> bool {
         let Clients { worker, exchange, request_batch, session_batch, .. } = self;
         worker.has_ready()
@@ -190,9 +191,9 @@ impl Clients {
         !self.exchange.queues[self.core].deliveries.is_empty()
     }
 
-    /// Hands over what was collected, and tells the replica on another core which sessions were active: if it `is_time` all of
-    /// them, otherwise those that were silent for long. On a busy server this may have to wait for a later turn, but not for
-    /// the next time: sessions would expire.
+    /// Hands over what was collected, and tells the replica on another core which sessions were active: if it `is_time`
+    /// all of them, otherwise those that were silent for long. On a busy server this may have to wait for a later turn,
+    /// but not for the next time: sessions would expire.
     pub(super) fn hand_over_activity(&mut self, is_time: bool) {
         self.owes_activity |= is_time;
         self.hand_over();

@@ -1,6 +1,7 @@
 //! The requests that one learner has forwarded and that wait on its leader for admission.
 //!
-//! A write that is *shed* keeps its place, but only its session and its number. When it is admitted, it fails with `ThrottledOp`.
+//! A write that is *shed* keeps its place, but only its session and its number. When it is admitted, it fails with
+//! `ThrottledOp`.
 //!
 //! **Invariant**: they leave in the order in which they came.
 //!
@@ -17,8 +18,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Shedding makes two passes over the queue, and each sheds the writes whose body has more bytes than its entry here. The first
-/// spares small writes, which free little memory. The second sheds every write that has not been shed yet.
+/// Shedding makes two passes over the queue, and each sheds the writes whose body has more bytes than its entry here.
+/// The first spares small writes, which free little memory. The second sheds every write that has not been shed yet.
 const SHED_ABOVE: [usize; 2] = [1 << 10, 0];
 
 /// The waiting requests of one link.
@@ -28,7 +29,8 @@ pub(super) struct DeferredRequests {
     pub(super) bytes: Budget,
     /// How many of them each session has.
     sessions: BTreeMap<SessionId, usize>,
-    /// For each pass of [`SHED_ABOVE`], the index in `requests` at which it resumes. No request is examined twice by a pass.
+    /// For each pass of [`SHED_ABOVE`], the index in `requests` at which it resumes. No request is examined twice by a
+    /// pass.
     searched: [usize; 2],
     /// Since when the queue has been at least half full.
     congested_since: Option<Duration>,
@@ -73,14 +75,16 @@ impl DeferredRequests {
         self.requests.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
     }
 
-    /// Returns true if the queue is full and has been at least half full for a `tick`. Call it in every event-loop iteration.
+    /// Returns true if the queue is full and has been at least half full for a `tick`. Call it in every event-loop
+    /// iteration.
     pub(super) fn must_shed(&mut self, tick: Duration, now: Duration) -> bool {
         let is_congested = self.bytes.held() >= self.bytes.max() / 2;
         self.congested_since = is_congested.then(|| self.congested_since.unwrap_or(now));
         self.bytes.is_full() && self.congested_since.is_some_and(|since| now >= since + tick)
     }
 
-    /// Sheds the oldest writes, the large ones first, until the queue is below its bound. Returns false if that is not enough.
+    /// Sheds the oldest writes, the large ones first, until the queue is below its bound. Returns false if that is not
+    /// enough.
     pub(super) fn shed(&mut self) -> bool {
         for (above, searched) in SHED_ABOVE.into_iter().zip(&mut self.searched) {
             while self.bytes.is_full()
@@ -124,7 +128,8 @@ mod tests {
     use super::*;
     use corral_proto::{Xid, Zxid};
 
-    /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another tick.
+    /// Regression: each acknowledgement that got through admitted one write, and then the link was not read for another
+    /// tick.
     #[test]
     fn only_draining_half_of_the_queue_ends_the_congestion() {
         let write = || Message::with(PacketKind::Request, Zxid(-1), vec![0; 100]);
@@ -137,7 +142,8 @@ mod tests {
         assert_eq!(sheds, [false, false, true, false, true, false, false, true]);
     }
 
-    /// Regression: shed writes became transactions at once, which took memory without a bound, or deadlocked at a bound.
+    /// Regression: shed writes became transactions at once, which took memory without a bound, or deadlocked at a
+    /// bound.
     #[test]
     fn shed_writes_keep_their_places_and_the_large_ones_go_first() {
         let sizes = [(OpCode::SetData, 900), (OpCode::Sync, 2000), (OpCode::SetData, 50_000), (OpCode::SetData, 800)];

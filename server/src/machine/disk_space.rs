@@ -1,7 +1,7 @@
 //! Keeps a server that purges from running out of disk space for good.
 //!
-//! The free space is checked at startup, with each new segment, after each snapshot, and every second while the log lacks space.
-//! The measures escalate:
+//! The free space is checked at startup, with each new segment, after each snapshot, and every second while the log
+//! lacks space. The measures escalate:
 //!
 //! 1. A snapshot is taken early, once the log that it would cover is larger than the remaining headroom.
 //! 2. Fewer snapshots are retained ([`corral_engine::history::purge`]).
@@ -113,7 +113,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// A leader may have applied what only the others have logged. No snapshot completes before its own log has that, too.
+    /// A leader may have applied what only the others have logged. No snapshot completes before its own log has that,
+    /// too.
     pub(super) fn is_ahead_of_blocked_log(&self) -> bool {
         self.log().is_full() && self.exchange.tree.read().last_txn() > self.replica.durable_upto()
     }
@@ -206,8 +207,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.open_log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
     }
 
-    /// Takes a snapshot of a tree whose last transactions may be uncommitted. It then counts like the snapshot of a leader that is
-    /// not established yet: if they have to be truncated, this member asks for another one.
+    /// Takes a snapshot of a tree whose last transactions may be uncommitted. It then counts like the snapshot of a
+    /// leader that is not established yet: if they have to be truncated, this member asks for another one.
     fn snapshot_without_serving(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         let tree = &self.exchange.tree;
         let options = &self.options.snapshots;

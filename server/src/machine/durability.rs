@@ -1,9 +1,10 @@
 //! The log's part of a turn on `core-0`: batches go to the disk, and what the disk has finished is durable.
 //!
-//! **Invariants**: the replica hears that a transaction is durable only when the disk has said so; an error of the disk is
-//! final.
+//! **Invariants**: the replica hears that a transaction is durable only when the disk has said so; an error of the disk
+//! is final.
 //!
-//! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write ([`crate::replica`]).
+//! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write
+//! ([`crate::replica`]).
 
 use super::member::OPEN;
 use super::{CoreEnvironment, ReplicaDriver, TurnError, TurnEvent};
@@ -49,8 +50,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Ok(())
     }
 
-    /// Returns true if there is a batch for `pwrite`. All messages leave before it, because the call blocks this core on
-    /// a standalone server.
+    /// Returns true if there is a batch for `pwrite`. All messages leave before it, because the call blocks this core
+    /// on a standalone server.
     pub(super) fn has_blocking_log_write(&self) -> bool {
         self.options.log.mode.io == LogIo::Pwrite && !self.log().group.is_empty()
     }

@@ -5,8 +5,9 @@
 //! Before it sleeps, it sets a flag ([`CoreExchange::inbox_waits`], [`CoreExchange::apply_waits`]) and looks at the
 //! queue once more. The core that makes room later sees the flag and sends a wake-up.
 //!
-//! Requests travel in batches. With a message for each write, the threads meet in the memory allocator. Session activity and
-//! reconnects have a queue of their own, because they must get through while writes wait ([`super::admission`]).
+//! Requests travel in batches. With a message for each write, the threads meet in the memory allocator. Session
+//! activity and reconnects have a queue of their own, because they must get through while writes wait
+//! ([`super::admission`]).
 //!
 //! **Invariants**: only `core-0` writes the tree, and it queues the results for every core before it releases
 //! the lock; queues are bounded, and a full queue makes the sender wait. It never grows and never drops
@@ -41,8 +42,8 @@ pub trait Host: Send + Sync {
     fn uptime(&self) -> Duration;
     /// Wakes a core that sleeps or is about to sleep.
     fn wake(&self, core: usize);
-    /// Returns true to make a reader yield although no write waits. A host that runs one core at a time has no lock contention,
-    /// and injects it here.
+    /// Returns true to make a reader yield although no write waits. A host that runs one core at a time has no lock
+    /// contention, and injects it here.
     fn injects_contention(&self) -> bool {
         false
     }
@@ -116,8 +117,9 @@ impl CoreExchange {
 
     /// Returns true if `core-0` waits for the tree's write lock. The caller holds the read lock.
     ///
-    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out. Readers that it has
-    /// blocked cannot starve, because the lock is handed over to them at least once in a millisecond (eventual fairness).
+    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out. Readers
+    /// that it has blocked cannot starve, because the lock is handed over to them at least once in a millisecond
+    /// (eventual fairness).
     pub(super) fn has_waiting_writer(&self) -> bool {
         self.tree.is_locked_exclusive()
     }
@@ -162,7 +164,8 @@ impl CoreExchange {
         }
     }
 
-    /// Returns true if `request_batch` has requests and `inbox` has room for it. If it has none, all cores are woken when it has.
+    /// Returns true if `request_batch` has requests and `inbox` has room for it. If it has none, all cores are woken
+    /// when it has.
     pub(super) fn can_push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &RequestBatch) -> bool {
         !request_batch.is_empty() && has_capacity(&self.inbox_waits, || !inbox.is_full())
     }

@@ -1,8 +1,8 @@
 //! The links between learners and their leader on `core-0`: their streams, received bytes and send queues.
 //!
 //! Writes in flight do not count against the bound of a send queue ([`super::send_queue`]), because admission control
-//! ([`super::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a learner is
-//! disconnected for its queue only if the quorum can do without it.
+//! ([`super::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a
+//! learner is disconnected for its queue only if the quorum can do without it.
 //!
 //! Requests that a learner has forwarded wait here for admission, while the acknowledgements behind them are read on.
 //!
@@ -28,7 +28,8 @@ use std::time::Duration;
 
 /// Bytes that are read from one link before the other links get their turn and the bounds are checked again.
 const READ: usize = 256 << 10;
-/// Upper bound in bytes for a link's first packet, which may have a full roster. The sender has not identified itself yet.
+/// Upper bound in bytes for a link's first packet, which may have a full roster. The sender has not identified itself
+/// yet.
 const HANDSHAKE_MAX: usize = 32 << 10;
 /// Upper bound for open links. An ensemble needs a handful.
 pub(super) const LINKS_MAX: usize = 1024;
@@ -51,7 +52,8 @@ struct Link<S> {
     inbound: BytesMut,
     outbound: SendQueue,
     deferred: DeferredRequests,
-    /// The link with the lowest value is admitted next. It grows by the bytes that are admitted (start-time fair queueing).
+    /// The link with the lowest value is admitted next. It grows by the bytes that are admitted (start-time fair
+    /// queueing).
     turn: usize,
     /// Upper bound in bytes for the data of the next packet.
     data_max: usize,
@@ -232,7 +234,8 @@ impl<S: Read + Write> Links<S> {
         Some((*id, message))
     }
 
-    /// Sheds waiting writes of each link that has been congested for a `tick` and is not read because too many of them wait.
+    /// Sheds waiting writes of each link that has been congested for a `tick` and is not read because too many of them
+    /// wait.
     pub(super) fn shed(&mut self, tick: Duration, now: Duration) {
         for Link { deferred, remote, .. } in self.links.values_mut() {
             if !deferred.must_shed(tick, now) {
@@ -274,8 +277,8 @@ impl<S: Read + Write> Links<S> {
         dirty
     }
 
-    /// Returns true if a link must not be read, because too many of its requests wait. Only a learner that does not bound what it
-    /// forwards gets that far.
+    /// Returns true if a link must not be read, because too many of its requests wait. Only a learner that does not
+    /// bound what it forwards gets that far.
     pub(super) fn is_paused(&self, id: LinkId) -> bool {
         self.links.get(&id).is_some_and(|link| link.deferred.bytes.is_full() && link.ended.is_none())
     }
@@ -300,7 +303,8 @@ impl<S: Read + Write> Links<S> {
             if link.is_accepted || link.ended.is_some() {
                 link.ended.get_or_insert_with(|| error.to_string());
             } else {
-                // A leader that hands over closes the link right after the activation, which a slow learner has yet to read.
+                // A leader that hands over closes the link right after the activation, which a slow learner has yet to
+                // read.
                 link.write_error.get_or_insert_with(|| error.to_string());
                 link.readable = true;
                 link.half_closed = true;
@@ -320,8 +324,8 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
-    /// The memory that each send queue holds beside the writes `in_flight`, in bytes. Links that have ended are left out, because
-    /// they are about to be closed.
+    /// The memory that each send queue holds beside the writes `in_flight`, in bytes. Links that have ended are left
+    /// out, because they are about to be closed.
     pub(super) fn held(&self, in_flight: usize) -> impl Iterator<Item = BudgetState> {
         self.links.values().filter(|link| link.ended.is_none()).map(move |link| link.lag(in_flight))
     }

@@ -112,8 +112,8 @@ impl Maintenance {
 }
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Begins with a newly opened log, whose counters start at zero. Reads the snapshot directory again, whose files may not
-    /// come from this process.
+    /// Begins with a newly opened log, whose counters start at zero. Reads the snapshot directory again, whose files
+    /// may not come from this process.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -150,7 +150,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// The expected size in bytes of the next snapshot, with a margin. What the tree has gained since the last one may not compress.
+    /// The expected size in bytes of the next snapshot, with a margin. What the tree has gained since the last one may
+    /// not compress.
     pub(super) fn next_snapshot_bytes(&self) -> u64 {
         let gained = self.exchange.tree.read().snapshot_bytes().saturating_sub(self.maintenance.uncompressed_bytes);
         (self.maintenance.newest_bytes.unwrap_or(0) + gained) / 8 * 9
@@ -268,8 +269,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was accepted
-    /// with that setting.
+    /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was
+    /// accepted with that setting.
     fn record_high_water_mark(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
         let durable = self.replica.durable_upto();
         let is_due = now >= self.maintenance.next_mark_at && durable > self.maintenance.marked_upto;

@@ -1,12 +1,13 @@
 //! The ensemble member's part of a turn on `core-0`.
 //!
-//! Requests of all cores go into the log, and committed transactions go into the tree. The results go back to the cores.
+//! Requests of all cores go into the log, and committed transactions go into the tree. The results go back to the
+//! cores.
 //!
 //! **Invariants**: the tree's lock is held from applying a transaction until its results are queued for every
 //! core; after a pause of this core no session expires before every client had time to be heard.
 //!
-//! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other members
-//! ([`super::actions`]), storage maintenance ([`super::maintenance`]).
+//! **Not here**: decisions ([`crate::replica`]), the log's disk ([`super::durability`]), messages from and to other
+//! members ([`super::actions`]), storage maintenance ([`super::maintenance`]).
 
 use super::admission::Admission;
 use super::alarm::Alarm;
@@ -44,7 +45,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Transactions applied while the tree's lock is held once, and their bytes. One transaction can change thousands of nodes.
+/// Transactions applied while the tree's lock is held once, and their bytes. One transaction can change thousands of
+/// nodes.
 const APPLY_TXNS_MAX: usize = 256;
 const APPLY_BYTES_MAX: usize = 256 << 10;
 /// Batches of requests that are taken from other cores in one turn. Those that write nothing may take half of them.
@@ -288,8 +290,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Tells all cores until when they may serve if this one hangs. A lease that has ended stays published until they have been
-    /// told to close their connections.
+    /// Tells all cores until when they may serve if this one hangs. A lease that has ended stays published until they
+    /// have been told to close their connections.
     pub(super) fn publish_lease(&self) {
         if !self.replica.has_deliveries() {
             self.exchange.set_lease_end(self.replica.lease_end());

@@ -1,11 +1,11 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
-//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`ReplicaDriver`], which owns the [`Replica`].
-//! The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
+//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`ReplicaDriver`], which owns the
+//! [`Replica`]. The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
 //! ([`corral_zab::Peer`]), performs no I/O, and only emits actions. The driver feeds it messages from other servers and
 //! requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
-//! carries out those actions.
-//! A *link* is a connection between a leader and a learner, and a server's *history* is its log and snapshots.
+//! carries out those actions. A *link* is a connection between a leader and a learner, and a server's *history* is its
+//! log and snapshots.
 //!
 //! The caller passes in what arrived, runs a turn ([`CoreMachine::run_turn`]), and sleeps until the next event or
 //! [`CoreMachine::deadline`]. It does not sleep while [`CoreMachine::has_work`] returns true. Threads drive the
@@ -13,9 +13,10 @@
 //! and disk. Neither has turn logic of its own: everything outside the machine is behind [`CoreEnvironment`],
 //! the [`Host`] trait (which reads the uptime and wakes other cores), the streams and the disk.
 //!
-//! **Invariants**: a turn also does the follow-up work that it unblocks, or else `has_work` returns true afterwards. A log write is
-//! submitted before replies are sent to clients. Only the replica's pending messages to other members, such as proposals, may be
-//! sent ahead of it. The exception is `pwrite`: it blocks the core, so all messages are sent first.
+//! **Invariants**: a turn also does the follow-up work that it unblocks, or else `has_work` returns true afterwards. A
+//! log write is submitted before replies are sent to clients. Only the replica's pending messages to other members,
+//! such as proposals, may be sent ahead of it. The exception is `pwrite`: it blocks the core, so all messages are sent
+//! first.
 //!
 //! **Not here**: threads, sockets, clocks.
 
@@ -91,7 +92,8 @@ const REPLIES_BEFORE_COMMITS_MAX: usize = 4;
 /// A message from another member that did not come over a link.
 #[expect(clippy::large_enum_variant, reason = "nearly all events are votes")]
 pub enum PeerEvent<S> {
-    /// A vote from the peer with this id and address, the text of its configuration if the membership can change, and its annex.
+    /// A vote from the peer with this id and address, the text of its configuration if the membership can change, and
+    /// its annex.
     Vote((ServerId, SocketAddr), Notification<'static>, Option<String>, VoteAnnex),
     /// The peer with this id is at the first address, and another process at the second one uses its id.
     Duplicate(ServerId, SocketAddr, SocketAddr),
@@ -103,8 +105,8 @@ pub enum PeerEvent<S> {
 
 /// A step that a turn has taken, reported to observers such as the simulator's checks.
 pub enum TurnEvent<'a> {
-    /// A transaction is on its way to the disk, and to the learners. The flag is true if this member is an established leader, one
-    /// that serves clients.
+    /// A transaction is on its way to the disk, and to the learners. The flag is true if this member is an established
+    /// leader, one that serves clients.
     Logged(&'a RecordSlice, bool),
     /// A batch of this many bytes was submitted to the disk.
     Submitted(usize),
@@ -147,8 +149,8 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     fn has_peer_events(&self) -> bool;
     /// Sends a vote to another member over the election port. The message may be lost.
     fn notify(&mut self, to: ServerId, notification: Notification<'static>);
-    /// Starts to connect to a leader or an observer master. [`CoreEnvironment::next_peer_event`] returns the result. False if no
-    /// attempt can be made now.
+    /// Starts to connect to a leader or an observer master. [`CoreEnvironment::next_peer_event`] returns the result.
+    /// False if no attempt can be made now.
     fn dial(&mut self, to: ServerId, port: PeerPort) -> bool;
     /// Appends these credentials, which are durable, to the votes from now on.
     fn show_credentials(&mut self, _: &Credentials) {}
@@ -214,9 +216,10 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         }
     }
 
-    /// Runs `work` with the worker, the tree and a [`ReplicaPort`], which is a handle for submitting requests to the replica: by a
-    /// direct call on `core-0`, and through a queue elsewhere. The tree does not change while `work` runs. The worker first
-    /// receives the queued replies and watch events of all transactions that have been applied to the tree.
+    /// Runs `work` with the worker, the tree and a [`ReplicaPort`], which is a handle for submitting requests to the
+    /// replica: by a direct call on `core-0`, and through a queue elsewhere. The tree does not change while `work`
+    /// runs. The worker first receives the queued replies and watch events of all transactions that have been applied
+    /// to the tree.
     pub fn with_tree<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
         match &mut self.member {
             Some(member) => self.clients.with_replica(member.direct_port(now), work),
@@ -276,7 +279,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
         member.shed_forwarded_writes(now);
 
-        // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system call.
+        // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system
+        // call.
         member.submit(now, environment)?;
         if member.has_actions() {
             member.send(now, environment)?;
@@ -302,8 +306,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             environment.flush(&mut clients.worker, later);
         }
 
-        // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk may
-        // be free now.
+        // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk
+        // may be free now.
         member.submit(later, environment)?;
         member.send(later, environment)?;
 
@@ -313,14 +317,15 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// The part of a turn that every core runs: it retries stalled requests, sends replies and continues long work.
     fn serve_clients(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
-        // Retry the requests that had to wait, for example under backpressure, and process the deliveries queued by `core-0`.
+        // Retry the requests that had to wait, for example under backpressure, and process the deliveries queued by
+        // `core-0`.
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
         }
         self.clients.worker.review_large_reads(now.uptime);
 
-        // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long work*, such as
-        // a huge getChildren reply.
+        // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long
+        // work*, such as a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
         if (self.clients.worker.dirty() > 0 || has_long_work)
             && let Some(member) = &mut self.member

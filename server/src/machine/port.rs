@@ -1,6 +1,6 @@
 //! The two ways from a worker to the replica: a direct call on the replica's core, a queue on all other
-//! cores. Both time the stages of a write before the log, with two clock reads per write, or one for most of the writes that
-//! come together.
+//! cores. Both time the stages of a write before the log, with two clock reads per write, or one for most of the writes
+//! that come together.
 
 use super::admission::Admission;
 use super::exchange::{CoreExchange, HandOverTiming, ReplicaRequest, RequestBatch};
@@ -37,8 +37,8 @@ impl DirectPort<'_> {
         self.admission.is_clear(self.replica, self.log)
     }
 
-    /// Gives the replica the next request of the batch that is being admitted. `now` is the time at which the request before it
-    /// was done, and so is the result.
+    /// Gives the replica the next request of the batch that is being admitted. `now` is the time at which the request
+    /// before it was done, and so is the result.
     pub(super) fn admit_next(&mut self, exchange: &CoreExchange, tree: &Tree, now: Duration) -> Duration {
         let current = &mut self.admission.current;
         let left = current.messages.len();
@@ -120,8 +120,8 @@ impl DirectPort<'_> {
     }
 }
 
-/// In a run of requests, the time to decode is measured for so many writes. For the others, it counts as a part of the next
-/// stage: a clock read takes a third of that time.
+/// In a run of requests, the time to decode is measured for so many writes. For the others, it counts as a part of the
+/// next stage: a clock read takes a third of that time.
 const DECODES_TIMED: u32 = 4;
 
 /// Upper bound for the password bytes that are passed on. The right password has one byte less, so a longer

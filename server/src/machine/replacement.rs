@@ -1,4 +1,5 @@
-//! Truncates this member's log, or replaces its log and snapshots with the leader's snapshot, when the leader orders it.
+//! Truncates this member's log, or replaces its log and snapshots with the leader's snapshot, when the leader orders
+//! it.
 //!
 //! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
 //! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
@@ -7,7 +8,8 @@
 //! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree; the stored
 //! commit point is deleted only after the copy that it calls for is complete.
 //!
-//! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them ([`corral_zab::sync`]).
+//! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them
+//! ([`corral_zab::sync`]).
 
 use super::peers::Arrival;
 use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
@@ -68,9 +70,9 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
 }
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps everything
-    /// and asks for a snapshot instead. It must not end: the leader may need it for its quorum, and would send the same `TRUNC`
-    /// after every restart.
+    /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps
+    /// everything and asks for a snapshot instead. It must not end: the leader may need it for its quorum, and would
+    /// send the same `TRUNC` after every restart.
     pub(super) fn truncate(
         &mut self,
         upto: Zxid,
@@ -156,7 +158,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             .map_err(TurnError::BlockingJob)
     }
 
-    /// Makes room for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is complete.
+    /// Makes room for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is
+    /// complete.
     pub(super) fn expect_snapshot(
         &mut self,
         link: LinkId,

@@ -1,9 +1,9 @@
 //! Decides how much of the log stays on the disk.
 //!
-//! A restart needs the log after the oldest retained snapshot. Anything older is released as soon as that is known: after a
-//! snapshot, and at startup, in every role. A learner that is being synchronized may hold it back, but only within
-//! [`Bounds::learner_log`](crate::budget::Bounds::learner_log), only as long as twice as much stays free, and not at all once a
-//! disk is full. Beyond that it is dropped, and starts again with a snapshot.
+//! A restart needs the log after the oldest retained snapshot. Anything older is released as soon as that is known:
+//! after a snapshot, and at startup, in every role. A learner that is being synchronized may hold it back, but only
+//! within [`Bounds::learner_log`](crate::budget::Bounds::learner_log), only as long as twice as much stays free, and
+//! not at all once a disk is full. Beyond that it is dropped, and starts again with a snapshot.
 //!
 //! **Invariant**: no log is released while a snapshot is known to be corrupt.
 //!

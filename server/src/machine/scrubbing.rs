@@ -1,21 +1,23 @@
-//! Schedules scrubbing of the log and snapshots, and replaces files that are corrupt or that another program has deleted.
+//! Schedules scrubbing of the log and snapshots, and replaces files that are corrupt or that another program has
+//! deleted.
 //!
 //! The tree in memory is correct whatever has happened on disk, so a new snapshot can replace any such file:
 //!
-//! 1. If a part of the log is corrupt or missing, the log first rolls over to a new segment, so that everything before that
-//!    segment can be deleted.
+//! 1. If a part of the log is corrupt or missing, the log first rolls over to a new segment, so that everything before
+//!    that segment can be deleted.
 //! 2. A snapshot is taken that covers everything before the new segment.
-//! 3. When the snapshot is durable, the corrupt files are deleted. If a segment was corrupt, the log before the new segment is
-//!    deleted too: older snapshots cannot be replayed past the corruption, so they do not need it.
+//! 3. When the snapshot is durable, the corrupt files are deleted. If a segment was corrupt, the log before the new
+//!    segment is deleted too: older snapshots cannot be replayed past the corruption, so they do not need it.
 //!
 //! If purging is disabled, old files are not replaced either: the newest snapshot covers their contents.
 //!
-//! A crash before the end of step 2 leaves the corruption in place. The next start then recovers without the corrupt part if it
-//! can, and otherwise treats it like any other corruption.
+//! A crash before the end of step 2 leaves the corruption in place. The next start then recovers without the corrupt
+//! part if it can, and otherwise treats it like any other corruption.
 //!
 //! **Invariant**: nothing is deleted before the snapshot that replaces it is durable.
 //!
-//! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it ([`super::maintenance`]).
+//! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it
+//! ([`super::maintenance`]).
 
 use super::ReplicaDriver;
 use super::jobs::ScrubEvent;

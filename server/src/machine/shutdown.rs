@@ -1,13 +1,15 @@
 //! The decisions of a graceful shutdown.
 //!
-//! 1. The caller stops accepting connections and calls [`CoreMachine::begin_shutdown`] on every core. No connection is read from
-//!    then on, and each is closed as soon as its requests are answered, so that its client can move to another member.
-//! 2. When every core [is drained](CoreMachine::is_drained), the member waits for the transactions that it has logged so far. It
-//!    does not wait for later ones, which come from the clients of other members and may never pause.
+//! 1. The caller stops accepting connections and calls [`CoreMachine::begin_shutdown`] on every core. No connection is
+//!    read from then on, and each is closed as soon as its requests are answered, so that its client can move to
+//!    another member.
+//! 2. When every core [is drained](CoreMachine::is_drained), the member waits for the transactions that it has logged
+//!    so far. It does not wait for later ones, which come from the clients of other members and may never pause.
 //! 3. When `core-0` [may exit](CoreMachine::may_exit), the caller ends all cores.
 //!
-//! **Invariants**: no session expires here once the shutdown has begun; every core runs its turns until `core-0` exits, because
-//! a core that takes no deliveries keeps the member from applying transactions; the shutdown ends after [`TIMEOUT`].
+//! **Invariants**: no session expires here once the shutdown has begun; every core runs its turns until `core-0` exits,
+//! because a core that takes no deliveries keeps the member from applying transactions; the shutdown ends after
+//! [`TIMEOUT`].
 //!
 //! **Not here**: signals, sockets and threads ([`crate::process`]), single connections ([`crate::clients::worker`]).
 
@@ -60,8 +62,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         self.shutdown.is_some() && self.clients.worker.is_drained()
     }
 
-    /// Returns true if the shutdown is complete or has timed out. Call it after each turn. `are_others_done` says for `core-0`
-    /// that all other cores are drained, and for another core that `core-0` has exited.
+    /// Returns true if the shutdown is complete or has timed out. Call it after each turn. `are_others_done` says for
+    /// `core-0` that all other cores are drained, and for another core that `core-0` has exited.
     pub fn may_exit(&mut self, now: Now, are_others_done: bool) -> bool {
         let is_drained = are_others_done && self.is_drained();
         let Some(Shutdown { deadline, barrier }) = &mut self.shutdown else { return false };

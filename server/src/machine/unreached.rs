@@ -1,5 +1,5 @@
-//! Tracks which members have been unreachable for long enough to warn the operator. Connection attempts are frequent, and the
-//! first ones fail whenever an ensemble starts.
+//! Tracks which members have been unreachable for long enough to warn the operator. Connection attempts are frequent,
+//! and the first ones fail whenever an ensemble starts.
 //!
 //! **Not here**: the attempts, and the messages ([`super::votes`]).
 

@@ -1,4 +1,5 @@
-//! Where the ports of other servers are dialled: at the addresses in the membership, and at those that a server has announced.
+//! Where the ports of other servers are dialled: at the addresses in the membership, and at those that a server has
+//! announced.
 //!
 //! **Invariant**: the announced addresses are bounded, whoever connects.
 //!
@@ -17,8 +18,8 @@ const ANNOUNCED_MAX: usize = 256;
 /// The addresses of other servers.
 #[derive(Default)]
 pub(super) struct Addresses {
-    /// Those of the members of the committed and the pending configuration. A member may have activated a change that is still
-    /// pending here.
+    /// Those of the members of the committed and the pending configuration. A member may have activated a change that
+    /// is still pending here.
     listed: BTreeMap<ServerId, Vec<PeerAddress>>,
     /// The election addresses that servers have announced in place of the listed ones.
     announced: BTreeMap<ServerId, Vec<Endpoint>>,

@@ -4,23 +4,23 @@
 //! Two members share one connection for votes, opened by the member with the larger id. A member that dials a
 //! larger id says who it is, hangs up, and is dialled back (Apache's `QuorumCnxManager`). For a member that
 //! cannot be reached, only the newest vote is kept. While this member looks for a leader, it tries again in each
-//! [`VoteOptions::retry`], so that an election begins as soon as the network is back. When a connection breaks, it tries at
-//! once: a member that refuses has ended, and the election need not wait for its vote.
+//! [`VoteOptions::retry`], so that an election begins as soon as the network is back. When a connection breaks, it
+//! tries at once: a member that refuses has ended, and the election need not wait for its vote.
 //!
-//! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a member yet, or has
-//! moved, is dialled back at the addresses that it has announced.
+//! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a
+//! member yet, or has moved, is dialled back at the addresses that it has announced.
 //!
-//! Two processes may use one id. Both keep a connection and get this member's votes, so that they do not evict each other. During an
-//! election, the votes of the one that does not hold the id are ignored ([`corral_zab::roster`]).
+//! Two processes may use one id. Both keep a connection and get this member's votes, so that they do not evict each
+//! other. During an election, the votes of the one that does not hold the id are ignored ([`corral_zab::roster`]).
 //!
-//! The caller passes in what arrived ([`VoteConns::event`], [`VoteConns::accepted`], [`VoteConns::looked_up`]), and takes out
-//! the events for `core-0` ([`VoteConns::take_events`]).
+//! The caller passes in what arrived ([`VoteConns::event`], [`VoteConns::accepted`], [`VoteConns::looked_up`]), and
+//! takes out the events for `core-0` ([`VoteConns::take_events`]).
 //!
 //! **Invariants**: at most two connections for each id are used for votes, and a few more are being opened; another
 //! member can make this one buffer at most one frame.
 //!
-//! **Not here**: the contents of votes ([`crate::replica`]); the links between learners and the leader ([`super::links`]),
-//! which include a dialled leader's connection; sockets, names and clocks.
+//! **Not here**: the contents of votes ([`crate::replica`]); the links between learners and the leader
+//! ([`super::links`]), which include a dialled leader's connection; sockets, names and clocks.
 
 use super::PeerEvent;
 use super::unreached::Unreached;
@@ -40,8 +40,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The first pause between two attempts after a connection has broken. It doubles each time. The sockets of a process that
-/// ends are closed one after the other, so the first attempt may come too early.
+/// The first pause between two attempts after a connection has broken. It doubles each time. The sockets of a process
+/// that ends are closed one after the other, so the first attempt may come too early.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 
 /// A duplicate that keeps asking for a connection is reported again after this many connect timeouts.
@@ -76,7 +76,8 @@ pub enum Attempt<S> {
 
 /// What the connections need from outside.
 pub trait VoteEnvironment<S> {
-    /// Starts to open a connection to another member, at whichever of these addresses answers first. There is at least one.
+    /// Starts to open a connection to another member, at whichever of these addresses answers first. There is at least
+    /// one.
     fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<S>;
     /// Registers a stream for events, which are reported with this number.
     ///
@@ -94,8 +95,8 @@ pub struct VoteOptions {
     pub is_reconfigurable: bool,
     /// The port on which followers accept observers (`observerMasterPort`).
     pub observer_master_port: Option<u16>,
-    /// The interval between two checks for late connections, and for members that an election needs. TCP itself tries less
-    /// and less often to open a connection.
+    /// The interval between two checks for late connections, and for members that an election needs. TCP itself tries
+    /// less and less often to open a connection.
     pub retry: Duration,
     /// How long a connection may take to open (`cnxTimeout`).
     pub connect_timeout: Duration,
@@ -193,7 +194,8 @@ impl<S: PeerStream> VoteConns<S> {
         conns
     }
 
-    /// Uses the addresses of `membership` from now on. Members that have left are forgotten, and connections to old addresses are closed.
+    /// Uses the addresses of `membership` from now on. Members that have left are forgotten, and connections to old
+    /// addresses are closed.
     pub fn set_membership(&mut self, membership: &Membership, own: &ServerSpec) {
         self.hello = hello(self.options.me, own);
         self.annex.set_membership(membership);
@@ -242,8 +244,8 @@ impl<S: PeerStream> VoteConns<S> {
         self.redial.map_or(self.next_check, |redial| redial.at.min(self.next_check))
     }
 
-    /// Does what is due. Returns true if an interval has passed: the caller then accepts members that it could not accept
-    /// before.
+    /// Does what is due. Returns true if an interval has passed: the caller then accepts members that it could not
+    /// accept before.
     pub fn tick(&mut self, now: Duration, environment: &mut dyn VoteEnvironment<S>) -> bool {
         if let Some(Redial { backoff, .. }) = self.redial.take_if(|redial| redial.at <= now) {
             if backoff < self.options.retry {
@@ -523,7 +525,8 @@ impl<S: PeerStream> VoteConns<S> {
         self.known.insert(sid);
         self.unreached.reached(&(sid, PeerPort::Election));
 
-        // A process closes its older connection when it has dialled a new one. So one that stays open belongs to another process.
+        // A process closes its older connection when it has dialled a new one. So one that stays open belongs to
+        // another process.
         let older = self.open.remove(&sid).unwrap_or_default();
         let others = older
             .iter()
@@ -707,7 +710,8 @@ impl<S: PeerStream> VoteConns<S> {
     }
 }
 
-/// The first message of server `me` on an election connection. It must be sent in one chunk, because Apache reads it with a single read.
+/// The first message of server `me` on an election connection. It must be sent in one chunk, because Apache reads it
+/// with a single read.
 pub(crate) fn hello(me: ServerId, own: &ServerSpec) -> Vec<u8> {
     let addresses: Vec<String> = own.election_endpoints().iter().map(Endpoint::to_string).collect();
     Hello { sid: me, addresses: addresses.iter().map(String::as_str).collect() }.to_vec()

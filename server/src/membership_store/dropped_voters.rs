@@ -1,7 +1,7 @@
 //! Detects a member list that has lost voters without which acknowledged writes may be lost.
 //!
-//! Such an edit is how an operator recovers from the loss of a quorum. But it is also what a container gets if a variable is missing,
-//! or if it is installed on retained volumes with fewer replicas.
+//! Such an edit is how an operator recovers from the loss of a quorum. But it is also what a container gets if a
+//! variable is missing, or if it is installed on retained volumes with fewer replicas.
 //!
 //! **Not here**: a list that is stored in the data directory, which outranks such an edit (`source`).
 
@@ -35,8 +35,8 @@ pub enum MissingVoters {
     OnlyLocalhost,
 }
 
-/// Compares the `configured` voters with those under which a member's data was written. `credentials` is the line in the epochs
-/// file, and `config_node` the restored content of `/zookeeper/config`.
+/// Compares the `configured` voters with those under which a member's data was written. `credentials` is the line in
+/// the epochs file, and `config_node` the restored content of `/zookeeper/config`.
 pub(super) fn check_voters(
     configured: &Configuration,
     credentials: Option<&str>,

@@ -14,7 +14,8 @@ use std::sync::Arc;
 pub struct Members {
     /// The server id of this member.
     pub me: ServerId,
-    /// The first address of each member of the committed configuration. This server is missing if it was removed, or is not added yet.
+    /// The first address of each member of the committed configuration. This server is missing if it was removed, or is
+    /// not added yet.
     pub all: BTreeMap<ServerId, MemberAddress>,
     /// The voters, their weights and groups, and the observers.
     pub ensemble: Arc<Ensemble>,
@@ -50,11 +51,11 @@ impl Members {
 
     /// This member's view after a change. `is_local` says whether a host name or address belongs to this machine.
     ///
-    /// The server keeps its line if it is not listed, or if the new one has only other machines: it may be about to replace the member
-    /// with its id. It also keeps a client port that the new line leaves out.
+    /// The server keeps its line if it is not listed, or if the new one has only other machines: it may be about to
+    /// replace the member with its id. It also keeps a client port that the new line leaves out.
     ///
-    /// In containers, each member's own line may have a wildcard, and a leader may publish its own. So a member keeps its own
-    /// wildcard, and the hosts under which it knows the others.
+    /// In containers, each member's own line may have a wildcard, and a leader may publish its own. So a member keeps
+    /// its own wildcard, and the hosts under which it knows the others.
     pub fn changed_on_host(&self, membership: &Membership, is_local: impl Fn(&str) -> bool) -> Members {
         let membership = membership.with_hosts(|id, spec| {
             if !spec.is_wildcard() {
@@ -84,9 +85,9 @@ impl Members {
 
     /// Returns true if `next` has moved this server's id to another machine, so that it must stop.
     ///
-    /// A line that does not name this machine proves little: the server may be about to replace the member with its id, or be behind
-    /// NAT. So the line must have changed, and either have left the address on which this server listens, or another server must have
-    /// taken the id (`is_displaced`).
+    /// A line that does not name this machine proves little: the server may be about to replace the member with its id,
+    /// or be behind NAT. So the line must have changed, and either have left the address on which this server listens,
+    /// or another server must have taken the id (`is_displaced`).
     pub(crate) fn is_replaced_in(
         &self,
         next: &Membership,
@@ -204,7 +205,8 @@ mod tests {
             let text = format!("{line}\nserver.2=b:1:2\nversion={version}");
             Membership::new(Arc::new(Configuration::parse(&text).unwrap()), None)
         };
-        // Its own host, the version and the host of its line, the new host, and whether it stops as the holder and when displaced.
+        // Its own host, the version and the host of its line, the new host, and whether it stops as the holder and when
+        // displaced.
         for (own, version, before, after, expected) in [
             ("old", 1, "old", "new", [true, true]),
             ("old", 1, "old", "here", [false, false]),

@@ -196,8 +196,8 @@ fn by_key<'a>(settings: impl IntoIterator<Item = &'a Setting>) -> BTreeMap<&'a s
     settings.into_iter().filter(|setting| is_member(setting)).map(|setting| (&*setting.key, &*setting.value)).collect()
 }
 
-/// Returns true if some `configured` line is not a `kept` one, and none has the quorum address of a kept member or of an earlier line
-/// of this server (`own`).
+/// Returns true if some `configured` line is not a `kept` one, and none has the quorum address of a kept member or of
+/// an earlier line of this server (`own`).
 fn is_another_ensemble(configured: &[Setting], kept: &Configuration, own: impl Iterator<Item = ServerSpec>) -> bool {
     let configured: BTreeMap<ServerId, ServerSpec> = configured.iter().filter_map(server_line).collect();
     let known: Vec<Endpoint> =

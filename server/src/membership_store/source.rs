@@ -1,10 +1,10 @@
 //! Decides whether a server starts with its configured members, or with the list that is stored with its data.
 //!
-//! Once a `reconfig` request has changed the list, the newest version wins, because the configuration file may be read-only or generated.
-//! Until then the list is only a copy of a file, so an edit wins, as with ZooKeeper.
+//! Once a `reconfig` request has changed the list, the newest version wins, because the configuration file may be
+//! read-only or generated. Until then the list is only a copy of a file, so an edit wins, as with ZooKeeper.
 //!
-//! **Invariant**: an edit cannot make a second leader. Other voters take effect only when all of them have been restarted with the
-//! edit, and only if the voters that are dropped are no quorum by themselves.
+//! **Invariant**: an edit cannot make a second leader. Other voters take effect only when all of them have been
+//! restarted with the edit, and only if the voters that are dropped are no quorum by themselves.
 //!
 //! **Not here**: reading the lists (`stored`).
 
@@ -20,15 +20,16 @@ pub(super) enum Source {
     Stored,
     /// The configuration, which the next leader gives a new version.
     Edited,
-    /// The stored list, in which this server is the only voter. It proposes the configuration as a change, because the servers that
-    /// already follow it need not have been restarted.
+    /// The stored list, in which this server is the only voter. It proposes the configuration as a change, because the
+    /// servers that already follow it need not have been restarted.
     Growing,
     /// This server would lead alone although its configuration lists other voters. It uses the stored list, unless the
     /// configuration was edited: the added servers could then elect a second leader.
     Conflict,
 }
 
-/// Returns true if the lists differ only as the files of one ensemble usually do: in a wildcard, or in a client port that is left out.
+/// Returns true if the lists differ only as the files of one ensemble usually do: in a wildcard, or in a client port
+/// that is left out.
 pub(crate) fn is_same_list(one: &Configuration, other: &Configuration) -> bool {
     let mut lines = one.servers().values().zip(other.servers().values());
     one.ensemble() == other.ensemble() && lines.all(|(one, other)| is_same_line(one, other))
@@ -59,7 +60,8 @@ pub(super) fn has_same_voters(one: &Configuration, other: &Configuration) -> boo
     one.voters().chain(other.voters()).all(|id| one.voter(id) == other.voter(id))
 }
 
-/// Returns true if a `reconfig` request has made the stored list or its pending change. Other versions are the start of an epoch.
+/// Returns true if a `reconfig` request has made the stored list or its pending change. Other versions are the start of
+/// an epoch.
 pub(super) fn is_reconfigured(stored: &Membership) -> bool {
     stored.configurations().any(|list| list.version().counter() > 0)
 }

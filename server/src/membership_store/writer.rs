@@ -10,8 +10,8 @@
 //! | `C.dynamic.<version>` | the members of a committed configuration |
 //! | `C.dynamic.next` | the members and the version of the pending one |
 //!
-//! **Invariants**: each file is replaced atomically, and is durable when [`MembershipStore::store`] returns. A crash in between leaves
-//! the old or the new committed configuration, and the pending one is removed last.
+//! **Invariants**: each file is replaced atomically, and is durable when [`MembershipStore::store`] returns. A crash in
+//! between leaves the old or the new committed configuration, and the pending one is removed last.
 //!
 //! **Not here**: how the stored members become settings at startup (`merge`).
 
@@ -101,8 +101,8 @@ impl MembershipStore {
     /// # Errors
     /// The data directory cannot be synced.
     pub fn resume(&mut self, members: &Members) -> Result<(), StorageError> {
-        // A process that was killed may have renamed a file without syncing its directory. A power loss would then take back what this
-        // process acts on.
+        // A process that was killed may have renamed a file without syncing its directory. A power loss would then take
+        // back what this process acts on.
         if self.dir.is_dir() && !mutation::is_on(Mutation::MembershipIsNotSyncedAtStartup) {
             sync_dir(&*self.files, &self.dir)?;
         }
@@ -152,7 +152,8 @@ impl MembershipStore {
             self.store_committed(members)?;
         }
 
-        // An edit that discards a pending list must find that list again after a restart, because it must not go back behind it.
+        // An edit that discards a pending list must find that list again after a restart, because it must not go back
+        // behind it.
         if pending.is_some() || members.membership.version_floor() == committed.version() {
             self.store_pending(&self.dir.join(PENDING), pending.map(|pending| &**pending))?;
         }
@@ -260,7 +261,8 @@ impl MembershipStore {
         self.replace(&real_file, &rewritten(&before, &settings, own, name), Some(&metadata))
     }
 
-    /// Replaces a file atomically. It gets the owner and the permissions of `like` before its contents, which may have passwords.
+    /// Replaces a file atomically. It gets the owner and the permissions of `like` before its contents, which may have
+    /// passwords.
     fn replace(&self, path: &Path, bytes: &[u8], like: Option<&Metadata>) -> Result<(), StorageError> {
         let unfinished = with_suffix(path, ".tmp");
         let written = self.files.create(&unfinished, false).and_then(|file| {
@@ -288,8 +290,8 @@ fn sorted_lines(configuration: &Configuration) -> String {
     lines.join("\n")
 }
 
-/// The configuration file without its members, and without the settings that contradict this server's `own` line. All other lines stay
-/// byte for byte, unless the file is UTF-16 or has the line ends of an old Mac.
+/// The configuration file without its members, and without the settings that contradict this server's `own` line. All
+/// other lines stay byte for byte, unless the file is UTF-16 or has the line ends of an old Mac.
 fn rewritten(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_file: &str) -> Vec<u8> {
     let mut outdated_lines = Vec::new();
     for setting in settings.iter().filter(|setting| is_outdated(setting, own)) {

@@ -1,5 +1,5 @@
-//! The banner that an operator sees at the start: where the server runs, who may use it, where its data is, and how it makes
-//! writes durable.
+//! The banner that an operator sees at the start: where the server runs, who may use it, where its data is, and how it
+//! makes writes durable.
 
 use super::security;
 use super::server::Server;

@@ -1,7 +1,8 @@
-//! Tuning for a dedicated host: CPU pinning (`cpu.pin`), busy polling (`cpu.busyPollUs`) and memory locking (`memory.lock`).
+//! Tuning for a dedicated host: CPU pinning (`cpu.pin`), busy polling (`cpu.busyPollUs`) and memory locking
+//! (`memory.lock`).
 //!
-//! **Invariants**: a setting that the host does not permit causes one warning, and the server runs without it. A setting that is
-//! off makes none of its system calls, because a seccomp filter may kill the process for them.
+//! **Invariants**: a setting that the host does not permit causes one warning, and the server runs without it. A
+//! setting that is off makes none of its system calls, because a seccomp filter may kill the process for them.
 
 use super::pinning::{running_on, set_of};
 use crate::config::HostConfig;

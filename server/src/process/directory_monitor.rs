@@ -1,10 +1,12 @@
-//! The thread that checks the directories of a running server once a second: whether they are still the ones that were opened,
-//! whether files were deleted, and how much free space is left. A hung disk or network file system blocks only this thread, and
-//! the server then reports which directory is not responding.
+//! The thread that checks the directories of a running server once a second: whether they are still the ones that were
+//! opened, whether files were deleted, and how much free space is left. A hung disk or network file system blocks only
+//! this thread, and the server then reports which directory is not responding.
 //!
-//! **Invariant**: a core waits for this thread only before it replaces the log and snapshots, which uses the same directories.
+//! **Invariant**: a core waits for this thread only before it replaces the log and snapshots, which uses the same
+//! directories.
 //!
-//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start ([`crate::storage::store`]).
+//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start
+//! ([`crate::storage::store`]).
 
 use super::state::ServerState;
 use super::state::background::Background;
@@ -42,8 +44,8 @@ struct CheckRequest {
 
 /// The result of a check.
 pub(crate) struct DirectoryStatus {
-    /// Whether snapshots can be taken. An error: the directory of the log was replaced, and the next start would not find
-    /// what is written from now on.
+    /// Whether snapshots can be taken. An error: the directory of the log was replaced, and the next start would not
+    /// find what is written from now on.
     pub(crate) has_snapshots: Result<bool, StorageError>,
     /// The directory of the snapshots, which may have been made again.
     pub(crate) snapshots: SnapshotDir,
@@ -145,7 +147,8 @@ struct DirectoryChecker {
     lacks_segments: bool,
     /// When the sizes of the directories are read again.
     next_sizes: Duration,
-    /// The forecasts for the log's volume and, if it is another one, for that of the snapshots. There are none if old files are purged.
+    /// The forecasts for the log's volume and, if it is another one, for that of the snapshots. There are none if old
+    /// files are purged.
     forecasts: Vec<Forecast>,
 }
 
@@ -228,8 +231,8 @@ impl DirectoryChecker {
             }
         }
 
-        // A change within the same tick of the file system's clock as the last check does not show. So the check after a change
-        // counts as one, too.
+        // A change within the same tick of the file system's clock as the last check does not show. So the check after
+        // a change counts as one, too.
         let had_changed = std::mem::replace(&mut self.has_changed, has_changed);
         DirectoryStatus {
             has_snapshots: log.map(|()| has_snapshots),

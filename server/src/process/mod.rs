@@ -1,9 +1,9 @@
 //! A server's threads, its sockets and its startup. To run a server inside another program, use [`embedded`].
 //!
-//! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which orders and applies the
-//! writes, and drives the ZAB state machine in [`corral_zab`]. The other cores only serve clients.
-//! The logic of an event-loop iteration does no I/O and is in [`crate::machine`]. The modules here wait, read and write.
-//! Each of them imports only from those listed above it:
+//! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which orders and applies
+//! the writes, and drives the ZAB state machine in [`corral_zab`]. The other cores only serve clients. The logic of an
+//! event-loop iteration does no I/O and is in [`crate::machine`]. The modules here wait, read and write. Each of them
+//! imports only from those listed above it:
 //!
 //! | module | job |
 //! |---|---|

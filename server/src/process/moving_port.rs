@@ -1,8 +1,8 @@
-//! A listening port that a reconfiguration can move. A thread does that, because a name may have to be looked up, and an address may
-//! be in use for some time.
+//! A listening port that a reconfiguration can move. A thread does that, because a name may have to be looked up, and
+//! an address may be in use for some time.
 //!
-//! **Invariants**: a port that has not changed is not touched. The old sockets stay open until the new ones are, unless they have the
-//! same port and the new address is one of this host.
+//! **Invariants**: a port that has not changed is not touched. The old sockets stay open until the new ones are, unless
+//! they have the same port and the new address is one of this host.
 //!
 //! **Not here**: opening sockets, and the threads that accept on them.
 
@@ -34,8 +34,8 @@ impl MovingPort {
         MovingPort { wanted: bound.clone(), bound: Arc::new(Mutex::new(bound)), attempts: None }
     }
 
-    /// Moves the port to `wanted`. `rebind` replaces its sockets by ones on the given addresses, and closes them if there are none. It
-    /// is repeated until it succeeds, and its error is a line for the operator.
+    /// Moves the port to `wanted`. `rebind` replaces its sockets by ones on the given addresses, and closes them if
+    /// there are none. It is repeated until it succeeds, and its error is a line for the operator.
     pub(crate) fn move_to(
         &mut self,
         wanted: Vec<Endpoint>,

@@ -1,8 +1,8 @@
 //! The CPU affinity of the server's threads (`cpu.pin`).
 //!
-//! Each core thread is pinned to its own CPU. All other threads stay off those CPUs, provided that any others are available. A
-//! new thread inherits its parent's affinity, so a thread moves off the cores' CPUs while it spawns others, and a core pins
-//! itself only after it has started its helper threads.
+//! Each core thread is pinned to its own CPU. All other threads stay off those CPUs, provided that any others are
+//! available. A new thread inherits its parent's affinity, so a thread moves off the cores' CPUs while it spawns
+//! others, and a core pins itself only after it has started its helper threads.
 
 use crate::config::processors::listed;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};

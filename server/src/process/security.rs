@@ -2,8 +2,8 @@
 //!
 //! **Invariant**: the check loads the same files in the same way as startup does, and changes nothing.
 //!
-//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`crate::auth::certificates`], [`crate::auth::logins`],
-//! [`super::peers::sasl`]).
+//! **Not here**: settings without effect ([`crate::config`]), loading each part ([`crate::auth::certificates`],
+//! [`crate::auth::logins`], [`super::peers::sasl`]).
 
 use super::peers::sasl;
 use crate::auth::{certificates, logins};
@@ -58,8 +58,8 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     Ok(Summary { lines, warnings })
 }
 
-/// Says in one line who may connect, and who may download a snapshot. `is_root_open`: the ACL of `/` gives everybody all
-/// permissions, if that is known.
+/// Says in one line who may connect, and who may download a snapshot. `is_root_open`: the ACL of `/` gives everybody
+/// all permissions, if that is known.
 pub(super) fn access(config: &Config, is_root_open: Option<bool>) -> String {
     let clients = clients(config).unwrap_or_else(|| "anyone".to_owned());
     let members = if config.members.is_some() { format!("; members: {}", members(config)) } else { String::new() };

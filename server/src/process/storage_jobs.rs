@@ -1,5 +1,5 @@
-//! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. Another scrubs the
-//! log and snapshots at the lowest priority. If purging is disabled, a third compacts the log.
+//! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. Another
+//! scrubs the log and snapshots at the lowest priority. If purging is disabled, a third compacts the log.
 //!
 //! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
 

@@ -112,8 +112,8 @@ impl Replica {
         self.forward(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(identities));
     }
 
-    /// Returns true on a leader that has ordered a reconfiguration which ends its leadership. It ignores requests, because their
-    /// connections are about to be closed.
+    /// Returns true on a leader that has ordered a reconfiguration which ends its leadership. It ignores requests,
+    /// because their connections are about to be closed.
     fn is_handing_over(&self) -> bool {
         matches!(self.role, Role::Leading(_)) && !self.peer.accepts_proposals()
     }

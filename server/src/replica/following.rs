@@ -1,14 +1,15 @@
-//! The state that a learner keeps for its clients. It forwards their writes to the leader and matches them with the leader's
-//! proposals.
+//! The state that a learner keeps for its clients. It forwards their writes to the leader and matches them with the
+//! leader's proposals.
 //!
-//! A forwarded request comes back as a transaction with the same session and cxid, in the order in which requests were sent. The
-//! cxid is not the client's own: clients restart their numbering on each connection, so a request that reached the leader through
-//! another member may have the same one. Instead, each member numbers its requests from a range of 2^24 that its server id modulo
-//! 128 selects, starting at a random offset ([`RequestNumbers`]). Members whose ids differ modulo 128 never use the same number.
-//! Members whose ids are equal modulo 128 share a range, so a collision between them is unlikely but possible.
+//! A forwarded request comes back as a transaction with the same session and cxid, in the order in which requests were
+//! sent. The cxid is not the client's own: clients restart their numbering on each connection, so a request that
+//! reached the leader through another member may have the same one. Instead, each member numbers its requests from a
+//! range of 2^24 that its server id modulo 128 selects, starting at a random offset ([`RequestNumbers`]). Members whose
+//! ids differ modulo 128 never use the same number. Members whose ids are equal modulo 128 share a range, so a
+//! collision between them is unlikely but possible.
 //!
-//! The reply to a forwarded `sync` is a separate packet, also in order. The client gets its reply when everything that was
-//! committed before it has been applied here.
+//! The reply to a forwarded `sync` is a separate packet, also in order. The client gets its reply when everything that
+//! was committed before it has been applied here.
 //!
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
@@ -23,8 +24,8 @@ use corral_zab::message::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link after a
-/// packet of more than 2 MiB.
+/// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link
+/// after a packet of more than 2 MiB.
 pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
 /// Who waits for a reply of the leader.
@@ -144,8 +145,8 @@ impl FollowerState {
         self.syncs.push_back(Requester::Observer(link));
     }
 
-    /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link of the observer
-    /// that has asked, if it was one.
+    /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link
+    /// of the observer that has asked, if it was one.
     pub(super) fn sync_answered(&mut self, committed: Zxid) -> Option<LinkId> {
         match self.syncs.pop_front()? {
             Requester::Observer(link) => Some(link),
@@ -157,7 +158,8 @@ impl FollowerState {
         }
     }
 
-    /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends here.
+    /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends
+    /// here.
     pub(super) fn forget(&mut self, session: SessionId) {
         self.session_links.remove(&session);
         let requests = self.forwarded.remove(&session).unwrap_or_default();
@@ -182,8 +184,8 @@ impl FollowerState {
     }
 }
 
-/// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a random
-/// offset, which makes a collision with an earlier process, or with a member that shares the range, unlikely.
+/// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a
+/// random offset, which makes a collision with an earlier process, or with a member that shares the range, unlikely.
 pub(super) struct RequestNumbers {
     me: i32,
     last: i32,

@@ -1,10 +1,11 @@
 //! Negotiates the feature flags of ClickHouse Keeper that a member offers to its clients.
 //!
-//! A leader lists its write extensions in `NEWLEADER`, and an observer master passes on those that it offers itself. ZooKeeper's
-//! members and earlier releases send no list, so a learner that synchronizes with one offers only the read extensions.
+//! A leader lists its write extensions in `NEWLEADER`, and an observer master passes on those that it offers itself.
+//! ZooKeeper's members and earlier releases send no list, so a learner that synchronizes with one offers only the read
+//! extensions.
 //!
-//! **Invariant**: the workers get the flags before the first session of a role. All connections are closed when the role ends, so
-//! the flags that a client has read stay valid for its connection.
+//! **Invariant**: the workers get the flags before the first session of a role. All connections are closed when the
+//! role ends, so the flags that a client has read stay valid for its connection.
 //!
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 

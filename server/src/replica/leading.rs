@@ -31,8 +31,9 @@ pub(super) struct LeaderState {
     pub(super) proposal_bytes: Option<[usize; 3]>,
     /// `sync` requests of this leader's own clients. Each waits until everything up to the zxid is applied.
     pub(super) syncs: VecDeque<WaitingSync>,
-    /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If it
-    /// overtook an earlier request of the session, Apache's learners would take that for a request of the new connection.
+    /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If
+    /// it overtook an earlier request of the session, Apache's learners would take that for a request of the new
+    /// connection.
     pub(super) renewals: VecDeque<WaitingRenewal>,
     /// Connections whose handshake waits until the zxid is applied ([`super::sessions`]).
     pub(super) handshakes: Vec<(Zxid, ConnId)>,

@@ -1,11 +1,11 @@
 //! Local sessions (`localSessionsEnabled`): sessions that only this member knows, and that cost no transaction.
 //!
-//! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when this member changes
-//! its role. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused. The sessions of read-only
-//! clients are local, too ([`super::read_only`]).
+//! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when this
+//! member changes its role. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused.
+//! The sessions of read-only clients are local, too ([`super::read_only`]).
 //!
-//! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local one, but
-//! never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
+//! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local
+//! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
 //!
 //! **Not here**: what happens to a request afterwards ([`super::clients`]).
 

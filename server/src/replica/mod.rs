@@ -2,12 +2,12 @@
 //! durability notices and the time. Its output is log records, actions, commits and replies. It opens no
 //! socket and no file, and it reads no clock and no random source.
 //!
-//! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader (`leading`) or as a
-//! learner (`following`). A standalone server always leads, and its writes take the same path. Without a quorum, a member can serve
-//! reads (`read_only`). `verification` checks that the tree is what the member claims. `stats` has what operators ask for.
-//! `keeper` negotiates the extensions of ClickHouse Keeper. `clients` orders or forwards requests, and `sessions`
-//! opens, resumes and expires sessions. Transactions wait in `proposals` until they are applied, and replies wait in
-//! `outbox` until they are delivered.
+//! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader
+//! (`leading`) or as a learner (`following`). A standalone server always leads, and its writes take the same path.
+//! Without a quorum, a member can serve reads (`read_only`). `verification` checks that the tree is what the member
+//! claims. `stats` has what operators ask for. `keeper` negotiates the extensions of ClickHouse Keeper. `clients`
+//! orders or forwards requests, and `sessions` opens, resumes and expires sessions. Transactions wait in `proposals`
+//! until they are applied, and replies wait in `outbox` until they are delivered.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -77,7 +77,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use txn_ages::TxnAges;
 
-/// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and the links.
+/// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and
+/// the links.
 const WRITE_OVERHEAD: usize = 256;
 
 /// The time of a step. The caller reads both clocks once per step.
@@ -139,8 +140,8 @@ pub struct Replica {
     delivered: Option<(LinkId, Message)>,
     /// The digest of the tree after the last applied transaction.
     applied_digest: TreeDigest,
-    /// The epoch in which it last took a snapshot because its tree had diverged. To ask twice in one epoch would not help,
-    /// whichever member is wrong.
+    /// The epoch in which it last took a snapshot because its tree had diverged. To ask twice in one epoch would not
+    /// help, whichever member is wrong.
     resynced_in_epoch: Option<u32>,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
@@ -198,7 +199,8 @@ struct PendingClient {
     conn: ConnId,
     xid: Xid,
     op: OpCode,
-    /// The request asks for an ephemeral node in a local session. Its transaction is an error that only holds the reply's place.
+    /// The request asks for an ephemeral node in a local session. Its transaction is an error that only holds the
+    /// reply's place.
     is_refused: bool,
 }
 
@@ -308,8 +310,8 @@ impl Replica {
         self.waits_for_log = waits;
     }
 
-    /// Applies committed transactions to the tree and creates the replies, until `count` were applied, or `bytes` in all. If
-    /// `changes` is given, adds the changes for watches to it.
+    /// Applies committed transactions to the tree and creates the replies, until `count` were applied, or `bytes` in
+    /// all. If `changes` is given, adds the changes for watches to it.
     pub fn apply(
         &mut self,
         tree: &mut Tree,
@@ -373,7 +375,8 @@ impl Replica {
         self.compare(tree, now);
     }
 
-    /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is none.
+    /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is
+    /// none.
     pub fn lags(&self) -> Option<Zxid> {
         if self.serving || self.is_read_only() || !self.follows() {
             return None;
@@ -484,8 +487,8 @@ impl Replica {
         }
     }
 
-    /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are answered right
-    /// before it is applied.
+    /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are
+    /// answered right before it is applied.
     fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
         let zxid = log.last();
         self.counters.logged += 1;
@@ -495,8 +498,8 @@ impl Replica {
         self.proposals.push(zxid, from, reads, charge);
     }
 
-    /// The bytes that are charged for writes in flight: on a leader those that are not applied yet, on a learner those that it has
-    /// forwarded and that have not come back. The charge does not end with a write's connection.
+    /// The bytes that are charged for writes in flight: on a leader those that are not applied yet, on a learner those
+    /// that it has forwarded and that have not come back. The charge does not end with a write's connection.
     pub fn in_flight_bytes(&self) -> usize {
         match &self.role {
             Role::Following(following) => following.forwarded_charge,
@@ -509,7 +512,8 @@ impl Replica {
         !self.actions.is_empty()
     }
 
-    /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree changes.
+    /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree
+    /// changes.
     pub fn has_unstored_membership(&self) -> bool {
         self.has_unstored_membership
     }

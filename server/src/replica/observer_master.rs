@@ -1,11 +1,12 @@
 //! The requests that an observer master passes between its observers and its leader (`observerMasterPort`).
 //!
-//! The leader takes them for this follower's own. A write comes back in the stream of transactions. The replies to `sync` and to
-//! a session's revalidation come in order, so they are matched with the queues of this follower's own clients.
+//! The leader takes them for this follower's own. A write comes back in the stream of transactions. The replies to
+//! `sync` and to a session's revalidation come in order, so they are matched with the queues of this follower's own
+//! clients.
 //!
-//! **Invariant**: a request is not carried out if its session has moved, also between this member and its observers, which the leader
-//! cannot tell apart. (Apache's observer masters forward it.) The observer is told, so that it closes the connection, and a client that
-//! is still there reconnects.
+//! **Invariant**: a request is not carried out if its session has moved, also between this member and its observers,
+//! which the leader cannot tell apart. (Apache's observer masters forward it.) The observer is told, so that it closes
+//! the connection, and a client that is still there reconnects.
 //!
 //! **Not here**: relaying transactions ([`corral_zab`]).
 
@@ -45,7 +46,8 @@ impl Replica {
         }
     }
 
-    /// Passes an observer's write or `sync` to the leader. A write whose session has moved is replaced by one that fails.
+    /// Passes an observer's write or `sync` to the leader. A write whose session has moved is replaced by one that
+    /// fails.
     fn relay_request(&mut self, now: Duration, link: LinkId, mut message: Message) {
         let Role::Following(following) = &mut self.role else { return };
         let Ok(request) = ForwardedRequest::decode(message.bytes()) else {
@@ -71,7 +73,8 @@ impl Replica {
     /// The master of this observer has refused a request, because its session has moved.
     pub(super) fn on_session_moved(&mut self, session: SessionId) {
         let Role::Following(following) = &mut self.role else { return };
-        // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is undecided.
+        // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is
+        // undecided.
         let global = following.clients.remove(&session).map(|client| client.conn);
         if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
             self.outbox.close(conn);

@@ -1,8 +1,8 @@
-//! Drives the [`Peer`]: passes events to it, and carries out those of its actions that concern the log, the sessions and the
-//! clients. All other actions are left for the caller ([`Replica::take_actions`]).
+//! Drives the [`Peer`]: passes events to it, and carries out those of its actions that concern the log, the sessions
+//! and the clients. All other actions are left for the caller ([`Replica::take_actions`]).
 //!
-//! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients that were
-//! connected are disconnected and must connect again.
+//! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients
+//! that were connected are disconnected and must connect again.
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::clients`]).
 
@@ -241,7 +241,8 @@ impl Replica {
 
         self.peer.loaded();
         self.proposals.clear();
-        // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode yet.
+        // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode
+        // yet.
         self.withhold_tree();
     }
 

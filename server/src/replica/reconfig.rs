@@ -20,8 +20,9 @@ fn reconfigured(tree: &Tree) -> Option<&str> {
     str::from_utf8(text).ok().filter(|text| Configuration::version_in(text) == Some(modified))
 }
 
-/// Adds to a stored membership the change that the restored `tree` has, if that was proposed in `epoch`, the epoch of the member's
-/// history, or later. Apache's servers delete the file of a pending change when they start, so it may be in the log alone.
+/// Adds to a stored membership the change that the restored `tree` has, if that was proposed in `epoch`, the epoch of
+/// the member's history, or later. Apache's servers delete the file of a pending change when they start, so it may be
+/// in the log alone.
 pub fn with_logged_change(stored: Membership, tree: &Tree, epoch: u32) -> Membership {
     let Some(text) = reconfigured(tree) else { return stored };
     let Ok(logged) = Configuration::parse(text) else { return stored };
@@ -83,8 +84,9 @@ impl Replica {
         }
     }
 
-    /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change that the tree
-    /// has applied stays, because a learner that gets a snapshot of this tree must store that change first.
+    /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change
+    /// that the tree has applied stays, because a learner that gets a snapshot of this tree must store that change
+    /// first.
     pub(super) fn publish_members(&self, tree: &mut Tree) {
         let options = self.peer.options();
         if options.is_standalone {

@@ -222,8 +222,8 @@ impl Replica {
         }
     }
 
-    /// Resumes the handshake of a connection when the logged transaction `seen` is applied. A learner that lacks it closes the
-    /// connection instead, because another member has it.
+    /// Resumes the handshake of a connection when the logged transaction `seen` is applied. A learner that lacks it
+    /// closes the connection instead, because another member has it.
     pub fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) {
         if seen <= tree.last_applied() {
             return self.outbox.resume_handshake(conn);

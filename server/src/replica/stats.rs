@@ -1,6 +1,7 @@
 //! The metrics that a replica reports to operators.
 //!
-//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output ([`crate::admin`]).
+//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output
+//! ([`crate::admin`]).
 
 use super::txn_ages::{LogPosition, TxnTimes};
 use super::{Now, Replica, Role};

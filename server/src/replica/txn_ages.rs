@@ -3,10 +3,11 @@
 //! A transaction has the time of its creation, by its leader's clock. So the steps on all members can be compared, as
 //! exactly as their clocks agree. (Apache's servers do the same. They also leave out negative ages.)
 //!
-//! Transactions that were created in the same millisecond are recorded together, so this costs a busy member next to nothing.
+//! Transactions that were created in the same millisecond are recorded together, so this costs a busy member next to
+//! nothing.
 //!
-//! **Invariants**: memory is bounded ([`TRACKED_MAX`]). Only transactions of a member that serves count: what it takes over
-//! before is old.
+//! **Invariants**: memory is bounded ([`TRACKED_MAX`]). Only transactions of a member that serves count: what it takes
+//! over before is old.
 //!
 //! **Not here**: the stages of its own clients' writes, which are exact ([`crate::stages`]).
 
@@ -161,8 +162,8 @@ impl TxnAges {
     }
 }
 
-/// All transactions up to `upto` have taken a step, which those up to `reached` had taken before. Records the ages of the
-/// others, and returns their number.
+/// All transactions up to `upto` have taken a step, which those up to `reached` had taken before. Records the ages of
+/// the others, and returns their number.
 fn step(created: &VecDeque<Created>, reached: &mut Zxid, upto: Zxid, wall_ms: i64, ages: &mut Distribution) -> u64 {
     if upto <= *reached {
         return 0;
@@ -187,8 +188,8 @@ fn step(created: &VecDeque<Created>, reached: &mut Zxid, upto: Zxid, wall_ms: i6
     total
 }
 
-/// The age in µs. `None` if the clocks of the two members differ too much. The time of the creation comes from another member,
-/// and may be anything.
+/// The age in µs. `None` if the clocks of the two members differ too much. The time of the creation comes from another
+/// member, and may be anything.
 fn age(created_ms: i64, wall_ms: i64) -> Option<u64> {
     u64::try_from(wall_ms.saturating_sub(created_ms)).ok().map(|ms| ms.saturating_mul(1000))
 }

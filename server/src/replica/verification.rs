@@ -1,10 +1,10 @@
 //! Checks that a member's tree is what the member claims, before anybody relies on it.
 //!
-//! The tree must be at the zxid that the member votes with or acknowledges, and its digest must be the leader's: at the end of
-//! a synchronization with a Corral leader, and after every transaction that carries a digest.
+//! The tree must be at the zxid that the member votes with or acknowledges, and its digest must be the leader's: at the
+//! end of a synchronization with a Corral leader, and after every transaction that carries a digest.
 //!
-//! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and asks its next leader
-//! for a snapshot. It asks once: if the leader's own snapshot does not help, another one would not either.
+//! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and asks its
+//! next leader for a snapshot. It asks once: if the leader's own snapshot does not help, another one would not either.
 //!
 //! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::machine`]).
 
@@ -18,15 +18,15 @@ use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
-/// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for whatever
-/// was committed before.
+/// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for
+/// whatever was committed before.
 fn is_same_state(one: Zxid, other: Zxid) -> bool {
     one == other || one.max(other).counter() == 0
 }
 
 impl Replica {
-    /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both in its
-    /// votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
+    /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both
+    /// in its votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
     pub fn check_position(&mut self, tree: &Tree) {
         let applied = tree.last_applied();
         let last = self.epochs().last;
@@ -49,8 +49,8 @@ impl Replica {
         self.applied_digest = tree.digest();
     }
 
-    /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before the first
-    /// actions are carried out.
+    /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before
+    /// the first actions are carried out.
     pub fn check_restored(&mut self, tree: &Tree, now: Duration) {
         if let Some(difference) = tree.difference()
             && self.options.rules.digests
@@ -61,8 +61,8 @@ impl Replica {
         }
     }
 
-    /// Applies everything up to `upto`, and compares the tree with the digest that the leader on `link` has sent with `NEWLEADER`.
-    /// The learner acknowledges `NEWLEADER` only if they agree.
+    /// Applies everything up to `upto`, and compares the tree with the digest that the leader on `link` has sent with
+    /// `NEWLEADER`. The learner acknowledges `NEWLEADER` only if they agree.
     pub fn verify(
         &mut self,
         tree: &mut Tree,

@@ -1,4 +1,5 @@
-//! How the write extensions of ClickHouse Keeper map to ZooKeeper's transactions, and which feature flags a member offers.
+//! How the write extensions of ClickHouse Keeper map to ZooKeeper's transactions, and which feature flags a member
+//! offers.
 //!
 //! Every extended write is sequenced as a multi, and its transaction has only parts that ZooKeeper knows:
 //!
@@ -8,9 +9,11 @@
 //! | [`Write::CreateIfNotExists`] | a create, or [`NO_CHANGE`] if the node exists |
 //! | [`Write::RemoveRecursive`] | a delete for each node, children first, and then [`NO_CHANGE`] |
 //!
-//! The replica answers it like any multi. The client's worker then matches those results with the operations ([`outcomes`]).
+//! The replica answers it like any multi. The client's worker then matches those results with the operations
+//! ([`outcomes`]).
 //!
-//! **Not here**: validating the operations ([`super::sequencer`]), and the read extensions ([`crate::clients::worker`]).
+//! **Not here**: validating the operations ([`super::sequencer`]), and the read extensions
+//! ([`crate::clients::worker`]).
 
 use corral_proto::keeper::{Batch, Features, OpResult, Operation, Write};
 use corral_proto::request::PathVersion;
@@ -40,8 +43,8 @@ pub struct Outcome<'a> {
     pub nodes: usize,
 }
 
-/// Matches the operations of a multi with the `results` of its transaction's parts. `None` if the multi has failed, or if they do
-/// not match, which a correct leader never causes.
+/// Matches the operations of a multi with the `results` of its transaction's parts. `None` if the multi has failed, or
+/// if they do not match, which a correct leader never causes.
 pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) -> Option<Vec<Outcome<'a>>> {
     let mut results = results.iter().peekable();
     let mut outcomes = Vec::new();

@@ -68,8 +68,8 @@ pub struct ReadsWithWrite {
 }
 
 impl ReadsWithWrite {
-    /// Copies the reads out of `request`. None if the request has none. The copies of many requests share a block of memory,
-    /// of which `unused` is the rest.
+    /// Copies the reads out of `request`. None if the request has none. The copies of many requests share a block of
+    /// memory, of which `unused` is the rest.
     pub fn of(request: &WriteRequest<'_>, unused: &mut BytesMut) -> Option<ReadsWithWrite> {
         let WriteRequest { conn, session, identities, reads, .. } = *request;
         if reads.is_empty() {
@@ -85,8 +85,8 @@ impl ReadsWithWrite {
     }
 }
 
-/// The size of a block for the frames of [`ReadsWithWrite`]. They are answered in about the order in which they came, so a block
-/// does not live much longer than its reads.
+/// The size of a block for the frames of [`ReadsWithWrite`]. They are answered in about the order in which they came,
+/// so a block does not live much longer than its reads.
 const READS_BLOCK_BYTES: usize = 4 << 10;
 
 /// Upper bound on the bytes of replies to the reads of one write. A connection that exceeds it is closed. It

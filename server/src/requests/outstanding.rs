@@ -8,8 +8,9 @@
 //! This module also knows the digest that the tree will have after all outstanding txns. It starts with the
 //! digest of the tree and updates it with each change.
 //!
-//! The changes and their paths are two queues, and a hash table refers to changes by number, so a change allocates nothing.
-//! The creations below a node are linked by their numbers, so that its children can be listed without a search.
+//! The changes and their paths are two queues, and a hash table refers to changes by number, so a change allocates
+//! nothing. The creations below a node are linked by their numbers, so that its children can be listed without a
+//! search.
 //!
 //! **Invariants**: the table has the newest outstanding change of each node, and no other. When no txn is
 //! outstanding, it is empty. The cost of closing a session depends on the session's own nodes, not on
@@ -204,8 +205,9 @@ impl Outstanding {
         })
     }
 
-    /// The paths of all children that the node at `path`, whose state is `node`, has after the outstanding txns, newest first. They come with
-    /// those of children that these txns delete, and a path that is created again comes more than once.
+    /// The paths of all children that the node at `path`, whose state is `node`, has after the outstanding txns, newest
+    /// first. They come with those of children that these txns delete, and a path that is created again comes more than
+    /// once.
     pub fn child_candidates(&self, tree: &Tree, path: &str, node: &NodeState) -> impl Iterator<Item = String> {
         let mut walk = tree.find(path).map(|id| ChildWalk::new(tree, id));
         let prefix = path.strip_suffix('/').unwrap_or(path);
@@ -244,8 +246,8 @@ impl Outstanding {
         self.set(tree, zxid, path, state, number);
     }
 
-    /// Records that txn `zxid` creates a node. The parent is given as for [`Outstanding::set_stat`], and the node as for
-    /// [`Outstanding::set_data`].
+    /// Records that txn `zxid` creates a node. The parent is given as for [`Outstanding::set_stat`], and the node as
+    /// for [`Outstanding::set_data`].
     pub(super) fn create(
         &mut self,
         tree: &Tree,
@@ -311,7 +313,8 @@ impl Outstanding {
         }
     }
 
-    /// If this is the newest change of its node, makes the change `older` the newest one, or leaves the node without one.
+    /// If this is the newest change of its node, makes the change `older` the newest one, or leaves the node without
+    /// one.
     fn withdraw(&mut self, number: usize, older: Option<usize>) {
         let Ok(mut entry) = self.newest.find_entry(self.changes.get(number).hash, |other| *other == number) else {
             return;

@@ -1,6 +1,7 @@
 //! Finds the nodes that upcoming requests will access, so that the tree can prefetch them together.
 //!
-//! **Invariant**: the requests are unchecked input. One that cannot be read is skipped here, and refused when its turn comes.
+//! **Invariant**: the requests are unchecked input. One that cannot be read is skipped here, and refused when its turn
+//! comes.
 //!
 //! **Not here**: why and how nodes are prefetched ([`corral_engine::tree::prefetch`]).
 
@@ -23,8 +24,8 @@ pub fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8
     });
 }
 
-/// Prefetches for a client's request `frame`, and for the next complete frames in the bytes that `follow` it, [`BATCH`] in all.
-/// Writes count only if this core `sequences` them.
+/// Prefetches for a client's request `frame`, and for the next complete frames in the bytes that `follow` it, [`BATCH`]
+/// in all. Writes count only if this core `sequences` them.
 pub fn frames(tree: &Tree, frame: &[u8], follow: &[u8], sequences: bool) {
     // A frame is encoded like a buffer.
     let mut follow = Decoder::new(follow);

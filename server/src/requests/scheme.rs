@@ -3,8 +3,8 @@
 //!
 //! `ip` is the address of the connection and needs no proof. `digest` is a user name with a hash of
 //! `user:password`. It accepts a wrong password, but the client then gets an identity that no ACL names. `x509` is
-//! the subject of the certificate that a client has shown when it connected with TLS. `sasl` is the name with which it has
-//! logged in.
+//! the subject of the certificate that a client has shown when it connected with TLS. `sasl` is the name with which it
+//! has logged in.
 //!
 //! **Not here**: the identities of a connection ([`super::identity`]), what an identity may do
 //! ([`super::acl`]).

@@ -53,8 +53,8 @@ pub struct Sequencer {
     access: AccessOptions,
     options: SequencerOptions,
     /// The last ACL check that passed, for an ACL that is not open to everybody: identities, ACL and wanted
-    /// permission. The next write often comes from the same client and goes to a node with the same ACL. Without this, one
-    /// to a node with a `digest` ACL costs 8 % more CPU than one to an open node, and with it 1 %.
+    /// permission. The next write often comes from the same client and goes to a node with the same ACL. Without this,
+    /// one to a node with a `digest` ACL costs 8 % more CPU than one to an open node, and with it 1 %.
     last_allowed: Option<AllowedAccess>,
     /// Bytes of [`ACL_GROWTH_MAX`] that the current request has left.
     acl_growth_left: usize,
@@ -153,7 +153,8 @@ impl Sequencer {
         has_digest.then(|| self.outstanding.digest(tree))
     }
 
-    /// The work of recursive removals since the last call, in bytes. A request of a few bytes can cause much of it, even if it fails.
+    /// The work of recursive removals since the last call, in bytes. A request of a few bytes can cause much of it,
+    /// even if it fails.
     pub fn take_search_work(&mut self) -> usize {
         std::mem::take(&mut self.search_work)
     }
@@ -450,8 +451,8 @@ impl Sequencer {
         Ok((acl, version))
     }
 
-    /// Returns the number of a multi's parts, and their encoding. If one operation fails, each becomes one error: code 0 before the
-    /// failed one, its own code for the failed one, and RuntimeInconsistency after it.
+    /// Returns the number of a multi's parts, and their encoding. If one operation fails, each becomes one error: code
+    /// 0 before the failed one, its own code for the failed one, and RuntimeInconsistency after it.
     fn multi<'a>(
         &mut self,
         tree: &Tree,
@@ -555,7 +556,8 @@ impl Sequencer {
         match self.create(tree, context, OpCode::Create, request, NO_TTL) {
             Ok(creation) => SubTxns::push(parts, &creation.txn()),
             Err(ErrorCode::NodeExists) => SubTxns::push(parts, &NO_CHANGE),
-            // ClickHouse sends this for every ancestor of its root path, which it would not touch otherwise. `exists` reveals as much.
+            // ClickHouse sends this for every ancestor of its root path, which it would not touch otherwise. `exists`
+            // reveals as much.
             Err(ErrorCode::NoAuth)
                 if self.outstanding.get(tree, request.path).is_some() && path::is_valid(request.path) =>
             {

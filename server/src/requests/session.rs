@@ -1,8 +1,8 @@
 //! The sessions of the ensemble: timeouts, expiry, and the connection that owns each session.
 //!
 //! Expiry times are rounded up to a multiple of the tick, and all sessions with the same expiry time are in one
-//! bucket. A touch moves a session to a later bucket; only a client that resumes its session with a shorter timeout moves it
-//! to an earlier one. So a session expires up to one tick late and never early (Apache's `ExpiryQueue`).
+//! bucket. A touch moves a session to a later bucket; only a client that resumes its session with a shorter timeout
+//! moves it to an earlier one. So a session expires up to one tick late and never early (Apache's `ExpiryQueue`).
 //!
 //! **Invariants**: a session is in exactly one bucket, and in none while it is closing. A touch does not revive
 //! a closing session. No session id is used twice, not even after a restart, unless the wall clock goes back.
@@ -89,9 +89,9 @@ fn unmarked(id: SessionId) -> SessionId {
     if id.ttl_ms().is_some() { SessionId(id.0 | 1 << 40) } else { id }
 }
 
-/// The first session id of server `me` among these `members`, in the order of their ids. Session ids have room for only one
-/// byte of a server id. Members that share it have different numbers in the highest bits of the clock, as many bits as they
-/// need. So two members never assign the same id, unless the clock of one of them is wrong by years.
+/// The first session id of server `me` among these `members`, in the order of their ids. Session ids have room for only
+/// one byte of a server id. Members that share it have different numbers in the highest bits of the clock, as many bits
+/// as they need. So two members never assign the same id, unless the clock of one of them is wrong by years.
 pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>, wall_ms: i64) -> SessionId {
     let byte = |id: ServerId| id.0 as u8;
     let alike: Vec<ServerId> = members.into_iter().filter(|id| byte(*id) == byte(me)).collect();

@@ -1,7 +1,7 @@
 //! Finds the nodes that a recursive removal deletes, in the state after all outstanding txns.
 //!
-//! **Invariants**: the search changes nothing; its result does not depend on which txns are applied already; all searches of one
-//! request together stay within one [`SearchBudget`], whatever the size of the tree.
+//! **Invariants**: the search changes nothing; its result does not depend on which txns are applied already; all
+//! searches of one request together stay within one [`SearchBudget`], whatever the size of the tree.
 //!
 //! **Not here**: the deletions ([`super::sequencer`]).
 
@@ -10,8 +10,8 @@ use corral_engine::Tree;
 use corral_proto::ErrorCode;
 use std::collections::BTreeSet;
 
-/// The work of one request, counted as the bytes of the paths and ACLs that it looks up plus [`LOOKUP_COST`] for each. That allows
-/// 43,000 nodes with paths of 100 bytes and the open ACL, and never more than 65,536.
+/// The work of one request, counted as the bytes of the paths and ACLs that it looks up plus [`LOOKUP_COST`] for each.
+/// That allows 43,000 nodes with paths of 100 bytes and the open ACL, and never more than 65,536.
 const WORK_MAX: usize = 16 << 20;
 const LOOKUP_COST: usize = 256;
 /// Bytes of an encoded deletion in addition to its path.
@@ -48,10 +48,12 @@ fn spend(left: &mut usize, amount: usize) -> Result<(), ErrorCode> {
     Ok(())
 }
 
-/// The paths of `root` and all its descendants, in which each node precedes its children. Empty if `root` does not exist.
+/// The paths of `root` and all its descendants, in which each node precedes its children. Empty if `root` does not
+/// exist.
 ///
 /// # Errors
-/// The error of `authorize` for a node with children, or [`TOO_LARGE`] if there are more than `limit` or the budget is exhausted.
+/// The error of `authorize` for a node with children, or [`TOO_LARGE`] if there are more than `limit` or the budget is
+/// exhausted.
 pub(super) fn collect(
     tree: &Tree,
     outstanding: &Outstanding,

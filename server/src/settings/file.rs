@@ -10,8 +10,8 @@
 //! **Invariants**: every setting is returned, in order and with its line number, and none is checked; no I/O,
 //! the path is used only for error messages.
 //!
-//! **Not here**: encodings and line ends (`text`); the known keys and their values (`keys`); the choice between two settings
-//! of the same key (`effective`).
+//! **Not here**: encodings and line ends (`text`); the known keys and their values (`keys`); the choice between two
+//! settings of the same key (`effective`).
 
 use super::ConfigError;
 use std::fmt;

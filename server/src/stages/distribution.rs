@@ -1,7 +1,7 @@
 //! How times and sizes are distributed, in little memory: percentiles for monitoring tools.
 //!
-//! A [`corral_engine::histogram::Histogram`] is exact to one per cent, and takes 35 KB. Here each power of two has 16 buckets,
-//! which take 4 KB in all. So a percentile is at most 6 % too low, and never too high.
+//! A [`corral_engine::histogram::Histogram`] is exact to one per cent, and takes 35 KB. Here each power of two has 16
+//! buckets, which take 4 KB in all. So a percentile is at most 6 % too low, and never too high.
 //!
 //! **Invariant**: recording never allocates and never fails.
 
@@ -105,8 +105,8 @@ impl Distribution {
         value_at(&self.counts, quantile).unwrap_or(0)
     }
 
-    /// The same for the values recorded after `earlier`, an older reading. `None` if there are none. After a reset, `earlier`
-    /// is not an older reading, and all values count.
+    /// The same for the values recorded after `earlier`, an older reading. `None` if there are none. After a reset,
+    /// `earlier` is not an older reading, and all values count.
     pub fn quantile_since(&self, earlier: &Distribution, quantile: f64) -> Option<u64> {
         let mut between = self.counts.clone();
         let is_older = between.subtract(&earlier.counts).is_ok();

@@ -13,8 +13,8 @@
 //! | `apply` | until it is in the tree, together with the other txns applied under the same lock |
 //! | `reply` | until the system call that wrote the reply has returned |
 //!
-//! The callers read the system's clock. The processor's counter (TSC) would save 2 % of the CPU time under full load, but it
-//! would be a second clock beside the one by which sessions expire.
+//! The callers read the system's clock. The processor's counter (TSC) would save 2 % of the CPU time under full load,
+//! but it would be a second clock beside the one by which sessions expire.
 //!
 //! **Invariants**: no clock here, callers pass the times; memory is bounded by the number of proposals in
 //! flight; no order of calls can end the server, because these are only measurements.
@@ -356,8 +356,8 @@ mod tests {
         assert_eq!(counts, [0, 1, 1, 1, 1, 1, 0]);
     }
 
-    /// A leader loses its followers and is elected again. A write of its first term is applied before the second term has
-    /// committed anything.
+    /// A leader loses its followers and is elected again. A write of its first term is applied before the second term
+    /// has committed anything.
     #[test]
     fn a_write_may_be_applied_before_its_commit_is_reported() {
         let mut timeline = Timeline::default();

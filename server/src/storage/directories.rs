@@ -21,8 +21,8 @@ use std::path::{Path, PathBuf};
 
 /// Where a server with this configuration has its history.
 pub(crate) fn layout(config: &Config) -> DataLayout {
-    // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be replaced by
-    // theirs.
+    // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be
+    // replaced by theirs.
     let has_others = |members: &Members| !members.ensemble.is_quorum_alone(members.me);
     // One directory may have two names. It is locked only once.
     let is_one = real_path(&config.data_dir) == real_path(&config.log_dir);
@@ -193,8 +193,8 @@ pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<DirectoryLock, Storage
     Ok(lock)
 }
 
-/// Returns true if the kernel lists a server's lock on `dir`. It does not list those of other containers or hosts. Trying
-/// the lock would find them too, but could make a server fail that starts at the same moment.
+/// Returns true if the kernel lists a server's lock on `dir`. It does not list those of other containers or hosts.
+/// Trying the lock would find them too, but could make a server fail that starts at the same moment.
 pub(super) fn is_locked(dir: &Path) -> bool {
     let Ok(file) = dir.join(log_location::FILE).metadata() else { return false };
     let id = format!(" {:02x}:{:02x}:{} ", major(file.dev()), minor(file.dev()), file.ino());

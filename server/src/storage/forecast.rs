@@ -1,7 +1,7 @@
 //! Estimates when a volume will be full, for a server that purges nothing (`autopurge.purgeInterval=0`).
 //!
-//! Free space does not fall steadily: segments are preallocated whole and compacted later, and snapshots appear at once. So the
-//! rate is measured over a loss of several segments or a hundredth of the free space, whichever is more.
+//! Free space does not fall steadily: segments are preallocated whole and compacted later, and snapshots appear at
+//! once. So the rate is measured over a loss of several segments or a hundredth of the free space, whichever is more.
 //!
 //! **Not here**: reading the free space (`process::directory_monitor`).
 
@@ -10,7 +10,8 @@ use std::time::Duration;
 const HOUR: Duration = Duration::from_secs(3600);
 /// A volume that lasts longer than this gets no warning.
 const HORIZON: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The least loss over which a rate is measured, in segments. Three of them can be in use without having been compacted.
+/// The least loss over which a rate is measured, in segments. Three of them can be in use without having been
+/// compacted.
 const SEGMENTS: u64 = 6;
 
 /// The history of one volume's free space.
@@ -28,8 +29,8 @@ impl Forecast {
         Forecast { segment_bytes, base: None, warned: None }
     }
 
-    /// Takes a reading. Returns the expected time until the volume is full if a warning is due: at most once an hour, and whenever
-    /// the estimate has halved.
+    /// Takes a reading. Returns the expected time until the volume is full if a warning is due: at most once an hour,
+    /// and whenever the estimate has halved.
     pub(crate) fn observe(&mut self, now: Duration, free: u64) -> Option<Duration> {
         let (since, before) = *self.base.get_or_insert((now, free));
         let lost = before.saturating_sub(free);

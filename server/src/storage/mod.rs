@@ -3,7 +3,8 @@
 //! A start locks its `directories`, makes a `plan` by the rules in [`policy`], and recovers the tree (`prepared`). Only
 //! then does it change anything. [`preview()`] makes the same plan without the locks.
 //!
-//! **Not here**: the log and the snapshots themselves ([`corral_engine::history`]), and the threads that work on them ([`crate::process`]).
+//! **Not here**: the log and the snapshots themselves ([`corral_engine::history`]), and the threads that work on them
+//! ([`crate::process`]).
 
 pub(crate) mod bootstrap_policy;
 pub(crate) mod directories;

@@ -11,8 +11,8 @@ use crate::conversion::in_place;
 use corral_engine::StorageError;
 use corral_engine::history::Inventory;
 
-/// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this again, also
-/// after a crash.
+/// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this
+/// again, also after a crash.
 ///
 /// # Errors
 /// A server is running, or the data is incomplete or cannot be converted.

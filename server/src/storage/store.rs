@@ -92,8 +92,8 @@ pub struct ChosenMode {
 }
 
 impl ChosenMode {
-    /// Chooses how a log below `log_home` is written. If a trial is needed and none is kept there, its files are in `dir`, on the
-    /// same disk.
+    /// Chooses how a log below `log_home` is written. If a trial is needed and none is kept there, its files are in
+    /// `dir`, on the same disk.
     ///
     /// # Errors
     /// When a configured setting does not work there ([`WriteMode::choose`]).

@@ -1,8 +1,8 @@
-//! Counts unclean shutdowns: failures, crashes, kills and power losses. Only the next start can report one, because monitoring
-//! does not see the last moments of a process.
+//! Counts unclean shutdowns: failures, crashes, kills and power losses. Only the next start can report one, because
+//! monitoring does not see the last moments of a process.
 //!
-//! A file in the data directory holds the count, followed by the word `running` while a server runs. If that word is present at
-//! startup, the previous server did not shut down cleanly.
+//! A file in the data directory holds the count, followed by the word `running` while a server runs. If that word is
+//! present at startup, the previous server did not shut down cleanly.
 //!
 //! The file is only for monitoring: it is not synced, and if it cannot be written, the server continues without it.
 //!
@@ -34,8 +34,8 @@ pub(crate) fn begin(dir: &Path) -> u64 {
     before
 }
 
-/// The server in this data directory has ended as it should. Does nothing if its file is gone: another disk may be mounted
-/// there now.
+/// The server in this data directory has ended as it should. Does nothing if its file is gone: another disk may be
+/// mounted there now.
 pub(crate) fn end(dir: &Path) {
     let text = fs::read_to_string(dir.join(FILE)).unwrap_or_default();
     if let Some(before) = text.trim_end().strip_suffix(RUNNING) {

@@ -16,7 +16,8 @@ fn is_same_volume(one: &Path, other: &Path) -> bool {
     fs::metadata(one).map(|dir| dir.dev()).ok() == fs::metadata(other).map(|dir| dir.dev()).ok()
 }
 
-/// The free bytes on the volume of `dir`, and those that the log and the snapshots take there. `None` if that is unknown.
+/// The free bytes on the volume of `dir`, and those that the log and the snapshots take there. `None` if that is
+/// unknown.
 fn available(layout: &DataLayout, dir: &Path) -> Option<u64> {
     let own = [layout.snapshot_dir(), layout.log_dir()].into_iter().filter(|own| is_same_volume(own, dir));
     let files = own.flat_map(fs::read_dir).flatten().filter_map(|entry| entry.ok()?.metadata().ok());

@@ -1,6 +1,6 @@
-//! `docs/reference/configuration.md` lists all keys, as the server knows them. After a change of the table of keys, write the page
-//! again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`. `docs/reference/security-settings.md` explains
-//! those for TLS and SASL.
+//! `docs/reference/configuration.md` lists all keys, as the server knows them. After a change of the table of keys,
+//! write the page again: `CORRAL_WRITE_PAGE=1 cargo test --workspace --test server_integration configuration_page`.
+//! `docs/reference/security-settings.md` explains those for TLS and SASL.
 
 use corral_server::config::keys::{KEYS, Key, KeySupport};
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! More connections and more segments than the soft descriptor limit of a shell allows. If the hard limit of the machine is too low,
-//! a test opens as many connections as it allows.
+//! More connections and more segments than the soft descriptor limit of a shell allows. If the hard limit of the
+//! machine is too low, a test opens as many connections as it allows.
 
 #![expect(clippy::disallowed_methods, reason = "a test prints how long its clients took")]
 

@@ -69,8 +69,8 @@ fn a_member_whose_tree_differs_takes_its_leaders_tree() {
     ensemble.check_that_an_altered_tree_is_replaced(follower, &CORRAL);
 }
 
-/// A client lost its way to one member, without a word, and goes on at another. The member must not keep the old connection
-/// for as long as the session lives.
+/// A client lost its way to one member, without a word, and goes on at another. The member must not keep the old
+/// connection for as long as the session lives.
 #[test]
 fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
     let mut ensemble = Ensemble::new(2, 0);

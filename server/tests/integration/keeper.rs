@@ -1,5 +1,5 @@
-//! The extensions of ClickHouse Keeper over real connections: the computed nodes, the replies, the watches, the audit log, and the
-//! flags that each member of an ensemble offers.
+//! The extensions of ClickHouse Keeper over real connections: the computed nodes, the replies, the watches, the audit
+//! log, and the flags that each member of an ensemble offers.
 //!
 //! **Not here**: each error of a write (the sequencer's tests), ClickHouse itself and Apache's members (`interop`).
 

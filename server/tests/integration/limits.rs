@@ -8,7 +8,8 @@ use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{Server, WAIT_MAX, create, eventually, set, temp_dir};
 use std::io::{Read, Write};
 
-/// Checks that the server closes the connection of a client that has seen this transaction, without a reply to its handshake.
+/// Checks that the server closes the connection of a client that has seen this transaction, without a reply to its
+/// handshake.
 fn assert_closed_silently(server: &Server, last_zxid_seen: Zxid) {
     let mut client = RawClient::connect(server.address).unwrap();
     client.send([ConnectRequest { last_zxid_seen, ..Session::new(WAIT_MAX).connect_request() }.to_vec()]).unwrap();

@@ -1,4 +1,5 @@
-//! Lists that a running server makes in steps, and sends in pieces: a client's children, and an operator's watches and nodes.
+//! Lists that a running server makes in steps, and sends in pieces: a client's children, and an operator's watches and
+//! nodes.
 
 use corral_net::client::{BlockingClient, four_letter_word};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request};

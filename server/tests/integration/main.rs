@@ -1,5 +1,5 @@
-//! The server as its clients, its operators and the other members of its ensemble see it. These tests need only this workspace,
-//! and assert nothing about speed.
+//! The server as its clients, its operators and the other members of its ensemble see it. These tests need only this
+//! workspace, and assert nothing about speed.
 
 mod admin;
 mod audit;

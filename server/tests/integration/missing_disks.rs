@@ -124,8 +124,8 @@ fn a_server_whose_log_disk_is_not_mounted_does_not_start() {
     dirs.has_all();
 }
 
-/// The log gets a disk of its own, which the manual recommends. The server says how to move it, and a member that does so
-/// keeps its vote.
+/// The log gets a disk of its own, which the manual recommends. The server says how to move it, and a member that does
+/// so keeps its vote.
 #[test]
 fn a_log_moves_to_a_disk_of_its_own() {
     let members = three_members();
@@ -163,7 +163,8 @@ fn a_log_moves_to_a_disk_of_its_own() {
     }
 }
 
-/// The log was copied to its own disk, and the old one stayed to be safe. Moving the old one there later would lose writes.
+/// The log was copied to its own disk, and the old one stayed to be safe. Moving the old one there later would lose
+/// writes.
 #[test]
 fn an_old_copy_of_the_log_is_not_taken_for_the_log() {
     let dirs = Dirs::new();

@@ -1,7 +1,7 @@
 //! The files for installations: what they say must fit the server, and each other.
 //!
-//! **Not here**: installing them. That needs systemd, a container runtime or a cluster. The image's entry point and the Helm
-//! chart are tested in `interop`.
+//! **Not here**: installing them. That needs systemd, a container runtime or a cluster. The image's entry point and the
+//! Helm chart are tested in `interop`.
 
 use crate::refused_starts::without_data_report;
 use corral_testkit::{Server, free_address, http, temp_dir};

@@ -1,4 +1,5 @@
-//! Other ways from a learner to its leader than the one quorum port: observer masters, and members with several addresses.
+//! Other ways from a learner to its leader than the one quorum port: observer masters, and members with several
+//! addresses.
 
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::PathVersion;
@@ -48,7 +49,8 @@ fn an_observer_learns_from_a_follower_and_fails_over_to_another() {
     });
     assert_eq!(owner(&ensemble, 1, "/active"), Some(moved.session().id));
 
-    // The session has left this connection, and the leader cannot see that, because the master forwards for all its observers.
+    // The session has left this connection, and the leader cannot see that, because the master forwards for all its
+    // observers.
     let mut left = connect(&[ensemble.address(4)]);
     let _current = resume(&ensemble, master, left.session()).unwrap();
     assert_eq!(create_with_flags(&mut left, "/late", 0).unwrap_err().code(), None, "the connection is closed");

@@ -1,8 +1,9 @@
-//! The steps with which Pravega's Kubernetes operator, and so Solr's, scales an ensemble: its scripts `zookeeperStart.sh`,
-//! `zookeeperReady.sh` and `zookeeperTeardown.sh`. They read the server's files, so these must be as Apache's server writes them.
+//! The steps with which Pravega's Kubernetes operator, and so Solr's, scales an ensemble: its scripts
+//! `zookeeperStart.sh`, `zookeeperReady.sh` and `zookeeperTeardown.sh`. They read the server's files, so these must be
+//! as Apache's server writes them.
 //!
-//! The pods share one host here, so the client part of their lines has an address. Where a script sleeps, the test waits for what
-//! the script expects to happen meanwhile.
+//! The pods share one host here, so the client part of their lines has an address. Where a script sleeps, the test
+//! waits for what the script expects to happen meanwhile.
 
 use corral_net::client::{BlockingClient, four_letter_word};
 use corral_testkit::ensemble::{Ensemble, Implementation};

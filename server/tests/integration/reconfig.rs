@@ -1,6 +1,7 @@
 //! Dynamic reconfiguration of an ensemble of Corral's servers, as its clients and its operator see it.
 //!
-//! **Not here**: the files (`membership_files.rs`), ensembles with Apache's members and the comparison with them (`interop`).
+//! **Not here**: the files (`membership_files.rs`), ensembles with Apache's members and the comparison with them
+//! (`interop`).
 
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::acl::{encode_acls, perms};

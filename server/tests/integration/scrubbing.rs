@@ -38,8 +38,8 @@ fn damage_oldest_segment(dir: &Path) -> PathBuf {
     oldest
 }
 
-/// The newest segment with transactions. The server has prepared a newer one that is still empty, and may still delete those
-/// that the last repair has replaced, between the list and a look into them.
+/// The newest segment with transactions. The server has prepared a newer one that is still empty, and may still delete
+/// those that the last repair has replaced, between the list and a look into them.
 fn segment_in_use(dir: &Path) -> PathBuf {
     let written = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.get(4096..4100) == Some(b"CoBt"));
     eventually("a segment has transactions", || segments(dir).into_iter().rfind(written))

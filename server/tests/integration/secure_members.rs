@@ -1,5 +1,5 @@
-//! Ensembles whose members talk to each other with TLS, and log in with SASL: how a running one changes to that, and who is
-//! kept out.
+//! Ensembles whose members talk to each other with TLS, and log in with SASL: how a running one changes to that, and
+//! who is kept out.
 
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::tls::{Ca, give_to_members, peer_stores};

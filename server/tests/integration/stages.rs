@@ -31,7 +31,8 @@ fn slowest_writes(address: SocketAddr) -> Vec<BTreeMap<String, String>> {
     lines.map(|cells| names.iter().cloned().zip(cells).collect()).collect()
 }
 
-/// Writes [`WRITES`] times to a server with these settings, and compares its histograms with the time that the client waited.
+/// Writes [`WRITES`] times to a server with these settings, and compares its histograms with the time that the client
+/// waited.
 fn stages_of_writes(settings: &[&str]) {
     let dir = temp_dir();
     let mut all = vec!["4lw.commands.whitelist=*"];
@@ -62,7 +63,8 @@ fn stages_of_writes(settings: &[&str]) {
     let write = between("zk_log_write_ns");
     assert_eq!(write.count, WRITES);
     assert!(write.sum + between("zk_log_flush_ns").sum <= between("zk_stage_log_ns").sum * 1.02);
-    // Each write was a batch of its own, so the slowest 20 are there. None is faster than the longest stage of any write.
+    // Each write was a batch of its own, so the slowest 20 are there. None is faster than the longest stage of any
+    // write.
     let mut slowest = slowest_writes(server.address);
     slowest.retain(|write| !slow_before.contains(write));
     assert!(slowest.len() >= 20, "{slowest:?}");

@@ -1,5 +1,5 @@
-//! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never hand on
-//! another one.
+//! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never
+//! hand on another one.
 
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
@@ -14,8 +14,8 @@ use parking_lot::RwLock;
 
 const CORRAL: Implementation = Implementation::Corral;
 
-/// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established. That
-/// leader had the history of member `from` and one more transaction, which no quorum has.
+/// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established.
+/// That leader had the history of member `from` and one more transaction, which no quorum has.
 fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
     let dirs_of = |id| (ensemble.dir(id).join("corral-snapshots"), ensemble.dir(id).join("corral-log"));
     let (snapshots, log) = dirs_of(from);

@@ -4,8 +4,8 @@
 //! the old values that weak memory allows. Scenarios with a whole server are limited to orders with few preemptions,
 //! because most bugs need only one or two. `CORRAL_PREEMPTIONS=1` allows one more.
 //!
-//! The server's own files are under test: `server/src/machine` and `net/src/wake_up.rs` are compiled into this test, with
-//! the primitives from [`sync`]. A feature or a `cfg` would need a second build of the whole server instead.
+//! The server's own files are under test: `server/src/machine` and `net/src/wake_up.rs` are compiled into this test,
+//! with the primitives from [`sync`]. A feature or a `cfg` would need a second build of the whole server instead.
 //!
 //! **Not here**: the logic of a turn (the simulator), real threads and sockets (`realtime.rs`).
 
@@ -183,8 +183,8 @@ fn many_requests() {
     explore(Some(1), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
 }
 
-/// The second write of `core-0` has to wait until the other core has taken its delivery. The `sync` can be answered only
-/// late in a turn.
+/// The second write of `core-0` has to wait until the other core has taken its delivery. The `sync` can be answered
+/// only late in a turn.
 fn many_deliveries() {
     explore(Some(3), || serve(&[&[&[Set("/left"), Set("/right"), Get("/right"), Sync]], &[&[Watch("/left")]]]));
 }

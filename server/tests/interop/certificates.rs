@@ -1,4 +1,5 @@
-//! A differential test of certificate validation: OpenSSL makes chains of all kinds and shows them to Corral and to a Java server.
+//! A differential test of certificate validation: OpenSSL makes chains of all kinds and shows them to Corral and to a
+//! Java server.
 //!
 //! **Invariant**: each chain that the two judge differently is listed in `docs/reference/compatibility.md`.
 
@@ -36,7 +37,8 @@ enum Expected {
 
 use Expected::{OnlyHereRefused, OnlyHereServed, Refused, Served};
 
-/// Keys and certificates in a directory. `NAME.pem` has a key and its certificate, and `NAME.chain` the intermediate CAs.
+/// Keys and certificates in a directory. `NAME.pem` has a key and its certificate, and `NAME.chain` the intermediate
+/// CAs.
 struct Pki {
     dir: tempfile::TempDir,
     /// The clients, and further options of `openssl s_client`.
@@ -62,8 +64,8 @@ impl Pki {
         assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Makes a certificate. It is self-signed if `issuer` is its own name, and has version 1 without extensions. The common
-    /// name is its name up to a `+`.
+    /// Makes a certificate. It is self-signed if `issuer` is its own name, and has version 1 without extensions. The
+    /// common name is its name up to a `+`.
     fn issue(&self, name: &str, issuer: &str, key: &str, signing: &str, extensions: &[&str]) {
         fs::write(self.at("extensions"), extensions.join("\n")).unwrap();
         let listed = if extensions.is_empty() { "" } else { "-extfile extensions" };
@@ -123,7 +125,8 @@ impl Pki {
         String::from_utf8_lossy(&self.sh(&format!("printf srvr | timeout 30 {client}")).stdout).contains("Mode: ")
     }
 
-    /// Shows each case to both servers, with both versions of TLS. The servers have a key of this kind, and these settings.
+    /// Shows each case to both servers, with both versions of TLS. The servers have a key of this kind, and these
+    /// settings.
     fn compare(&self, apache: &Implementation, key: &str, own: &str, javas: &str) -> Server {
         self.issue("server", "root", key, "", &["subjectAltName=DNS:localhost"]);
         let (server, trusted) = (self.at("server.pem"), self.at("trust.pem"));
@@ -155,7 +158,8 @@ impl Pki {
             }
         }
         assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), corral.log_text());
-        // Regression: with TLS 1.2, a client must list the curve of the server's key, and members are clients of each other.
+        // Regression: with TLS 1.2, a client must list the curve of the server's key, and members are clients of each
+        // other.
         let mut options = options(Some(&self.at("usual.pem")), &trusted);
         options.offer.set_versions("TLSv1.2");
         for address in addresses.iter() {

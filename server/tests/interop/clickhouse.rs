@@ -1,7 +1,8 @@
-//! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's servers as members.
+//! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's
+//! servers as members.
 //!
-//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/reference/clickhouse.md`. Corral, Corral without the
-//! extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
+//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/reference/clickhouse.md`.
+//! Corral, Corral without the extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
@@ -163,7 +164,8 @@ fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
     assert_eq!(engine.sql("SELECT sum(length(v)) FROM m SETTINGS max_threads = 1"), "80000000");
 }
 
-/// Member 1 runs Apache's server, and is first the leader's follower and then the leader. Member 4 observes through a follower.
+/// Member 1 runs Apache's server, and is first the leader's follower and then the leader. Member 4 observes through a
+/// follower.
 #[test]
 fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     let mut ensemble = Ensemble::new(4, 1);
@@ -190,7 +192,8 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     assert!(!ensemble.log_text(1).contains("Digests are not matching"));
     ensemble.check_digests();
 
-    // Apache's server replays these transactions from its own log, and wins the election because member 2 lacks the last ones.
+    // Apache's server replays these transactions from its own log, and wins the election because member 2 lacks the
+    // last ones.
     ensemble.kill(2);
     create(&mut client, "/last", b"").unwrap();
     for id in [1, 3, 4].into_iter() {
@@ -257,7 +260,8 @@ fn requests_and_time() {
     workload().iter().enumerate().for_each(|(step, (name, _))| row(name, &|times| times[step]));
 }
 
-/// Returns the mean number of requests of the [`workload`], and the mean time of each step. ClickHouse is a follower's client.
+/// Returns the mean number of requests of the [`workload`], and the mean time of each step. ClickHouse is a follower's
+/// client.
 fn measure(kind: &Implementation, setting: &str) -> (u64, [Duration; 5]) {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set(&format!("{SETTINGS}\n{setting}"));

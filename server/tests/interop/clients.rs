@@ -1,7 +1,8 @@
-//! The server with clients of other projects: kazoo and its own tests, the C client, the whole API of the Java client, Curator's
-//! recipes, clients in JavaScript and Go, and raw bytes. Curator and the client in Go connect with TLS.
+//! The server with clients of other projects: kazoo and its own tests, the C client, the whole API of the Java client,
+//! Curator's recipes, clients in JavaScript and Go, and raw bytes. Curator and the client in Go connect with TLS.
 //!
-//! The suites are in `tests/clients`. They also run by hand, and against ZooKeeper; the head of each one says what it proves.
+//! The suites are in `tests/clients`. They also run by hand, and against ZooKeeper; the head of each one says what it
+//! proves.
 //!
 //! **Not here**: how soon timeouts fire, and Patroni (`timing/clients.rs`).
 

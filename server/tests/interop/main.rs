@@ -1,5 +1,5 @@
-//! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and a browser.
-//! `.ci/install` installs them.
+//! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and
+//! a browser. `.ci/install` installs them.
 
 mod certificates;
 mod clickhouse;

@@ -1,8 +1,8 @@
 //! Mixed ensembles of our servers and Apache ZooKeeper's. Each kind leads, follows and observes the other, syncs
 //! with the other by DIFF, TRUNC and SNAP, and replaces the other while clients write.
 //!
-//! ZooKeeper 3.8.0 takes part where it behaves differently: it acknowledges the end of a synchronization before that is logged, and
-//! its snapshots have no last zxid at their end.
+//! ZooKeeper 3.8.0 takes part where it behaves differently: it acknowledges the end of a synchronization before that is
+//! logged, and its snapshots have no last zxid at their end.
 
 use corral_net::Endpoint;
 use corral_proto::request::{CreateRequest, SetDataRequest};
@@ -124,8 +124,8 @@ fn members_are_replaced_one_by_one_and_back() {
     replace_and_back(ensemble, &ZOOKEEPER, &servers, |_, _| ());
 }
 
-/// Replaces Apache's members by ours, one by one, and back, while clients write to `servers`. Each new member starts with
-/// nothing but its id and what `prepare` gives it.
+/// Replaces Apache's members by ours, one by one, and back, while clients write to `servers`. Each new member starts
+/// with nothing but its id and what `prepare` gives it.
 pub(crate) fn replace_and_back<E: Clone + Into<Endpoint>>(
     mut ensemble: Ensemble,
     apache: &Implementation,
@@ -156,8 +156,8 @@ pub(crate) fn replace_and_back<E: Clone + Into<Endpoint>>(
 /// Requests that the busy client sends at once.
 const AT_ONCE: usize = 500;
 
-/// Apache's leader goes on while it prepares a snapshot. What it applies meanwhile is in the snapshot, and comes again behind
-/// it. `CORRAL_ENSEMBLE_ROUNDS` sets how often a member joins.
+/// Apache's leader goes on while it prepares a snapshot. What it applies meanwhile is in the snapshot, and comes again
+/// behind it. `CORRAL_ENSEMBLE_ROUNDS` sets how often a member joins.
 ///
 /// Regression: the member left its leader then, because "transactions are missing".
 #[test]
@@ -231,8 +231,8 @@ fn assert_synced_by(ensemble: &Ensemble, kinds: [&Implementation; 3], id: usize,
     }
 }
 
-/// Creates `count` nodes through this member. A write may take several attempts: Apache 3.8.0 may forget the request of an
-/// only client (ZOOKEEPER-4537).
+/// Creates `count` nodes through this member. A write may take several attempts: Apache 3.8.0 may forget the request of
+/// an only client (ZOOKEEPER-4537).
 fn write_some(ensemble: &Ensemble, at: usize, prefix: &str, count: usize) {
     let mut client = connect(&[ensemble.address(at)]);
     for n in 0..count {

@@ -1,5 +1,6 @@
-//! Dynamic reconfiguration, local sessions, observer masters and several addresses in ensembles of Corral's and Apache's servers,
-//! with either kind leading. A JVM takes long to start, so each test takes one ensemble through many steps.
+//! Dynamic reconfiguration, local sessions, observer masters and several addresses in ensembles of Corral's and
+//! Apache's servers, with either kind leading. A JVM takes long to start, so each test takes one ensemble through many
+//! steps.
 
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
 use corral_testkit::load::Load;
@@ -30,7 +31,8 @@ fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
                 ensemble.await_mode(id, "follower");
             }
             assert!(others.contains(&ensemble.leader()));
-            // ZooKeeper goes on proposing after the change, so another member may be ahead of its successor, which must refuse that one.
+            // ZooKeeper goes on proposing after the change, so another member may be ahead of its successor, which must
+            // refuse that one.
             if leading == [2, 4] || refusals() == before.1 {
                 assert_eq!(elections(), before.0, "a handover needs no election");
             }
@@ -63,7 +65,8 @@ fn change_a_member(ensemble: &Ensemble, load: &Load, [id, at]: [usize; 2]) {
     }
 }
 
-/// Each kind starts with the configuration files that the other has written, and rewrites them. The data come from the leader.
+/// Each kind starts with the configuration files that the other has written, and rewrites them. The data come from the
+/// leader.
 fn change_hands(ensemble: &mut Ensemble, apache: &Implementation) {
     let apaches_follower = if ensemble.leader() == 1 { 3 } else { 1 };
     for (id, kind) in [(apaches_follower, &CORRAL), (2, apache)] {

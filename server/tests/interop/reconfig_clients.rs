@@ -1,5 +1,6 @@
-//! Dynamic reconfiguration with the clients of other projects: Java's ZooKeeperAdmin, Curator's EnsembleTracker, and kazoo's own
-//! tests. `clients.rs` runs those of kazoo against an ensemble of Corral's servers only, with the rest of its suite.
+//! Dynamic reconfiguration with the clients of other projects: Java's ZooKeeperAdmin, Curator's EnsembleTracker, and
+//! kazoo's own tests. `clients.rs` runs those of kazoo against an ensemble of Corral's servers only, with the rest of
+//! its suite.
 
 use crate::clients::run_java;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};

@@ -1,7 +1,8 @@
-//! Sends the same valid and invalid `reconfig` requests to an ensemble of Corral's servers and to one of Apache's, and compares
-//! the error codes, the zxids, the texts and the stats of the replies, and the dynamic files of all members.
+//! Sends the same valid and invalid `reconfig` requests to an ensemble of Corral's servers and to one of Apache's, and
+//! compares the error codes, the zxids, the texts and the stats of the replies, and the dynamic files of all members.
 //!
-//! Members 1 and 2 run. The other addresses of the ensemble's network have no server. The known differences are left out:
+//! Members 1 and 2 run. The other addresses of the ensemble's network have no server. The known differences are left
+//! out:
 //!
 //! | | Apache | Corral |
 //! |---|---|---|

@@ -1,10 +1,10 @@
-//! A benchmark: the longest pause that a client sees while a member of an ensemble of three is replaced, under 1,000 writes per
-//! second. Corral and Apache ZooKeeper take turns. It fails if an acknowledged write or a session is lost.
+//! A benchmark: the longest pause that a client sees while a member of an ensemble of three is replaced, under 1,000
+//! writes per second. Corral and Apache ZooKeeper take turns. It fails if an acknowledged write or a session is lost.
 //!
 //! `docs/internals/performance.md` has the command. Each round starts a new ensemble of each kind, and replaces first a
-//! follower and then the leader. A replacement starts the new server, waits until it follows, swaps the two with one `reconfig`,
-//! waits until every client writes again, and kills the old server. A pause is the time from sending a write until the client's
-//! next acknowledgement. Clients are connected to all members, and reconnect at once.
+//! follower and then the leader. A replacement starts the new server, waits until it follows, swaps the two with one
+//! `reconfig`, waits until every client writes again, and kills the old server. A pause is the time from sending a
+//! write until the client's next acknowledgement. Clients are connected to all members, and reconnect at once.
 
 use corral_proto::request::ReconfigRequest;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
@@ -21,7 +21,8 @@ const WARM_UP_SECONDS: u64 = 10;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The values of `zoo_sample.cfg` and the defaults, instead of those that make tests fast.
 pub(crate) const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nsnapCount=100000\npreAllocSize=65536";
-/// The compiler, the collector and the heap that `zkServer.sh` gives a server, instead of those that make it start fast.
+/// The compiler, the collector and the heap that `zkServer.sh` gives a server, instead of those that make it start
+/// fast.
 pub(crate) const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -Xmx1000m";
 const PHASES: [&str; 3] = ["no change", "a follower is replaced", "the leader is replaced"];
 
@@ -77,7 +78,8 @@ fn measure(kind: &Implementation) -> ([Duration; 3], f64) {
     ([steady, follower, leader], rate)
 }
 
-/// Returns the longest pause from the request on. The start of a JVM on the same machine would disturb the clients, too.
+/// Returns the longest pause from the request on. The start of a JVM on the same machine would disturb the clients,
+/// too.
 fn replace(ensemble: &mut Ensemble, load: &Load, kind: &Implementation, old: usize, new: usize) -> Duration {
     ensemble.spawn_joiners(2, &[(new, kind)]);
     eventually_within(JOIN_TIMEOUT, "the new server follows", || ensemble.mode(new).filter(|mode| mode == "follower"));
@@ -85,7 +87,8 @@ fn replace(ensemble: &mut Ensemble, load: &Load, kind: &Implementation, old: usi
     load.await_more(2 * RATE);
     load.take_longest_pause();
     let (joining, leaving) = (ensemble.line(new, PARTICIPANT), old.to_string());
-    // Apache's follower may drop the client before it replies. The configuration below shows whether the request succeeded.
+    // Apache's follower may drop the client before it replies. The configuration below shows whether the request
+    // succeeded.
     if let Err(error) = reconfig(&mut operator, ReconfigRequest { leaving: Some(&leaving), ..add(&joining) }) {
         assert_eq!(error.code(), None, "{error}");
     }

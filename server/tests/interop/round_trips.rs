@@ -1,4 +1,5 @@
-//! A real ZooKeeper writes, Corral imports its directories and reverts them, and ZooKeeper must serve exactly the committed writes.
+//! A real ZooKeeper writes, Corral imports its directories and reverts them, and ZooKeeper must serve exactly the
+//! committed writes.
 //!
 //! **Not here**: rolling swaps under load ([`super::swap`]).
 

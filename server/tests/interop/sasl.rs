@@ -127,8 +127,8 @@ fn kazoo_with_ticket() {
     assert_prints(python().args(["-c", program, &address]).envs(kdc.environment()), "b'x'");
 }
 
-/// A client that has logged in creates a node for itself, first at a Corral follower of an Apache leader, then at an Apache
-/// follower of a Corral leader.
+/// A client that has logged in creates a node for itself, first at a Corral follower of an Apache leader, then at an
+/// Apache follower of a Corral leader.
 #[test]
 fn logins_count_everywhere() {
     let (corral, apache) = (Implementation::Corral, ZOOKEEPER);

@@ -1,5 +1,5 @@
-//! Corral replaces ZooKeeper on its own directories, and ZooKeeper replaces Corral again: one member after the other under load,
-//! and also when an operator forgets to convert the data back.
+//! Corral replaces ZooKeeper on its own directories, and ZooKeeper replaces Corral again: one member after the other
+//! under load, and also when an operator forgets to convert the data back.
 //!
 //! **Not here**: crashes during a conversion (`system/in_place.rs`); new members that start empty ([`super::mixed`]).
 
@@ -36,7 +36,8 @@ fn revert(ensemble: &Ensemble, id: usize) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Every member is killed, so its log may end with writes that were never committed. Member 2 has no separate log directory.
+/// Every member is killed, so its log may end with writes that were never committed. Member 2 has no separate log
+/// directory.
 fn rolling_swap(apache: &Implementation) {
     let mut ensemble = Ensemble::new(3, 0);
     for id in [1, 3] {
@@ -61,8 +62,8 @@ fn rolling_swap(apache: &Implementation) {
     load.finish(&ensemble);
 }
 
-/// Regression: after a revert, ZooKeeper could not truncate the tail and exited. After an import, Corral reported the tail as a
-/// committed write that the others had lost.
+/// Regression: after a revert, ZooKeeper could not truncate the tail and exited. After an import, Corral reported the
+/// tail as a committed write that the others had lost.
 #[test]
 fn an_uncommitted_tail_is_truncated_after_each_conversion() {
     for (before, after) in [(&CORRAL, &ZOOKEEPER), (&ZOOKEEPER, &CORRAL)] {

@@ -1,5 +1,6 @@
-//! TLS with clients and members from elsewhere: Java clients of two releases with their defaults, kazoo, the C client, `openssl s_client`,
-//! ensembles in which a certificate counts at members of the other kind, too, and such whose members use TLS and SASL.
+//! TLS with clients and members from elsewhere: Java clients of two releases with their defaults, kazoo, the C client,
+//! `openssl s_client`, ensembles in which a certificate counts at members of the other kind, too, and such whose
+//! members use TLS and SASL.
 
 use crate::mixed::{leader_dies_and_follows, replace_and_back};
 use corral_net::Endpoint;
@@ -87,8 +88,8 @@ fn openssl() {
     assert_prints(Command::new("sh").args(["-c", &pipe]).current_dir(&dir), "Mode: standalone");
 }
 
-/// A client with a certificate creates a node for itself, first at a Corral follower of an Apache leader, then at an Apache
-/// follower of a Corral leader.
+/// A client with a certificate creates a node for itself, first at a Corral follower of an Apache leader, then at an
+/// Apache follower of a Corral leader.
 #[test]
 fn certificates_count_everywhere() {
     let (corral, apache) = (Implementation::Corral, ZOOKEEPER);

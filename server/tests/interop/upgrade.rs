@@ -1,4 +1,5 @@
-//! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these tests.
+//! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
+//! tests.
 
 use corral_testkit::built;
 use corral_testkit::ensemble::{Ensemble, Implementation};

@@ -1,5 +1,5 @@
-//! Members and clients meet in the networks that people have: without IPv4, and with names of which only a later address
-//! answers.
+//! Members and clients meet in the networks that people have: without IPv4, and with names of which only a later
+//! address answers.
 //!
 //! **Not here**: networks that are cut (`partition.rs`).
 

@@ -257,8 +257,8 @@ fn a_log_in_memory_is_not_called_durable() {
     }
 }
 
-/// A mounted directory whose files a program stores in another one (FUSE). The program's syncs are noted. It uses libfuse 3:
-/// with the versions before, the kernel syncs direct writes itself.
+/// A mounted directory whose files a program stores in another one (FUSE). The program's syncs are noted. It uses
+/// libfuse 3: with the versions before, the kernel syncs direct writes itself.
 struct Served {
     at: PathBuf,
     syncs: PathBuf,

@@ -1,4 +1,5 @@
-//! Early commit with real servers. The leader's packets arrive but those of its followers are dropped, so it cannot commit anything.
+//! Early commit with real servers. The leader's packets arrive but those of its followers are dropped, so it cannot
+//! commit anything.
 
 use corral_net::client::BlockingClient;
 use corral_proto::request::CreateRequest;
@@ -11,7 +12,8 @@ fn create(path: &str) -> Vec<u8> {
     payload(1, &Request::Create(CreateRequest { path, data: Some(b"new"), acl: AclList::OPEN, flags: 0 }))
 }
 
-/// Makes the leader deaf, and lets it propose the creation of `/early`. Returns that zxid, and a client of each follower.
+/// Makes the leader deaf, and lets it propose the creation of `/early`. Returns that zxid, and a client of each
+/// follower.
 fn propose_unheard(ensemble: &Ensemble, leader: usize, followers: [usize; 2]) -> (Zxid, [BlockingClient; 2]) {
     let mut readers = followers.map(|id| connect(&[ensemble.address(id)]));
     let mut writer = RawClient::with_session(ensemble.address(leader), WAIT_MAX);

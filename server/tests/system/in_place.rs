@@ -1,4 +1,5 @@
-//! The import of ZooKeeper's directories and `--revert` lose nothing, whichever step a crash interrupts. strace kills the server.
+//! The import of ZooKeeper's directories and `--revert` lose nothing, whichever step a crash interrupts. strace kills
+//! the server.
 
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::volumes::Volumes;
@@ -22,8 +23,8 @@ fn kill_at(volumes: &Volumes, step: &str, nth: usize, can_exchange: bool, argume
     output.status.signal() == Some(libc::SIGKILL)
 }
 
-/// Calls `attempt` for each step until it reports that the process was not killed. A file system that can exchange two names has
-/// two volumes here, and one that cannot has one.
+/// Calls `attempt` for each step until it reports that the process was not killed. A file system that can exchange two
+/// names has two volumes here, and one that cannot has one.
 fn at_each_step(attempt: impl Fn(Volumes, &str, usize, bool) -> bool) {
     for can_exchange in [true, false] {
         let steps = STEPS.iter().filter(|step| can_exchange || **step != "renameat2");

@@ -1,4 +1,5 @@
-//! Learners that cannot keep up, with real file systems that fill: they must not take the ensemble down, nor serve stale data.
+//! Learners that cannot keep up, with real file systems that fill: they must not take the ensemble down, nor serve
+//! stale data.
 
 use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::peer::{Packet, PacketKind};

@@ -1,4 +1,5 @@
-//! The server under faults that need root or Linux tools: full and failing disks, network partitions, and system calls that fail.
+//! The server under faults that need root or Linux tools: full and failing disks, network partitions, and system calls
+//! that fail.
 
 mod addresses;
 mod dedicated;

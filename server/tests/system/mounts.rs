@@ -1,5 +1,5 @@
-//! Disks that are unmounted, swapped, mounted too late, read-only or broken, or that hang. The log must never lose an acknowledged
-//! write silently, and trouble with the disk of the snapshots must never stop writes.
+//! Disks that are unmounted, swapped, mounted too late, read-only or broken, or that hang. The log must never lose an
+//! acknowledged write silently, and trouble with the disk of the snapshots must never stop writes.
 //!
 //! **Not here**: the same with plain directories, which needs no root (`missing_disks.rs`); full disks (`disks.rs`).
 
@@ -12,8 +12,8 @@ use std::path::Path;
 
 const FUSE: &str = "/dev/fuse";
 
-/// A file system over a directory that hangs, as one in a network that is down. The kernel waits for the program that serves it,
-/// and there is none.
+/// A file system over a directory that hangs, as one in a network that is down. The kernel waits for the program that
+/// serves it, and there is none.
 struct Hanging<'a> {
     at: &'a Path,
     device: Option<File>,

@@ -114,7 +114,8 @@ fn a_paused_server_no_longer_counts_once_its_copy_has_taken_over() {
     ensemble.await_log(3, "another server has taken over as server 3");
 }
 
-/// Regression: it deleted the pending list when it learned its host, and could go back behind that list after a restart.
+/// Regression: it deleted the pending list when it learned its host, and could go back behind that list after a
+/// restart.
 #[test]
 fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards() {
     let mut ensemble = three_and_a_twin(3, |_| RECONFIGURABLE.to_owned());

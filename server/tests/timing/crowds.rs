@@ -1,5 +1,5 @@
-//! Latency and CPU time with large numbers of clients: more than the descriptor limit allows, and sessions that all expire at once.
-//! Also a slow member that joins a large history under load.
+//! Latency and CPU time with large numbers of clients: more than the descriptor limit allows, and sessions that all
+//! expire at once. Also a slow member that joins a large history under load.
 
 #![expect(
     clippy::disallowed_methods,
@@ -215,8 +215,8 @@ fn slow_down(ensemble: &Ensemble, id: usize, stop: &AtomicBool) {
     }
 }
 
-/// Writes `bytes` bytes once every `pace` until `stop` is set, and the first `rush` times twice as often. Returns the number
-/// of writes.
+/// Writes `bytes` bytes once every `pace` until `stop` is set, and the first `rush` times twice as often. Returns the
+/// number of writes.
 fn write_at(server: SocketAddr, path: &str, bytes: usize, (pace, rush): (Duration, u64), stop: &AtomicBool) -> u64 {
     let mut client = connect(&[server]);
     let mut written = 0;

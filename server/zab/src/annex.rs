@@ -1,5 +1,5 @@
-//! What Corral members append to a vote, as lines of `name=value`. ZooKeeper and earlier releases ignore the bytes after the
-//! configuration, so this needs no negotiation.
+//! What Corral members append to a vote, as lines of `name=value`. ZooKeeper and earlier releases ignore the bytes
+//! after the configuration, so this needs no negotiation.
 //!
 //! **Invariant**: a reader ignores the lines that it does not understand.
 
@@ -15,7 +15,8 @@ use std::fmt;
 pub struct VoteAnnex {
     /// The sender's credentials.
     pub credentials: Option<Credentials>,
-    /// The observers that the sender's pending configuration makes voters. Nothing else tells them, because they get no proposals.
+    /// The observers that the sender's pending configuration makes voters. Nothing else tells them, because they get no
+    /// proposals.
     pub promoted: Vec<ServerId>,
     /// Present if the sender's configuration is an edit.
     pub(crate) edit: Option<Edit>,

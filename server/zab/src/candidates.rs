@@ -1,11 +1,12 @@
-//! Remembers which elected leaders have failed to establish themselves, so that a member can *pass over* them in its next elections.
+//! Remembers which elected leaders have failed to establish themselves, so that a member can *pass over* them in its
+//! next elections.
 //!
-//! Otherwise a server that can vote, but whose quorum port cannot be reached, wins every election. Each member decides from what it has
-//! seen itself, so this works whatever that server does. It cannot cost a committed write: a member still supports no history that
-//! is older than its own, and the winner still needs a quorum.
+//! Otherwise a server that can vote, but whose quorum port cannot be reached, wins every election. Each member decides
+//! from what it has seen itself, so this works whatever that server does. It cannot cost a committed write: a member
+//! still supports no history that is older than its own, and the winner still needs a quorum.
 //!
-//! A failure may have had another cause, and the election may need that candidate. So all failures are forgotten if the other voters
-//! that answer are no quorum, or if they elect nobody.
+//! A failure may have had another cause, and the election may need that candidate. So all failures are forgotten if the
+//! other voters that answer are no quorum, or if they elect nobody.
 //!
 //! **Invariant**: no further candidate is passed over during an election.
 //!

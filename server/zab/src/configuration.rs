@@ -1,8 +1,9 @@
-//! A configuration: the members with their addresses and roles, their quorum system, and a version (Apache's `QuorumVerifier`).
+//! A configuration: the members with their addresses and roles, their quorum system, and a version (Apache's
+//! `QuorumVerifier`).
 //!
-//! Its text is the same in `/zookeeper/config`, in votes, in `NEWLEADER`, in a reconfig transaction and in the dynamic files.
-//! Version 0 is a static file that no leader has established. Any other version is the zxid of the transaction that made the
-//! configuration, or the start of the epoch whose leader established a static one.
+//! Its text is the same in `/zookeeper/config`, in votes, in `NEWLEADER`, in a reconfig transaction and in the dynamic
+//! files. Version 0 is a static file that no leader has established. Any other version is the zxid of the transaction
+//! that made the configuration, or the start of the epoch whose leader established a static one.
 //!
 //! **Invariants**: a configuration has a member that may lead, and its text fits into a vote.
 //!

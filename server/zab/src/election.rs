@@ -3,28 +3,30 @@
 //! A member that looks for a leader votes for itself and tells all voters. It adopts every better vote that
 //! it receives: first the later epoch wins, then the newer zxid, then the larger server id. Votes carry the
 //! round in which they were cast. A member that is behind moves to the later round and starts again. When a
-//! quorum has the same vote, the member waits a moment for a better one, unless none can come. Then it leads or follows.
+//! quorum has the same vote, the member waits a moment for a better one, unless none can come. Then it leads or
+//! follows.
 //!
-//! A member that leaves the `LOOKING` state notifies all voters of its new state, which supersedes its `LOOKING` vote. A member
-//! that joins later is told the result by the members that already follow or lead. It follows that
-//! leader if a quorum names it and the leader itself confirms it.
+//! A member that leaves the `LOOKING` state notifies all voters of its new state, which supersedes its `LOOKING` vote.
+//! A member that joins later is told the result by the members that already follow or lead. It follows that leader if a
+//! quorum names it and the leader itself confirms it.
 //!
-//! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one of
-//! themselves only if all voters take part, because a missing voter may have the data: when one server grows into three, the two
-//! new ones are a quorum, and would begin with an empty tree. (Apache's servers do that.) The operator can declare the whole
-//! ensemble new, with `db.autocreate=true` or an `initialize` file ([`BootstrapPolicy`]).
+//! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one
+//! of themselves only if all voters take part, because a missing voter may have the data: when one server grows into
+//! three, the two new ones are a quorum, and would begin with an empty tree. (Apache's servers do that.) The operator
+//! can declare the whole ensemble new, with `db.autocreate=true` or an `initialize` file ([`BootstrapPolicy`]).
 //!
-//! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have been
-//! replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
+//! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have
+//! been replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
 //! ([`Election::may_count`]).
 //!
-//! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So it
-//! starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
+//! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So
+//! it starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own
 //! (`Election::set_candidate`).
 //!
-//! While a reconfiguration is pending, an election needs a joint quorum. The voters that it adds are no candidates yet, but support
-//! the best vote. To join a leader that others have elected, the committed configuration is enough: that leader may not have the change.
-//! An observer that the change makes a voter learns of it from the votes, and connects as a follower.
+//! While a reconfiguration is pending, an election needs a joint quorum. The voters that it adds are no candidates yet,
+//! but support the best vote. To join a leader that others have elected, the committed configuration is enough: that
+//! leader may not have the change. An observer that the change makes a voter learns of it from the votes, and connects
+//! as a follower.
 //!
 //! An election alone guarantees little. Messages may be late, and two members may both believe that they were
 //! elected. The next step, discovery, makes this harmless. The election only has to end, and to prefer the
@@ -68,8 +70,8 @@ impl Default for ElectionTimeouts {
 /// answer each other's replies forever (observed between Apache servers).
 const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 
-/// The zxid in the votes of a member that has lost its history. Such votes do not count. (Apache's servers vote with this zxid
-/// if they have no database and no `initialize` file.)
+/// The zxid in the votes of a member that has lost its history. Such votes do not count. (Apache's servers vote with
+/// this zxid if they have no database and no `initialize` file.)
 pub const LOST_HISTORY: Zxid = Zxid(-1);
 
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
@@ -78,12 +80,12 @@ const NO_CANDIDATE: i64 = -1;
 /// The former name of [`BootstrapPolicy`].
 pub use BootstrapPolicy as Newcomer;
 
-/// How the operator has configured a member that has never synchronized with a leader. Such a member is new, or its disks were
-/// replaced.
+/// How the operator has configured a member that has never synchronized with a leader. Such a member is new, or its
+/// disks were replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BootstrapPolicy {
-    /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but newcomers elect one of themselves only
-    /// if all voters take part.
+    /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but newcomers elect one of
+    /// themselves only if all voters take part.
     #[default]
     Unknown,
     /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new.
@@ -101,7 +103,8 @@ pub(crate) struct Elected {
     pub(crate) vote: Vote,
 }
 
-/// Notifications to send. The transport layer adds the ensemble configuration (ZooKeeper's `QuorumVerifier` string) to each.
+/// Notifications to send. The transport layer adds the ensemble configuration (ZooKeeper's `QuorumVerifier` string) to
+/// each.
 pub(crate) type Outbox = Vec<(ServerId, Notification<'static>)>;
 
 /// The fields of a peer's latest notification that the election uses.
@@ -151,9 +154,11 @@ pub struct Election {
     /// The vote for this member itself, with which a candidate starts a round.
     own: Vote,
     is_candidate: bool,
-    /// The candidates that this member does not vote for (`crate::candidates`). It still joins one that others have elected.
+    /// The candidates that this member does not vote for (`crate::candidates`). It still joins one that others have
+    /// elected.
     passed_over: BTreeSet<ServerId>,
-    /// The voters whose pending configuration makes this observer a voter, until the next leader has decided that change.
+    /// The voters whose pending configuration makes this observer a voter, until the next leader has decided that
+    /// change.
     promoted_by: BTreeSet<ServerId>,
     /// During an election the current vote, afterwards the winning vote.
     vote: Vote,
@@ -211,7 +216,8 @@ impl Election {
         }
     }
 
-    /// Declares the whole ensemble new ([`BootstrapPolicy::IsNew`]), so that a quorum of newcomers may elect one of themselves.
+    /// Declares the whole ensemble new ([`BootstrapPolicy::IsNew`]), so that a quorum of newcomers may elect one of
+    /// themselves.
     pub(crate) fn declare_new(&mut self) {
         self.is_declared_new = true;
     }
@@ -221,7 +227,8 @@ impl Election {
         self.membership = membership;
     }
 
-    /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this member's history.
+    /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this
+    /// member's history.
     pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
         self.own = Vote { leader: self.me, zxid, epoch };
         self.promoted_by.clear();
@@ -261,8 +268,9 @@ impl Election {
         self.membership.ensemble().voters().filter(|voter| self.may_have_more(*voter)).collect()
     }
 
-    /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False for a
-    /// newcomer while a voter is missing, unless the leader was a standalone server until now: then there is no older ensemble.
+    /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False
+    /// for a newcomer while a voter is missing, unless the leader was a standalone server until now: then there is no
+    /// older ensemble.
     pub fn may_count(&self) -> bool {
         self.may_count
     }
@@ -281,8 +289,8 @@ impl Election {
         self.membership.ensemble().voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
     }
 
-    /// Returns true for a voter that is eligible to lead (its quorum weight is not zero), unless it has reported in this round that
-    /// it has no newer history than the one that this member votes for.
+    /// Returns true for a voter that is eligible to lead (its quorum weight is not zero), unless it has reported in
+    /// this round that it has no newer history than the one that this member votes for.
     fn may_have_more(&self, voter: ServerId) -> bool {
         let received = self.ballots.get(&voter);
         self.membership.ensemble().may_lead(voter) && !received.is_some_and(|ballot| ballot.has_no_more_than(self.vote))
@@ -291,8 +299,8 @@ impl Election {
     /// Returns true if the leader in `vote` is known to have every transaction that this member may have acknowledged.
     fn is_safe_with(&self, vote: Vote) -> bool {
         let is_newcomer = self.own.epoch == 0;
-        // No earlier ensemble exists if all members are new, or if the leader was a standalone server. Such a server gets the
-        // epoch `FIRST_AS_MEMBER` when it first starts in an ensemble, while its transactions have epoch 0.
+        // No earlier ensemble exists if all members are new, or if the leader was a standalone server. Such a server
+        // gets the epoch `FIRST_AS_MEMBER` when it first starts in an ensemble, while its transactions have epoch 0.
         let is_first = vote.epoch == 0
             || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
 
@@ -314,8 +322,8 @@ impl Election {
             || received.any(|ballot| ballot.has_no_more_than(vote))
     }
 
-    /// Returns true unless the winner is a newcomer and another member may have the data. An interrupted first synchronization
-    /// can leave a newcomer with transactions, but its `currentEpoch` is still 0.
+    /// Returns true unless the winner is a newcomer and another member may have the data. An interrupted first
+    /// synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
     fn may_end(&self) -> bool {
         // The declaration that the ensemble is new may be stale, so it is ignored if any vote has a nonzero epoch.
         let has_data = |ballot: &ReceivedVote| ballot.vote.epoch != 0;
@@ -385,7 +393,8 @@ impl Election {
             self.answer(now, from, out);
         }
 
-        // A joining voter starts with a vote for nobody. Its round counts all the same, because it ignores votes of earlier ones.
+        // A joining voter starts with a vote for nobody. Its round counts all the same, because it ignores votes of
+        // earlier ones.
         let is_joining = is_looking && !self.membership.ensemble().is_voter(from);
         let names_voter = self.membership.ensemble().is_voter(notification.vote.leader);
         let counts = self.membership.is_voter(from) && (names_voter || is_joining);
@@ -445,7 +454,8 @@ impl Election {
         }
     }
 
-    /// How long this member waits for a better vote once a quorum agrees: not at all if the others agree, too, or are gone.
+    /// How long this member waits for a better vote once a quorum agrees: not at all if the others agree, too, or are
+    /// gone.
     fn wait(&self) -> Duration {
         let mine = self.ballot();
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
@@ -507,8 +517,8 @@ impl Election {
         if has_changed {
             self.broadcast_and_rearm(now, out);
         } else if ballot.vote != self.vote {
-            // The sender may have ignored this member's vote because it was not `LOOKING` yet. Resend the vote now, so that the
-            // sender does not have to wait for the retransmission timer.
+            // The sender may have ignored this member's vote because it was not `LOOKING` yet. Resend the vote now, so
+            // that the sender does not have to wait for the retransmission timer.
             self.answer(now, from, out);
         }
 
@@ -540,8 +550,9 @@ impl Election {
         ensemble.may_lead(vote.leader) && !self.passed_over.contains(&vote.leader) && is_better && is_acceptable
     }
 
-    /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter may have counted a
-    /// server that the candidate cannot hear. Otherwise it would blame the candidate next, and the members would pass it over in turns.
+    /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter
+    /// may have counted a server that the candidate cannot hear. Otherwise it would blame the candidate next, and the
+    /// members would pass it over in turns.
     fn reconsider(&mut self, now: Duration, of_follower: ReceivedVote, out: &mut Outbox) {
         let leader = of_follower.vote.leader;
         if let Some(&of_candidate) = self.ballots.get(&leader)
@@ -554,7 +565,8 @@ impl Election {
         }
     }
 
-    /// Resets the retransmission interval. The others may elect a leader soon, and report it only in reply to a notification.
+    /// Resets the retransmission interval. The others may elect a leader soon, and report it only in reply to a
+    /// notification.
     fn reset_retransmission(&mut self, now: Duration) {
         self.repeat = self.timeouts.repeat_min;
         self.repeat_at = self.repeat_at.min(now + self.repeat);
@@ -575,8 +587,8 @@ impl Election {
             return Some(self.end(ballot.vote, ballot.round, out));
         }
 
-        // A follower reports the epoch of its election until it is synchronized, which can take long. The leader may need this member
-        // meanwhile. (Apache's servers wait.)
+        // A follower reports the epoch of its election until it is synchronized, which can take long. The leader may
+        // need this member meanwhile. (Apache's servers wait.)
         let leader = ballot.vote.leader;
         let of_leader = *self.settled.get(&leader)?;
         if of_leader.state != PeerState::Leading || of_leader.vote.leader != leader {

@@ -576,14 +576,16 @@ fn after_all_faults_the_members_have_one_leader() {
     }
 }
 
-/// Regression: a candidate that was passed over seemed to have more history than the winner, because it had the higher id.
+/// Regression: a candidate that was passed over seemed to have more history than the winner, because it had the higher
+/// id.
 #[test]
 fn the_id_in_a_vote_says_nothing_about_the_history() {
     let ballot = |zxid| ReceivedVote { state: Looking, vote: vote(5, zxid, 1), round: 1, version: VERSION };
     assert_eq!([10, 11].map(|zxid| ballot(zxid).has_no_more_than(vote(4, 10, 1))), [true, false]);
 }
 
-/// Regression: server 2 counted server 4, which the candidate could not hear, and servers 1 and 2 passed over the candidate in turns.
+/// Regression: server 2 counted server 4, which the candidate could not hear, and servers 1 and 2 passed over the
+/// candidate in turns.
 #[test]
 fn a_candidate_that_another_voter_has_just_elected_is_no_longer_passed_over() {
     let best = vote(5, 11, 1);

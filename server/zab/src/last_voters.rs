@@ -1,8 +1,9 @@
-//! The voters of the last established leader that a member has heard of, and those of later leaders that may have been established.
+//! The voters of the last established leader that a member has heard of, and those of later leaders that may have been
+//! established.
 //!
-//! An edited configuration file changes the voters without a joint quorum. A quorum of the new voters may then lack a committed write
-//! or a transfer of an id, and the old voters may elect a second leader. This record travels with the [roster](crate::roster), and
-//! tells a leader which other quorums it needs.
+//! An edited configuration file changes the voters without a joint quorum. A quorum of the new voters may then lack a
+//! committed write or a transfer of an id, and the old voters may elect a second leader. This record travels with the
+//! [roster](crate::roster), and tells a leader which other quorums it needs.
 //!
 //! **Invariant**: of two records, the greater one wins on every member.
 //!

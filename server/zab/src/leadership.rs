@@ -6,9 +6,9 @@
 //!    disconnects a learner that is ahead of it, because then the election was wrong.
 //! 2. **Synchronization**: when a quorum has promised the epoch, the leader sends each learner what it lacks
 //!    (`sending`) and then `NEWLEADER`. From then on the learner also gets every new proposal.
-//! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is established and
-//!    the leader's history is committed. The leader sends proposals to all learners. A quorum of acknowledgements commits
-//!    them, strictly in order (`commit`). A follower may find that out first (`early_commit`).
+//! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is
+//!    established and the leader's history is committed. The leader sends proposals to all learners. A quorum of
+//!    acknowledgements commits them, strictly in order (`commit`). A follower may find that out first (`early_commit`).
 //!
 //! If a reconfiguration is pending, the first two steps need a joint quorum, and the third begins with its activation.
 //!
@@ -85,7 +85,8 @@ enum Stage {
     New,
     /// Has told which epoch it has promised.
     Known,
-    /// Like `Promised`, but it waits until this proposal is committed, and does not count for a quorum (`early_commit`).
+    /// Like `Promised`, but it waits until this proposal is committed, and does not count for a quorum
+    /// (`early_commit`).
     Deferred(Zxid),
     /// Has promised this epoch and has told the end of its history.
     Promised,
@@ -314,8 +315,8 @@ impl Leadership {
         self.learners.get(&link).is_some_and(|learner| learner.votes && learner.stage > Stage::Promised)
     }
 
-    /// Returns true if the epoch cannot be established without `voter`, because the other voters that are connected are no
-    /// quorum.
+    /// Returns true if the epoch cannot be established without `voter`, because the other voters that are connected are
+    /// no quorum.
     pub fn needs_for_quorum(&self, voter: ServerId) -> bool {
         let is_connected = |other: ServerId| {
             other == self.me || self.learners.values().any(|learner| learner.sid == other && learner.votes)
@@ -323,8 +324,8 @@ impl Leadership {
         !self.is_established() && !self.membership.is_quorum(|other| other != voter && is_connected(other))
     }
 
-    /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without data
-    /// counts only if all voters took part in the election.)
+    /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without
+    /// data counts only if all voters took part in the election.)
     pub fn needs_full_election(&self) -> bool {
         let has_promised = |voter: ServerId| {
             let mut learners = self.learners.values();
@@ -395,8 +396,8 @@ impl Leadership {
         Some(self.ordered)
     }
 
-    /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is committed. An observer
-    /// master has ordered nothing, and passes what its own leader has committed as `known`.
+    /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is committed. An
+    /// observer master has ordered nothing, and passes what its own leader has committed as `known`.
     pub(crate) fn sync(&mut self, link: LinkId, known: Option<Zxid>, out: &mut Vec<LeaderAction>) {
         let upto = known.unwrap_or(self.ordered);
         if upto > self.committed {
@@ -507,8 +508,8 @@ impl Leadership {
             return Err(format!("server {} has the newer configuration {:x}", info.sid, info.config_version));
         }
 
-        // It would store the pending configuration beside an older one, and could complete the change without the quorum of
-        // the one in between. This leader's next vote tells it that one.
+        // It would store the pending configuration beside an older one, and could complete the change without the
+        // quorum of the one in between. This leader's next vote tells it that one.
         let is_undecided = self.membership.pending().is_some() && !self.is_established();
         if is_undecided && Zxid(info.config_version) < self.membership.version() {
             return Err(format!("server {} lacks the configuration before the pending one", info.sid));
@@ -684,7 +685,8 @@ impl Leadership {
     /// Starts synchronization when a quorum has promised the epoch. From here on, the history of the epoch is
     /// the leader's history.
     fn synchronize(&mut self, out: &mut Vec<LeaderAction>) {
-        // A learner without data does not know of the pending change, so the leader waits for the new voters on its behalf.
+        // A learner without data does not know of the pending change, so the leader waits for the new voters on its
+        // behalf.
         let counts_newcomers = !self.membership.changes_quorums()
             || self.membership.voters().all(|voter| self.promised.contains_key(&voter))
             || mutation::is_on(Mutation::WipedMembersCount);
@@ -707,8 +709,8 @@ impl Leadership {
             return;
         }
 
-        // Not earlier: as long as no quorum has its history, a standalone server that grows into an ensemble must be known
-        // as such, or its new members do not count after an interruption.
+        // Not earlier: as long as no quorum has its history, a standalone server that grows into an ensemble must be
+        // known as such, or its new members do not count after an interruption.
         out.push(LeaderAction::AdoptEpoch(self.epochs.accepted));
         self.epochs.current = self.epochs.accepted;
 

@@ -233,8 +233,8 @@ fn a_learner_behind_the_memory_is_sent_the_log_and_then_the_memory() {
     assert_eq!(rig.streamed(B), sent.into_iter().chain([end]).map(|message| Send(B, message)).collect::<Vec<_>>());
 }
 
-/// Nothing collects in memory for a learner that takes a snapshot, however long that takes: what was committed meanwhile
-/// comes from the log.
+/// Nothing collects in memory for a learner that takes a snapshot, however long that takes: what was committed
+/// meanwhile comes from the log.
 #[test]
 fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
     let mut rig = Rig::established();

@@ -7,21 +7,21 @@
 //!    been made to another leader, and there would be two in one epoch.
 //! 2. **Synchronization**: the learner truncates its log, loads a snapshot, or keeps what it has. Then it
 //!    receives the transactions that it lacks, and logs them as they come. `NEWLEADER` ends them. The learner makes
-//!    everything durable, compares its tree with the leader's digest if it was sent one, adopts the epoch, and only *then*
-//!    acknowledges `NEWLEADER`. (To acknowledge first loses
-//!    acknowledged writes: ZOOKEEPER-3911, 4643, 4646, 4785.) If the link breaks before, what it has logged is the
-//!    beginning of the leader's history. It does not vote with the leader's epoch yet.
+//!    everything durable, compares its tree with the leader's digest if it was sent one, adopts the epoch, and only
+//!    *then* acknowledges `NEWLEADER`. (To acknowledge first loses acknowledged writes: ZOOKEEPER-3911, 4643, 4646,
+//!    4785.) If the link breaks before, what it has logged is the beginning of the leader's history. It does not vote
+//!    with the leader's epoch yet.
 //! 3. **Broadcast**: the learner logs every proposal and acknowledges it when it is durable. It applies a
 //!    committed transaction only when the transaction is durable here too. A tree that is ahead of its own
-//!    log could not be restored from that log. With early commit, a proposal is also committed when it is durable here and the leader
-//!    has acknowledged it.
+//!    log could not be restored from that log. With early commit, a proposal is also committed when it is durable here
+//!    and the leader has acknowledged it.
 //!
 //! **Invariants**: transactions are appended in the order of their zxids, each once. Nothing is acknowledged
 //! before it is durable. `NEWLEADER` is acknowledged after everything committed before it is durable, and
 //! before any proposal is acknowledged. The committed transactions are a prefix of the appended ones.
 //!
-//! Packets that are out of place are ignored where Apache's learners ignore them, unless data could be lost. The tests have a
-//! table of these cases.
+//! Packets that are out of place are ignored where Apache's learners ignore them, unless data could be lost. The tests
+//! have a table of these cases.
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
@@ -51,15 +51,15 @@ pub(crate) enum LearnerAction {
     /// Load the snapshot of this transaction, which follows on the link. It replaces the whole history. Call
     /// [`Learner::loaded`] when it is durable.
     Load(Zxid),
-    /// Apply everything up to this transaction, and compare the tree with the leader's digest. Call [`Learner::verified`] to go
-    /// on.
+    /// Apply everything up to this transaction, and compare the tree with the leader's digest. Call
+    /// [`Learner::verified`] to go on.
     Verify(Zxid, TreeDigest),
     /// Append this transaction to the log.
     Append(Zxid, Bytes),
     /// Everything up to here may be applied.
     Commit(Zxid),
-    /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no clients
-    /// are served. If the leader's epoch is never established, it may be truncated later.
+    /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no
+    /// clients are served. If the leader's epoch is never established, it may be truncated later.
     CatchUp(Zxid),
     /// `NEWLEADER` has come with the text of this configuration.
     Configuration(Bytes),
@@ -121,7 +121,8 @@ pub struct Learner {
     phase: Phase,
     /// Proposals that are not durable or not committed yet, oldest first.
     proposals: VecDeque<Proposal>,
-    /// How many proposals, counted from the oldest, are in the log, need no acknowledgement any more, and are committed.
+    /// How many proposals, counted from the oldest, are in the log, need no acknowledgement any more, and are
+    /// committed.
     appended: usize,
     acked_count: usize,
     committed_count: usize,
@@ -207,7 +208,8 @@ impl Learner {
         Learner { last_crc: Some(crc32c::crc32c(record)), ..self }
     }
 
-    /// Asks for a snapshot whatever the log has, because the tree differs from the leader's or the log cannot be truncated.
+    /// Asks for a snapshot whatever the log has, because the tree differs from the leader's or the log cannot be
+    /// truncated.
     ///
     /// The learner reports an empty history. Apache's leaders then send a snapshot. A Corral leader would
     /// send all transactions if it has them. The checksum of an empty record tells it to send a snapshot
@@ -375,7 +377,8 @@ impl Learner {
         !matches!(self.phase, Phase::Discovery | Phase::Choosing | Phase::Loading(_))
     }
 
-    /// Returns true for a packet that has no meaning where it comes, and takes nothing away. Apache's learners ignore it, too.
+    /// Returns true for a packet that has no meaning where it comes, and takes nothing away. Apache's learners ignore
+    /// it, too.
     fn is_void(&self, message: &Message) -> bool {
         if !self.takes_transactions() {
             return false;
@@ -384,7 +387,8 @@ impl Learner {
             // These were said before.
             PacketKind::LeaderInfo | PacketKind::NewLeader => message.zxid == Zxid::new(self.epoch, 0),
             PacketKind::UpToDate => self.phase == Phase::Broadcast,
-            // The first one was said before, and changes nothing. The others come only here, because nobody is served yet.
+            // The first one was said before, and changes nothing. The others come only here, because nobody is served
+            // yet.
             PacketKind::Diff | PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync => true,
             // Only learners send these.
             PacketKind::FollowerInfo | PacketKind::ObserverInfo | PacketKind::AckEpoch => true,
@@ -525,8 +529,8 @@ impl Learner {
         }
     }
 
-    /// Logs what the leader has committed, so that it counts for the log's backlog and does not collect here. What comes before
-    /// `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
+    /// Logs what the leader has committed, so that it counts for the log's backlog and does not collect here. What
+    /// comes before `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
     fn collect(&mut self, out: &mut Vec<LearnerAction>) {
         if self.phase == Phase::Collecting {
             for proposal in self.proposals.range_mut(self.appended..self.committed_count) {
@@ -660,8 +664,8 @@ fn split_activation(message: Message) -> Result<(ServerId, Message), String> {
     Ok((ServerId(i64::from_be_bytes(*designated)), commit))
 }
 
-/// The epoch in the data of an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost its
-/// history.
+/// The epoch in the data of an `ACKEPOCH`. `None` if the learner had promised the leader's epoch before, or has lost
+/// its history.
 pub(super) fn epoch_in(data: &[u8]) -> Result<Option<u32>, String> {
     let number = Decoder::new(data).int().map_err(|why| format!("ACKEPOCH: {why}"))?;
     Ok(u32::try_from(number).ok())

@@ -258,8 +258,8 @@ fn assert_progress(rig: &mut Rig) {
     assert!(rig.0.serves());
 }
 
-/// What Apache's learners do with packets that are out of place, from their classes `Learner` and `Follower`, and what is
-/// done here. Both ignore them, unless data could be lost.
+/// What Apache's learners do with packets that are out of place, from their classes `Learner` and `Follower`, and what
+/// is done here. Both ignore them, unless data could be lost.
 #[test]
 fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_lost() {
     use Phase::{Broadcast, Collecting, Flushing, Waiting};

@@ -1,8 +1,8 @@
 //! Selects what a learner is sent from the log on disk, when it lacks more than the leader has in memory.
 //!
 //! From memory alone, the leader cannot tell whether the learner's last transaction is in the leader's own
-//! log. The thread that reads the log checks this. It passes each transaction to a [`LogRangeWalk`]. The [`LogRangeWalk`]
-//! returns what to send, starting with `DIFF` or `TRUNC`. The rules are those of [`super::sync`].
+//! log. The thread that reads the log checks this. It passes each transaction to a [`LogRangeWalk`]. The
+//! [`LogRangeWalk`] returns what to send, starting with `DIFF` or `TRUNC`. The rules are those of [`super::sync`].
 //!
 //! **Invariants**: the last transaction sent from the log is the one after which the transactions in memory
 //! continue ([`LogRange::upto`]). This transaction must itself be in the log. If the log ends before it or
@@ -130,7 +130,8 @@ impl LogRangeWalk {
         self.sent
     }
 
-    /// Chooses `DIFF` or `TRUNC`, unless the learner has begun already. `next` is the first transaction that it may lack.
+    /// Chooses `DIFF` or `TRUNC`, unless the learner has begun already. `next` is the first transaction that it may
+    /// lack.
     fn begin(&mut self, next: Zxid) -> Result<Option<Message>, String> {
         let LogRange { have, newest, continues, .. } = self.log_range;
         // No log holds an epoch start.

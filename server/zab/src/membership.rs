@@ -1,26 +1,31 @@
 //! The configuration that is in force on a member, the one that is about to replace it, and what a quorum is meanwhile.
 //!
-//! A reconfiguration is a transaction. From its proposal until its activation, the new configuration is *pending*, and every
-//! decision needs a *joint quorum*: a quorum of the old voters and one of the new voters. These rules make that safe:
+//! A reconfiguration is a transaction. From its proposal until its activation, the new configuration is *pending*, and
+//! every decision needs a *joint quorum*: a quorum of the old voters and one of the new voters. These rules make that
+//! safe:
 //!
 //! 1. There is one change at a time, and the leader sends no later proposal before the change is committed.
-//! 2. A member stores the pending configuration before it logs the transaction, and before it adopts the epoch of a leader that
-//!    has one. So whoever wins an election of the old voters knows of every change that may have been committed.
-//! 3. A member stores the activation before it logs a later transaction. So a transaction that only the new voters have committed
-//!    is on a quorum of members that know the new configuration.
-//! 4. Votes carry the committed configuration, and a member that looks for a leader adopts a newer one. A leader refuses a learner
-//!    with a newer one. With rule 3, a leader for which the change is still pending gets no joint quorum after such a transaction.
-//! 5. A pending configuration is a part of the history: a learner replaces its own by the leader's when it adopts the epoch. A leader that has
-//!    yet to complete a change refuses a learner with an older committed configuration, so that no member skips a joint quorum.
+//! 2. A member stores the pending configuration before it logs the transaction, and before it adopts the epoch of a
+//!    leader that has one. So whoever wins an election of the old voters knows of every change that may have been
+//!    committed.
+//! 3. A member stores the activation before it logs a later transaction. So a transaction that only the new voters have
+//!    committed is on a quorum of members that know the new configuration.
+//! 4. Votes carry the committed configuration, and a member that looks for a leader adopts a newer one. A leader
+//!    refuses a learner with a newer one. With rule 3, a leader for which the change is still pending gets no joint
+//!    quorum after such a transaction.
+//! 5. A pending configuration is a part of the history: a learner replaces its own by the leader's when it adopts the
+//!    epoch. A leader that has yet to complete a change refuses a learner with an older committed configuration, so
+//!    that no member skips a joint quorum.
 //!
-//! A member whose disk was replaced may have acknowledged transactions that only one other member still has, so it counts for the
-//! first quorum of an epoch only if all voters take part ([`crate::election`]). That also holds while voters change. The other
-//! member is a voter of the configuration in which the transaction was committed. If the leader has this configuration as its
-//! committed one, that member takes part, and no older history wins. If it has it as its pending one, it waits for the pending voters,
-//! too, and rule 4 applies. If it has an even older one, a quorum of its voters knows of a later change by rule 2, and all of them take
-//! part. The argument needs one member that remembers. So the only voter of an old configuration must not come back with an empty
-//! disk and that configuration: it has to join as a new member. Nor does it adopt that configuration from the vote of a member that
-//! has missed the later changes.
+//! A member whose disk was replaced may have acknowledged transactions that only one other member still has, so it
+//! counts for the first quorum of an epoch only if all voters take part ([`crate::election`]). That also holds while
+//! voters change. The other member is a voter of the configuration in which the transaction was committed. If the
+//! leader has this configuration as its committed one, that member takes part, and no older history wins. If it has it
+//! as its pending one, it waits for the pending voters, too, and rule 4 applies. If it has an even older one, a quorum
+//! of its voters knows of a later change by rule 2, and all of them take part. The argument needs one member that
+//! remembers. So the only voter of an old configuration must not come back with an empty disk and that configuration:
+//! it has to join as a new member. Nor does it adopt that configuration from the vote of a member that has missed the
+//! later changes.
 //!
 //! **Invariants**: the committed version never decreases, and a pending version is greater.
 //!
@@ -55,19 +60,21 @@ impl Membership {
         }
     }
 
-    /// Marks a configuration without a version as an edit that has changed the voters. Its first leader needs all of them, because one
-    /// that is missing may still run with the old voters, or be the only one with a write that they have committed.
+    /// Marks a configuration without a version as an edit that has changed the voters. Its first leader needs all of
+    /// them, because one that is missing may still run with the old voters, or be the only one with a write that they
+    /// have committed.
     pub fn edited(self) -> Membership {
         Membership { is_edited: self.version() == Zxid::ZERO, ..self }
     }
 
-    /// Marks a configuration without a version as an edit of this `version`. The member must not go back behind that one, whose quorums
-    /// may have committed writes.
+    /// Marks a configuration without a version as an edit of this `version`. The member must not go back behind that
+    /// one, whose quorums may have committed writes.
     pub fn replacing(self, version: Zxid) -> Membership {
         Membership { replaces: version, ..self }
     }
 
-    /// The newest version that this member knows to have been active. It adopts no older one, and follows no leader that has one.
+    /// The newest version that this member knows to have been active. It adopts no older one, and follows no leader
+    /// that has one.
     pub fn version_floor(&self) -> Zxid {
         self.version().max(self.replaces)
     }
@@ -147,7 +154,8 @@ impl Membership {
         self.configurations().any(|configuration| configuration.ensemble().is_voter(id))
     }
 
-    /// Returns true if `id` is an observer of the committed configuration. A server that is not listed is a non-voting follower.
+    /// Returns true if `id` is an observer of the committed configuration. A server that is not listed is a non-voting
+    /// follower.
     pub fn is_observer(&self, id: ServerId) -> bool {
         self.committed.servers().get(&id).is_some_and(|spec| spec.is_observer)
     }

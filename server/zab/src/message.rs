@@ -25,8 +25,8 @@ pub struct Message {
     pub held: usize,
 }
 
-/// A number that only Corral members read. It travels in a packet's list of identities, which Apache's members and earlier
-/// releases ignore in these packets, so it needs no negotiation.
+/// A number that only Corral members read. It travels in a packet's list of identities, which Apache's members and
+/// earlier releases ignore in these packets, so it needs no negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extension {
     /// In `ACKEPOCH`: the real end of the log of a learner that reports an empty one to get a snapshot.
@@ -35,7 +35,8 @@ pub enum Extension {
     TreeDigest,
     /// In a learner's `PING` and its `ACK` of an epoch: its clock in µs. In a leader's `PING`: the newest of these.
     Stamp,
-    /// In a learner's `ACK` of an epoch: it has ignored the leader's configuration, because it has `reconfigEnabled=false`.
+    /// In a learner's `ACK` of an epoch: it has ignored the leader's configuration, because it has
+    /// `reconfigEnabled=false`.
     StaticMembers,
     /// In an observer master's `PING`, which is then no heartbeat: the id of a session that has left this observer.
     SessionMoved,
@@ -43,17 +44,20 @@ pub enum Extension {
     KeeperFeatures,
 }
 
-/// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements ([`crate::Peer::enable_early_commit`]).
+/// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements
+/// ([`crate::Peer::enable_early_commit`]).
 pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
 
 /// The field in the `ACKEPOCH` of a follower that commits early, if its log has all that it has acknowledged in this
 /// epoch.
 pub(crate) const INTACT_LOG: &str = "corral-intact-log";
 
-/// The field with a proposal that a follower may have committed early. After `UPTODATE`, the learner serves only once it has applied that.
+/// The field with a proposal that a follower may have committed early. After `UPTODATE`, the learner serves only once
+/// it has applied that.
 pub(crate) const SERVE_FROM: &str = "corral-serve-from";
 
-/// The field in a leader's `PING` with a newer stamp than [`Extension::Stamp`]. It counts once the learner has applied [`SERVE_FROM`].
+/// The field in a leader's `PING` with a newer stamp than [`Extension::Stamp`]. It counts once the learner has applied
+/// [`SERVE_FROM`].
 pub(crate) const HELD_STAMP: &str = "corral-held-stamp";
 
 impl Extension {

@@ -1,6 +1,7 @@
 //! Turns a client's `reconfig` request into the configuration that it asks for.
 //!
-//! **Invariant**: the checks run in the order of Apache's `PrepRequestProcessor`, so that a client gets the same error code.
+//! **Invariant**: the checks run in the order of Apache's `PrepRequestProcessor`, so that a client gets the same error
+//! code.
 //!
 //! **Not here**: the checks that need the leader's state ([`crate::Peer::check_reconfig`]), and the ACL.
 

@@ -1,17 +1,18 @@
 //! Which server holds each id. Two servers that both count as one voter would make two disjoint quorums possible.
 //!
-//! Each data directory has a random [`Incarnation`], and a [`Roster`] names the incarnation that holds each id. Members store their
-//! roster with their epochs, and merge the rosters that arrive with votes and over links. A leader counts only confirmed holders.
+//! Each data directory has a random [`Incarnation`], and a [`Roster`] names the incarnation that holds each id. Members
+//! store their roster with their epochs, and merge the rosters that arrive with votes and over links. A leader counts
+//! only confirmed holders.
 //!
-//! A leader transfers an id in two phases. First it *appoints* the new incarnation, which fences the old one on every member that
-//! stores this. It *confirms* the appointment when the other voters that have stored it intersect every quorum. So any quorum with
-//! the old server has a member that tells its leader of the transfer.
+//! A leader transfers an id in two phases. First it *appoints* the new incarnation, which fences the old one on every
+//! member that stores this. It *confirms* the appointment when the other voters that have stored it intersect every
+//! quorum. So any quorum with the old server has a member that tells its leader of the transfer.
 //!
-//! A clone has the incarnation of its original. When both are seen, the one that is connected *renews* its incarnation. That needs no
-//! confirmation, because the id stays with the same server.
+//! A clone has the incarnation of its original. When both are seen, the one that is connected *renews* its incarnation.
+//! That needs no confirmation, because the id stays with the same server.
 //!
-//! **Invariants**: merging is commutative, associative and idempotent, so rosters converge. A member stores a roster before it sends
-//! it. A roster has at most [`IDS_MAX`] entries.
+//! **Invariants**: merging is commutative, associative and idempotent, so rosters converge. A member stores a roster
+//! before it sends it. A roster has at most [`IDS_MAX`] entries.
 //!
 //! **Not here**: when a leader appoints and confirms (`fencing`).
 
@@ -70,8 +71,8 @@ struct Holder {
     generation: u64,
     incarnation: Incarnation,
     is_confirmed: bool,
-    /// The leader's epoch and its newest transaction that may have been committed, when another server last took the id. An older
-    /// history is that of a predecessor, or of a holder that has not been synchronized yet.
+    /// The leader's epoch and its newest transaction that may have been committed, when another server last took the
+    /// id. An older history is that of a predecessor, or of a holder that has not been synchronized yet.
     replaced_at: History,
 }
 
@@ -115,7 +116,8 @@ impl Roster {
         }
     }
 
-    /// The voters of the last leaders, if they have other quorums than `voters`. `None` if no leader has recorded its voters.
+    /// The voters of the last leaders, if they have other quorums than `voters`. `None` if no leader has recorded its
+    /// voters.
     pub fn former_voters(&self, voters: &Ensemble) -> Option<Vec<Ensemble>> {
         self.voters.is_recorded().then(|| self.voters.other_than(voters))
     }
@@ -157,21 +159,23 @@ impl Roster {
         last > Zxid::ZERO && self.holders.get(&id).is_some_and(|holder| last < holder.replaced_at.1)
     }
 
-    /// Returns true if `history` has, and would defend in an election, what the former holders of `id` have acknowledged. The
-    /// transactions alone are not enough: an interrupted synchronization leaves them with an old epoch.
+    /// Returns true if `history` has, and would defend in an election, what the former holders of `id` have
+    /// acknowledged. The transactions alone are not enough: an interrupted synchronization leaves them with an old
+    /// epoch.
     pub(crate) fn covers_predecessors(&self, id: ServerId, history: History) -> bool {
         self.holders.get(&id).is_none_or(|holder| history >= holder.replaced_at)
     }
 
     /// Gives `id` to `incarnation`, unconfirmed. `epoch` is that of the leader's history.
     ///
-    /// The appointment outranks all in this roster, and all that were made before `epoch`. A downgrade makes a server forget those,
-    /// while a member that was down still has them.
+    /// The appointment outranks all in this roster, and all that were made before `epoch`. A downgrade makes a server
+    /// forget those, while a member that was down still has them.
     pub(crate) fn appoint(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
         self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH + GENERATIONS_PER_EPOCH / 2, id, incarnation);
     }
 
-    /// Records that the leader of `epoch`, which has no roster, has admitted `incarnation`. The next leader's appointments outrank this.
+    /// Records that the leader of `epoch`, which has no roster, has admitted `incarnation`. The next leader's
+    /// appointments outrank this.
     pub(crate) fn record_implicit_appointment(&mut self, id: ServerId, incarnation: Incarnation, epoch: u32) {
         self.appoint_after(u64::from(epoch) * GENERATIONS_PER_EPOCH, id, incarnation);
         self.confirm(id, None);
@@ -183,8 +187,8 @@ impl Roster {
         self.insert(id, Holder { generation: newest.saturating_add(1), incarnation, is_confirmed: false, replaced_at });
     }
 
-    /// Confirms the appointment for `id`. `replaced_at` is given if that server may lack what was acknowledged under the id. The old
-    /// holder can acknowledge writes until this point, however long ago the appointment was.
+    /// Confirms the appointment for `id`. `replaced_at` is given if that server may lack what was acknowledged under
+    /// the id. The old holder can acknowledge writes until this point, however long ago the appointment was.
     pub(crate) fn confirm(&mut self, id: ServerId, replaced_at: Option<History>) {
         if let Some(holder) = self.holders.get_mut(&id) {
             holder.is_confirmed = true;
@@ -207,8 +211,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// The credentials of a process that has drawn the number `random`, and has found the text of [`Credentials::stored`]. Without
-    /// that text it gets a new incarnation.
+    /// The credentials of a process that has drawn the number `random`, and has found the text of
+    /// [`Credentials::stored`]. Without that text it gets a new incarnation.
     pub fn new(random: u64, stored: Option<&str>) -> Credentials {
         let incarnation = Incarnation { random: random.max(1), renewal: 0 };
         let new = Credentials {

@@ -1,4 +1,5 @@
-//! Plays the scenario files in `testdata`, and compares what the members do with what the files say. `README.md` has the commands.
+//! Plays the scenario files in `testdata`, and compares what the members do with what the files say. `README.md` has
+//! the commands.
 //!
 //! With `CORRAL_ZAB_REWRITE=1`, the expected output is written instead.
 

@@ -4,8 +4,8 @@
 //! host:quorumPort:electionPort[|host:quorumPort:electionPort…][:participant|:observer][;[host:]clientPort[;[host:]securePort]]
 //! ```
 //!
-//! **Invariants**: a parsed line prints as Apache prints it, and that text parses to an equal line. A host has no character with a
-//! meaning in a configuration file, so a printed line stays one line.
+//! **Invariants**: a parsed line prints as Apache prints it, and that text parses to an equal line. A host has no
+//! character with a meaning in a configuration file, so a printed line stays one line.
 //!
 //! **Not here**: resolving host names.
 
@@ -102,7 +102,8 @@ impl ServerSpec {
             role = role.or(is_observer);
             addresses.push(address);
         }
-        // Apache sorts them by host, too. Otherwise a line that one of its leaders has printed would look like a change.
+        // Apache sorts them by host, too. Otherwise a line that one of its leaders has printed would look like a
+        // change.
         addresses.sort_by(|one, other| one.quorum.cmp(&other.quorum));
 
         // As with Apache, nothing behind a semicolon is the same as no semicolon.

@@ -1,6 +1,6 @@
 //! Runs whole ensembles from a seed, with lost votes, broken links, partitions, crashes between any two actions, and
-//! reconfigurations. The harness checks safety after every step. When the faults have ended, all members of the last configuration
-//! must serve again and commit another write.
+//! reconfigurations. The harness checks safety after every step. When the faults have ended, all members of the last
+//! configuration must serve again and commit another write.
 //!
 //! `CORRAL_ZAB_SEEDS` sets the number of seeds, and `CORRAL_ZAB_SEED` the first one. A single seed prints every action.
 //!
@@ -224,7 +224,8 @@ impl Simulation {
     }
 }
 
-/// The number of different things that [`landmark`] and [`Simulation`] report. The seeds together must reach all of them.
+/// The number of different things that [`landmark`] and [`Simulation`] report. The seeds together must reach all of
+/// them.
 const LANDMARKS: usize = 13;
 
 fn landmark(id: ServerId, action: &Action) -> Option<&'static str> {
@@ -263,7 +264,8 @@ fn committed_transactions_are_never_lost_and_the_ensemble_recovers() {
     assert!(seeds < 1000 || counts.len() == LANDMARKS, "something was never reached");
 }
 
-/// Regression: the leader and its observers served without an early commit for as long as the other follower was synchronizing.
+/// Regression: the leader and its observers served without an early commit for as long as the other follower was
+/// synchronizing.
 #[test]
 fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     let [early, slow, leader, observer, joiner] = [1, 2, 3, 4, 5].map(ServerId);
@@ -309,7 +311,8 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     assert_eq!((serving(cluster), cluster.established.len()), ([true; 3], 1));
 }
 
-/// Regression: a stamp waited for the leader's commit, so leases lapsed if a round trip took more than half of `syncLimit`.
+/// Regression: a stamp waited for the leader's commit, so leases lapsed if a round trip took more than half of
+/// `syncLimit`.
 #[test]
 fn early_commit_does_not_shorten_the_leases_on_slow_links() {
     let (leader, options) = (ServerId(3), PeerOptions { sync_limit: 10, ..PeerOptions::new(ServerId(0), TICK) });

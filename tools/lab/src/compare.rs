@@ -1,7 +1,8 @@
-//! `corral-tool lab compare`: counts the messages and flushes of one decision in each protocol, and measures it on a disk.
+//! `corral-tool lab compare`: counts the messages and flushes of one decision in each protocol, and measures it on a
+//! disk.
 //!
-//! The protocols are measured in alternating rounds and the medians are shown, so that background load on the machine does not
-//! affect just one protocol.
+//! The protocols are measured in alternating rounds and the medians are shown, so that background load on the machine
+//! does not affect just one protocol.
 //!
 //! **Not here**: how it is counted (`count`) and measured (`real`).
 

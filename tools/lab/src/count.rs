@@ -1,9 +1,9 @@
-//! Counts the cost of one decision: its messages, and the message delays and flushes on the critical path to the client's
-//! reply.
+//! Counts the cost of one decision: its messages, and the message delays and flushes on the critical path to the
+//! client's reply.
 //!
-//! In this simulation a message takes one second, a flush takes one millisecond, and no heartbeats are sent. The latency
-//! therefore encodes both counts: 2,001 ms means two delays and one flush. If several paths complete at the same time, the one
-//! with the most delays counts.
+//! In this simulation a message takes one second, a flush takes one millisecond, and no heartbeats are sent. The
+//! latency therefore encodes both counts: 2,001 ms means two delays and one flush. If several paths complete at the
+//! same time, the one with the most delays counts.
 //!
 //! **Not here**: real times (`real`).
 

@@ -1,8 +1,8 @@
 //! Model checking: explores every interleaving of messages, flushes, crashes and timeouts in small clusters.
 //!
-//! A message may arrive at any time, or never, so loss and reordering need no steps of their own. Any member may time out at
-//! any moment. In a *synchronous* scope, time advances only when nothing is in flight, and for all members at once, so a
-//! timeout proves that a member has crashed. 3PC depends on this assumption.
+//! A message may arrive at any time, or never, so loss and reordering need no steps of their own. Any member may time
+//! out at any moment. In a *synchronous* scope, time advances only when nothing is in flight, and for all members at
+//! once, so a timeout proves that a member has crashed. 3PC depends on this assumption.
 //!
 //! The larger scopes are ignored tests. Each check prints its number of states:
 //!

@@ -2,9 +2,10 @@
 //!
 //! It shows what each protocol guarantees, how it fails, and what it costs on a given disk.
 //!
-//! - [`member`] is the interface that all protocols implement. [`safety`] has the safety properties that they guarantee.
-//! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written for readability. [`zab`] runs
-//!   the code of Corral's server.
+//! - [`member`] is the interface that all protocols implement. [`safety`] has the safety properties that they
+//!   guarantee.
+//! - [`two_phase`] (with its [`registers`]), [`three_phase`], [`paxos`] and [`raft`] are written for readability.
+//!   [`zab`] runs the code of Corral's server.
 //! - [`simulation`] runs any of them on a simulated network and disk, and [`real`] on a real disk.
 //! - [`scenario`] defines the fault scenarios, which [`mod@run`] executes and [`diagram`] and [`page`] draw.
 //! - [`count`] counts the messages and flushes of a decision. [`compare`] adds measurements on a real disk.

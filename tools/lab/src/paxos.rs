@@ -8,8 +8,8 @@
 //! A value that a majority has accepted with the same ballot is chosen. One phase 1 serves for all later slots
 //! (*multi-Paxos*), so a stable leader needs only phase 2 for a write. Slot 1 alone is the single-decree protocol.
 //!
-//! Two proposers never make Paxos choose two values, but they can preempt each other forever (livelock). So only the member
-//! with the smallest id among those believed to be alive proposes. This belief may be wrong at times.
+//! Two proposers never make Paxos choose two values, but they can preempt each other forever (livelock). So only the
+//! member with the smallest id among those believed to be alive proposes. This belief may be wrong at times.
 //!
 //! Sections: Lamport, *Paxos Made Simple*, 2001. Every member is proposer, acceptor and learner.
 //!

@@ -1,7 +1,7 @@
 //! The protocols by name, their guarantees, and the scenarios that demonstrate them.
 //!
-//! A scenario is a function that submits writes and injects faults. With seed 0 the delays are constant. With other seeds they
-//! vary, and the faults still happen at the same point of the protocol.
+//! A scenario is a function that submits writes and injects faults. With seed 0 the delays are constant. With other
+//! seeds they vary, and the faults still happen at the same point of the protocol.
 //!
 //! **Not here**: the simulated network and disks, the output.
 

@@ -8,8 +8,9 @@
 //! takes over and asks the live ones for their states (*termination protocol*): if one of them has `PRE-COMMIT`, all
 //! can commit, and if none has it, all can abort.
 //!
-//! **This holds only if a timeout proves a crash.** In a network partition, or after a delayed message, each side assumes that
-//! the other has crashed, and they may decide differently. The tests find the condition by exhaustive search.
+//! **This holds only if a timeout proves a crash.** In a network partition, or after a delayed message, each side
+//! assumes that the other has crashed, and they may decide differently. The tests find the condition by exhaustive
+//! search.
 //!
 //! Sections: Bernstein, Hadzilacos, Goodman, *Concurrency Control and Recovery in Database Systems*, 1987, chapter 7;
 //! the protocol is Skeen's (*Nonblocking Commit Protocols*, 1981).

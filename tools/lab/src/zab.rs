@@ -6,8 +6,8 @@
 //!    a majority has the history on its disks, all of it is committed.
 //! 4. **Broadcast**: the leader proposes, the others acknowledge what is on their disks, and a majority commits.
 //!
-//! This file only connects the peer to a network and a log. It expects connections like TCP's, in order and without gaps,
-//! so this file also numbers the packets of each `Link`.
+//! This file only connects the peer to a network and a log. It expects connections like TCP's, in order and without
+//! gaps, so this file also numbers the packets of each `Link`.
 //!
 //! Paper: Junqueira, Reed, Serafini, *Zab: High-performance broadcast for primary-backup systems*, 2011.
 //!

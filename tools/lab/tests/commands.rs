@@ -1,5 +1,6 @@
 //! The commands as a user calls them, on a real disk, and with wrong input. They also print the examples of
-//! `docs/internals/consensus-protocols.md`: `CORRAL_WRITE_DOCS=1 cargo test --workspace --test commands documentation` writes them anew.
+//! `docs/internals/consensus-protocols.md`: `CORRAL_WRITE_DOCS=1 cargo test --workspace --test commands documentation`
+//! writes them anew.
 
 #![expect(clippy::disallowed_methods, reason = "the environment says whether to write the documentation")]
 

@@ -5,7 +5,8 @@
 //! happened, so it strikes during the recovery from it, and usually hands the ensemble to another quorum. A crash whose
 //! trigger does not occur for a while is skipped.
 //!
-//! **Not here**: how a crash is detected and applied (`world/crashes.rs`); the exhaustive variant ([`super::enumeration`]).
+//! **Not here**: how a crash is detected and applied (`world/crashes.rs`); the exhaustive variant
+//! ([`super::enumeration`]).
 
 use super::settings::pick;
 use rand::Rng;
@@ -61,7 +62,8 @@ pub enum Trigger {
     After(Step),
     /// A file operation of this kind. The subject always crashes, and the operation does not take place.
     During(Operation),
-    /// The end of a turn that hits one of these coverage probes. Bit `n` selects every probe whose index is `n` modulo 64.
+    /// The end of a turn that hits one of these coverage probes. Bit `n` selects every probe whose index is `n`
+    /// modulo 64.
     Probes(u64),
     /// Any file operation of `core-0`, or the end of any turn that takes a step of an election or a synchronization.
     Anything,
@@ -155,7 +157,8 @@ fn draw_chain_from(random: &mut SmallRng, mut target: Target) -> Vec<Crash> {
         chain.push(crash);
     }
 
-    // The same crash several times in a row lets one member get far ahead, for example in the epochs that it has promised.
+    // The same crash several times in a row lets one member get far ahead, for example in the epochs that it has
+    // promised.
     for at in 1..chain.len() {
         if random.random_ratio(1, 5) {
             chain[at].trigger = chain[at - 1].trigger;

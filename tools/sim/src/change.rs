@@ -1,10 +1,10 @@
 //! The changes of members that the operator of a run wants, and the `reconfig` requests that ask for them.
 //!
-//! A plan names only the kind of a change. Which servers it concerns is drawn when the request is sent, from the configuration that is
-//! in force then.
+//! A plan names only the kind of a change. Which servers it concerns is drawn when the request is sent, from the
+//! configuration that is in force then.
 //!
-//! **Invariant**: in a run in which members may lose their data ([`Reconfig::keeps_redundancy`]), no request leads to groups, and none
-//! to fewer than three voters unless there were even fewer before.
+//! **Invariant**: in a run in which members may lose their data ([`Reconfig::keeps_redundancy`]), no request leads to
+//! groups, and none to fewer than three voters unless there were even fewer before.
 //!
 //! **Not here**: when a request is sent (`world/operator.rs`), and the checks of its effect (`configurations`).
 

@@ -24,8 +24,8 @@ pub(super) struct Configurations {
     proposed: BTreeMap<Zxid, Membership>,
     /// The members that the operator has written into the files. They replace the first ones without a joint quorum.
     edit: Option<Configuration>,
-    /// The last transaction before the edit became active. A sole voter chooses the version before its election, so the version
-    /// may precede transactions of the old members.
+    /// The last transaction before the edit became active. A sole voter chooses the version before its election, so the
+    /// version may precede transactions of the old members.
     before_edit: Zxid,
 }
 
@@ -117,8 +117,8 @@ impl Configurations {
         true
     }
 
-    /// A member is about to store `committed` as its active configuration. `knows` tells whether a server has stored it as its
-    /// pending one. Returns true if no member has activated it before.
+    /// A member is about to store `committed` as its active configuration. `knows` tells whether a server has stored it
+    /// as its pending one. Returns true if no member has activated it before.
     pub(super) fn record_active(&mut self, committed: &Arc<Configuration>, knows: impl Fn(ServerId) -> bool) -> bool {
         let version = committed.version();
         if version == Zxid::ZERO || self.after(version) == committed {

@@ -1,9 +1,9 @@
 //! Enumerates the crashes during one synchronization in an ensemble of three.
 //!
-//! For each [`Setup`], a dry run lists the crash points: every file operation of `core-0`, and the end of every turn that
-//! takes a step of the election or the synchronization. A [`Case`] crashes one subset of the members at one point, by
-//! `kill -9` or by power loss. Then one of the three quorums restarts first and elects its leader, and the third member
-//! follows later. After `kill -9`, all members finally lose power. All checks of a random run apply.
+//! For each [`Setup`], a dry run lists the crash points: every file operation of `core-0`, and the end of every turn
+//! that takes a step of the election or the synchronization. A [`Case`] crashes one subset of the members at one point,
+//! by `kill -9` or by power loss. Then one of the three quorums restarts first and elects its leader, and the third
+//! member follows later. After `kill -9`, all members finally lose power. All checks of a random run apply.
 //!
 //! **Invariant**: up to its crash, a case repeats the dry run of its setup step by step.
 //!

@@ -45,8 +45,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// A standalone server starts with the history `own`, and serves all of it. It establishes no epoch, and gives the numbers
-    /// again of what it had lost.
+    /// A standalone server starts with the history `own`, and serves all of it. It establishes no epoch, and gives the
+    /// numbers again of what it had lost.
     pub(super) fn starts_alone(&mut self, own: &[Entry]) {
         assert!(own.starts_with(&self.committed), "R5: {} was committed", end_of(&self.committed));
         self.epochs.insert(0, 0);

@@ -3,17 +3,19 @@
 //!
 //! Every core of every member runs the production state machine (`corral_server::machine`), with the engine's
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
-//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6 (listed in
-//! `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed until a timer fires,
-//! that no core spins, that no member serves stale data, and that overload without an injected fault never closes a connection
-//! between a leader and a learner.
+//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6
+//! (listed in `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed
+//! until a timer fires, that no core spins, that no member serves stale data, and that overload without an injected
+//! fault never closes a connection between a leader and a learner.
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
-//! - [`change`]: the reconfigurations that an operator asks for. `configurations`: what all members must agree on about them.
+//! - [`change`]: the reconfigurations that an operator asks for. `configurations`: what all members must agree on about
+//!   them.
 //! - [`enumeration`]: tries every crash point during one synchronization of a learner.
 //! - [`coverage`]: which coverage markers (*probes*) in the production code the runs have reached.
-//! - `world`: the event queue with the virtual clock, and what each event does. `network`, `member` and `start` are its parts.
+//! - `world`: the event queue with the virtual clock, and what each event does. `network`, `member` and `start` are its
+//!   parts.
 //! - `history`: what all members together must agree on. `client`: what each client is guaranteed.
 //! - [`journal`]: one line per event.
 //!
@@ -49,12 +51,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use world::World;
 
-/// The default number of steps (simulated events) in a run's fault-injection phase. A fault-free phase follows, in which the
-/// ensemble must recover.
+/// The default number of steps (simulated events) in a run's fault-injection phase. A fault-free phase follows, in
+/// which the ensemble must recover.
 pub const DEFAULT_STEPS: u64 = 8000;
 
-/// Calls `run` with each of the `run_ids`, which are seeds or indices of enumerated crash points, on several threads. Returns
-/// the sums of all runs.
+/// Calls `run` with each of the `run_ids`, which are seeds or indices of enumerated crash points, on several threads.
+/// Returns the sums of all runs.
 pub fn in_parallel(run_ids: Range<u64>, threads: usize, run: impl Fn(u64) -> Counts + Sync) -> (Counts, Coverage) {
     let run_ids = parking_lot::Mutex::new(run_ids);
     let sum = parking_lot::Mutex::new((Counts::default(), Coverage::default()));

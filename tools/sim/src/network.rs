@@ -4,9 +4,10 @@
 //! transit and bytes that have arrived. A lane has limited capacity, preserves order, adds latency, and stalls
 //! while a partition separates its ends.
 //!
-//! When one end closes, the other end reads everything that was sent before, and then the end of the stream. If it writes
-//! meanwhile, the connection is reset, and it reads only a part. It also reads only a part when the process at the first end
-//! dies. During a partition, or if the whole member has lost power, it notices neither event and must rely on a timeout.
+//! When one end closes, the other end reads everything that was sent before, and then the end of the stream. If it
+//! writes meanwhile, the connection is reset, and it reads only a part. It also reads only a part when the process at
+//! the first end dies. During a partition, or if the whole member has lost power, it notices neither event and must
+//! rely on a timeout.
 //!
 //! **Not here**: when anything arrives ([`super::world`]), and what it means.
 
@@ -294,8 +295,8 @@ impl Wires {
         (touched_at > now).then_some(touched_at)
     }
 
-    /// Moves up to `bytes_max` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if the
-    /// wire is gone.
+    /// Moves up to `bytes_max` bytes from transit to their end, over a link of `bandwidth` bytes per second. `None` if
+    /// the wire is gone.
     pub(super) fn arrive(
         &mut self,
         id: WireId,
@@ -334,7 +335,8 @@ impl Wires {
         now - *lane.stuck_since.get_or_insert(now)
     }
 
-    /// One end gives up, because the other one acknowledges nothing. If its process is gone, nobody is there to do that.
+    /// One end gives up, because the other one acknowledges nothing. If its process is gone, nobody is there to do
+    /// that.
     pub(super) fn time_out(&mut self, id: WireId, side: Side) {
         if let Some(wire) = self.wires.get_mut(&id)
             && wire.is_open[side as usize]
@@ -597,7 +599,8 @@ impl Network {
 mod tests {
     use super::*;
 
-    /// Regression: an acknowledgement that followed a long truncation arrived before it was sent, so a lease began too late.
+    /// Regression: an acknowledgement that followed a long truncation arrived before it was sent, so a lease began too
+    /// late.
     #[test]
     fn a_planned_arrival_waits_for_the_end_of_the_senders_turn() {
         let (wires, ms) = (Rc::default(), Duration::from_millis);

@@ -10,19 +10,20 @@
 //! - bursts of large writes from all clients at once;
 //! - disks that are slow, full, or hang;
 //! - starts with a disk that is missing, swapped, read-only or new, that refuses a call, or that loses power;
-//! - a member that loses its data: a bit flips in its log, its data disk or log disk is replaced by an empty one, or its log is
-//!   replaced by an older copy;
+//! - a member that loses its data: a bit flips in its log, its data disk or log disk is replaced by an empty one, or
+//!   its log is replaced by an older copy;
 //! - a flipped bit in a file of a running member;
-//! - an observer whose tree is wrong after a restart, and any member whose tree does not match the digest in its history;
+//! - an observer whose tree is wrong after a restart, and any member whose tree does not match the digest in its
+//!   history;
 //! - wall clocks that differ, and jump forwards and backwards.
 //!
-//! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the time
-//! never fills a queue. In some runs, one server with data grows into the ensemble. In a third of the runs, an operator changes the
-//! members meanwhile ([`super::change`]). A third of the runs end with a [`Drill`].
+//! Each seed enables a random subset of these kinds, because some faults mask others: a member that is killed all the
+//! time never fills a queue. In some runs, one server with data grows into the ensemble. In a third of the runs, an
+//! operator changes the members meanwhile ([`super::change`]). A third of the runs end with a [`Drill`].
 //!
-//! The clocks for timeouts always run at different speeds. A plan never contains a disk that loses synced data, two members
-//! without their data at the same time, flipped bits in the last batches of a log (which are indistinguishable from a torn
-//! tail), or bytes that change on the wire.
+//! The clocks for timeouts always run at different speeds. A plan never contains a disk that loses synced data, two
+//! members without their data at the same time, flipped bits in the last batches of a log (which are indistinguishable
+//! from a torn tail), or bytes that change on the wire.
 //!
 //! **Invariant**: a run depends only on its plan and on the program.
 //!
@@ -120,12 +121,13 @@ pub enum Kind {
     FullDisk(usize),
     /// The network is slow and loses votes.
     SlowNetwork,
-    /// A member loses power and its history. Skipped with fewer than three voters, with weights or groups, if a change may lead
-    /// to either, and while another member lacks its history.
+    /// A member loses power and its history. Skipped with fewer than three voters, with weights or groups, if a change
+    /// may lead to either, and while another member lacks its history.
     LostHistory(usize, Loss),
     /// A bit flips in the log or a snapshot of a running member. Skipped like [`Kind::LostHistory`].
     BitRot(usize),
-    /// The last observer restarts with one wrong value in its tree. Skipped without observers, and if it could become a voter.
+    /// The last observer restarts with one wrong value in its tree. Skipped without observers, and if it could become a
+    /// voter.
     WrongTree,
     /// A member restarts with a tree that does not match the digest in its history. Skipped like [`Kind::LostHistory`].
     WrongDigest(usize),
@@ -229,8 +231,8 @@ pub enum Loss {
     EmptyDisk,
     /// Its log is replaced by an older copy.
     OlderLog,
-    /// The disk of its log is replaced by an empty one, and the operator accepts the loss (`log.acceptLoss`). Skipped if it has
-    /// only one disk.
+    /// The disk of its log is replaced by an empty one, and the operator accepts the loss (`log.acceptLoss`). Skipped
+    /// if it has only one disk.
     BrokenLogDisk,
 }
 
@@ -352,7 +354,8 @@ impl Plan {
         Plan { seed, size, grows, settings, faults }
     }
 
-    /// The same plan with the default timeouts of production. Faults and clients slow down with the ticks; disks and networks do not.
+    /// The same plan with the default timeouts of production. Faults and clients slow down with the ticks; disks and
+    /// networks do not.
     pub fn with_production_timeouts(mut self) -> Plan {
         let settings = Settings { has_production_timeouts: true, sync_limit: 5, ..self.settings };
         for fault in &mut self.faults {

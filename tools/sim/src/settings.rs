@@ -12,7 +12,8 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 
-/// The first seed with the extensions of ClickHouse Keeper. They have a range of their own, so that lower seeds keep their runs.
+/// The first seed with the extensions of ClickHouse Keeper. They have a range of their own, so that lower seeds keep
+/// their runs.
 pub const KEEPER_SEEDS: u64 = 1_000_000_000;
 
 /// The limits, sizes and workload of a run.
@@ -48,7 +49,8 @@ pub struct Settings {
     pub client_moves: u32,
     /// After a reconnect, clients repeat the writes that were not answered.
     pub client_retries: bool,
-    /// Members have up to eight cores with a watch filter, and their readers often yield and execute long reads one node at a time.
+    /// Members have up to eight cores with a watch filter, and their readers often yield and execute long reads one
+    /// node at a time.
     pub is_contended: bool,
     /// With `None`, the members never change (`reconfigEnabled=false`).
     pub reconfig: Option<Reconfig>,
@@ -58,7 +60,8 @@ pub struct Settings {
     pub has_local_sessions: bool,
     /// Members offer the extensions of ClickHouse Keeper (`keeper.extensions`), and clients use them.
     pub has_keeper_extensions: bool,
-    /// Members have the default timeouts of production. Otherwise a tick is 40 times as short, and the limits have fewer ticks.
+    /// Members have the default timeouts of production. Otherwise a tick is 40 times as short, and the limits have
+    /// fewer ticks.
     pub has_production_timeouts: bool,
     /// What happens after the faults of the plan.
     pub drill: Option<Drill>,

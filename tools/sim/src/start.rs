@@ -1,8 +1,8 @@
-//! Disk faults at a member's startup. The server must either recover everything that was durable, or refuse to start and change
-//! nothing.
+//! Disk faults at a member's startup. The server must either recover everything that was durable, or refuse to start
+//! and change nothing.
 //!
-//! The operator is simulated too, and follows the server's error message to move the log to another disk or mount a missing
-//! one.
+//! The operator is simulated too, and follows the server's error message to move the log to another disk or mount a
+//! missing one.
 //!
 //! **Invariant**: afterwards the disks are healthy again, and the next start must recover everything.
 //!
@@ -35,8 +35,8 @@ pub(super) struct ActiveStartFault {
 type Contents = BTreeMap<PathBuf, Vec<u8>>;
 
 impl ActiveStartFault {
-    /// Begins a fault. `other`: the data layout of another member. Returns `None` if the fault says nothing about this member: a new
-    /// one has nothing that could be missing.
+    /// Begins a fault. `other`: the data layout of another member. Returns `None` if the fault says nothing about this
+    /// member: a new one has nothing that could be missing.
     pub(super) fn begin(
         kind: StartFault,
         sim_disk: &SimulatedDisk,

@@ -1,9 +1,9 @@
-//! The parts of a backup. A *base* (base backup) is a directory with one snapshot and the contiguous log after it. Its name has
-//! a sequence number and the zxid at which the snapshot begins. Bases written by earlier versions have no sequence number, and
-//! sort before all others.
+//! The parts of a backup. A *base* (base backup) is a directory with one snapshot and the contiguous log after it. Its
+//! name has a sequence number and the zxid at which the snapshot begins. Bases written by earlier versions have no
+//! sequence number, and sort before all others.
 //!
-//! The sequence number identifies the newest base. Zxids cannot, because a server that was restored from an older copy reuses
-//! them for different transactions.
+//! The sequence number identifies the newest base. Zxids cannot, because a server that was restored from an older copy
+//! reuses them for different transactions.
 //!
 //! **Invariant**: a base appears atomically, with its snapshot and the log that completes it.
 
@@ -89,13 +89,14 @@ impl Base {
         Ok(is_missing.then(|| format!("{}: the snapshot of this base is missing", self.snapshots().display())))
     }
 
-    /// Where the last copied batch is in the server's log. A copy can go on from there without reading all before it. `None`
-    /// if that is not known.
+    /// Where the last copied batch is in the server's log. A copy can go on from there without reading all before it.
+    /// `None` if that is not known.
     pub fn log_position(&self) -> Option<Position> {
         parse_position(&fs::read_to_string(self.dir.join(POSITION_FILE)).ok()?)
     }
 
-    /// Records where the last copied batch is in the server's log. This is only a hint: if it is lost or wrong, more is read.
+    /// Records where the last copied batch is in the server's log. This is only a hint: if it is lost or wrong, more is
+    /// read.
     pub fn save_log_position(&self, position: Position) {
         if self.log_position() != Some(position) {
             let _ = fs::write(self.dir.join(POSITION_FILE), format!("{} {}\n", position.segment, position.offset));
@@ -111,8 +112,8 @@ impl Base {
     }
 }
 
-/// The number in the name of a base, after the prefix. Zero if it is from an earlier version: then the transaction comes
-/// first, in 16 digits.
+/// The number in the name of a base, after the prefix. Zero if it is from an earlier version: then the transaction
+/// comes first, in 16 digits.
 fn sequence_number(name: &str) -> u64 {
     match name.split_once('-') {
         Some((first, _)) if first.len() < 16 => first.parse().unwrap_or(0),

@@ -1,11 +1,11 @@
 //! The log of a base: closed segments, to which later runs append.
 //!
-//! A server never appends to a closed segment, because writes of a killed process may still land there. Here every write is
-//! synced, read back, and only then added to the log, by renaming the segment to record its new end. An interrupted run
-//! therefore leaves the log as it was, with trailing bytes that the next run overwrites.
+//! A server never appends to a closed segment, because writes of a killed process may still land there. Here every
+//! write is synced, read back, and only then added to the log, by renaming the segment to record its new end. An
+//! interrupted run therefore leaves the log as it was, with trailing bytes that the next run overwrites.
 //!
-//! **Invariants**: a run reads, writes and syncs only the last segment and new ones, whatever the size of the log; nothing
-//! before the end of a segment is written again.
+//! **Invariants**: a run reads, writes and syncs only the last segment and new ones, whatever the size of the log;
+//! nothing before the end of a segment is written again.
 //!
 //! **Not here**: which transactions are copied (`super::source`); the format ([`corral_engine::txnlog::format`]).
 

@@ -1,17 +1,18 @@
 //! `corral-tool backup`: copies the log and snapshots of a server, which may be running, into another directory.
 //!
-//! The first run copies the newest snapshot and the log after it: a [base]. Later runs are incremental and append the new
-//! part of the log. If the server has already deleted that part, or has truncated the transactions that the backup ends with, a
-//! new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has copied everything
-//! that was durable on the server when the run began, and if a stopped server could start with its data.
+//! The first run copies the newest snapshot and the log after it: a [base]. Later runs are incremental and append the
+//! new part of the log. If the server has already deleted that part, or has truncated the transactions that the backup
+//! ends with, a new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has
+//! copied everything that was durable on the server when the run began, and if a stopped server could start with its
+//! data.
 //!
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
 //! - [`copied_log`] is the log of a base.
 //! - [`restore`] restores a backup to the point in time that `restore_point` finds.
 //!
-//! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any corruption.
-//! A copied snapshot is verified completely, and copied transactions are read back.
+//! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any
+//! corruption. A copied snapshot is verified completely, and copied transactions are read back.
 
 pub mod base;
 pub mod copied_log;
@@ -56,7 +57,8 @@ pub struct Options {
 /// Copies what is new, and reports it.
 ///
 /// # Errors
-/// See [`Failure`]. Earlier backups stay as they are. If the server's history can be read only in part, that part is copied.
+/// See [`Failure`]. Earlier backups stay as they are. If the server's history can be read only in part, that part is
+/// copied.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir } = options;
     refuse_inside(to, from)?;
@@ -179,7 +181,8 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
         return Err(failure.into());
     }
 
-    // Only one of them may write the file that is locked below. A medium that cannot lock a directory does without this.
+    // Only one of them may write the file that is locked below. A medium that cannot lock a directory does without
+    // this.
     let dir = File::open(to).map_err(StorageError::io("open", to))?;
     let _ = dir.lock();
     match Identity::read(to)? {

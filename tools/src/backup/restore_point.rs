@@ -1,13 +1,13 @@
 //! Resolves the target of `corral-tool restore` to a base and the last transaction to restore.
 //!
-//! A transaction's timestamp comes from the leader that ordered it. Leaders change and clocks are adjusted, so timestamps can
-//! go backwards, and the log can pass the target time more than once. The rule is: **a restore ends with the last transaction
-//! whose timestamp is at or before the target.** All transactions after it have later timestamps. The other candidates are
-//! reported, so that the operator can choose one of them.
+//! A transaction's timestamp comes from the leader that ordered it. Leaders change and clocks are adjusted, so
+//! timestamps can go backwards, and the log can pass the target time more than once. The rule is: **a restore ends with
+//! the last transaction whose timestamp is at or before the target.** All transactions after it have later timestamps.
+//! The other candidates are reported, so that the operator can choose one of them.
 //!
-//! Bases are consecutive, possibly with gaps. But a server that was restored from an older copy has abandoned part of its
-//! history, and the next base reuses zxids of the previous one. The earlier base is then used for the times that the abandoned
-//! part covers.
+//! Bases are consecutive, possibly with gaps. But a server that was restored from an older copy has abandoned part of
+//! its history, and the next base reuses zxids of the previous one. The earlier base is then used for the times that
+//! the abandoned part covers.
 //!
 //! **Invariant**: the backup is only read.
 
@@ -268,8 +268,8 @@ impl Passes {
         }
     }
 
-    /// Ends with the last transaction. If it is not later than the moment, it counts, too. Returns the newest one, and then the
-    /// others, newest first. `None` if all transactions are later.
+    /// Ends with the last transaction. If it is not later than the moment, it counts, too. Returns the newest one, and
+    /// then the others, newest first. `None` if all transactions are later.
     fn end(mut self) -> Option<(Timed, Vec<Timed>)> {
         self.pass();
         let newest = self.passed.pop()?;

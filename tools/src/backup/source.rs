@@ -1,7 +1,7 @@
 //! Reads the log and snapshots of a possibly running server, up to everything that was durable when the read began.
 //!
-//! Reaching the end of the readable log does not prove that the copy is complete. Each read therefore ends with one of three
-//! outcomes ([`End`]), and is compared with what the server is known to have logged ([`StoredHistory::missing`]).
+//! Reaching the end of the readable log does not prove that the copy is complete. Each read therefore ends with one of
+//! three outcomes ([`End`]), and is compared with what the server is known to have logged ([`StoredHistory::missing`]).
 //!
 //! **Invariant**: the server's files are only read.
 //!
@@ -86,12 +86,12 @@ fn is_gone(error: &StorageError) -> bool {
 }
 
 impl Source<'_> {
-    /// Adds the transactions after its end to `log`, which is that of `base`. It ends where the server's log cannot be read
-    /// on.
+    /// Adds the transactions after its end to `log`, which is that of `base`. It ends where the server's log cannot be
+    /// read on.
     pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog) -> Result<Extended, Failure> {
         let last = log.last();
-        // The server may have dropped a write that it had not acknowledged, or may be an older copy of itself, and have used
-        // the zxid again. So the last transaction must be the same on both sides.
+        // The server may have dropped a write that it had not acknowledged, or may be an older copy of itself, and have
+        // used the zxid again. So the last transaction must be the same on both sides.
         let copied = log.last_bytes().map(<[u8]>::to_vec);
         let mut continues = copied.is_none() && self.has_snapshot(base.snapshot()?.as_deref())?;
         if copied.is_none() && !continues {

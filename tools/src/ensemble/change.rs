@@ -1,11 +1,12 @@
 //! `corral-tool ensemble add`, `remove` and `replace`: changes the members of a running ensemble.
 //!
-//! A change is one reconfiguration, with two exceptions, in which a member is removed first and then added again. A server that
-//! takes over an id would otherwise be that voter before it has the data. And a leader does not count an observer for the quorum of
-//! a configuration that makes it a voter, but it does count a follower that is no member.
+//! A change is one reconfiguration, with two exceptions, in which a member is removed first and then added again. A
+//! server that takes over an id would otherwise be that voter before it has the data. And a leader does not count an
+//! observer for the quorum of a configuration that makes it a voter, but it does count a follower that is no member.
 //!
-//! **Invariants**: a server gets a vote only after it has caught up. A request is sent only while the synchronized members are a
-//! quorum before and after it. It names the version that it expects, so it can be repeated after a connection loss.
+//! **Invariants**: a server gets a vote only after it has caught up. A request is sent only while the synchronized
+//! members are a quorum before and after it. It names the version that it expects, so it can be repeated after a
+//! connection loss.
 //!
 //! **Not here**: starting and stopping servers ([`super::deployment`]), asking one ([`super::probe`]).
 
@@ -174,7 +175,8 @@ impl<'a> Change<'a> {
         let newcomer = joining.filter(|new| takes_over || !self.committed.servers().contains_key(&new.id));
         self.check_quorums(&states, removed_first, &target, newcomer.map(|new| new.id))?;
 
-        // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data for that.
+        // Members that verify each other's hosts accept a new one only when it is listed, and an observer needs no data
+        // for that.
         let is_listed_first = leaving.is_none() && matches!(self.deployment, Deployment::Remote { .. });
         if is_listed_first
             && let Some(new) = newcomer
@@ -306,7 +308,8 @@ impl<'a> Change<'a> {
         Ok(is_needed.then_some(*id))
     }
 
-    /// The address of a server on another host that still has the id of a new one, unless the new one gets that address, too.
+    /// The address of a server on another host that still has the id of a new one, unless the new one gets that
+    /// address, too.
     fn predecessor(&self, new: &Joining, states: &MemberStates) -> Result<Option<String>, Failure> {
         let Joining { id, spec } = new;
         let Deployment::Remote { .. } = self.deployment else { return Ok(None) };
@@ -403,8 +406,8 @@ impl<'a> Change<'a> {
         Ok(leader)
     }
 
-    /// Returns the new configuration if a member has it, and otherwise sends the request, if that is safe. So a lost reply is
-    /// handled like any other. `before` gets the state of the members when the request is first sent.
+    /// Returns the new configuration if a member has it, and otherwise sends the request, if that is safe. So a lost
+    /// reply is handled like any other. `before` gets the state of the members when the request is first sent.
     fn try_commit(
         &self,
         request: ReconfigRequest<'_>,
@@ -573,7 +576,8 @@ fn find_leader(states: &MemberStates) -> Option<ServerId> {
     Some(*id)
 }
 
-/// Says why the synchronized voters of a configuration are no quorum. `expected` counts, although it has not joined yet.
+/// Says why the synchronized voters of a configuration are no quorum. `expected` counts, although it has not joined
+/// yet.
 fn lack_of_quorum(configuration: &Configuration, states: &MemberStates, expected: Option<ServerId>) -> Option<String> {
     let ensemble = configuration.ensemble();
     let counts = |id| Some(id) == expected || is_up(states, id);

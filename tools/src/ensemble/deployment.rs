@@ -1,5 +1,5 @@
-//! Where the members of a changing ensemble run: on this machine, where the tool starts and stops them, or on other hosts, where
-//! the operator does.
+//! Where the members of a changing ensemble run: on this machine, where the tool starts and stops them, or on other
+//! hosts, where the operator does.
 //!
 //! **Not here**: the order of the steps ([`super::change`]), the files of a local member ([`super::local`]).
 
@@ -17,7 +17,8 @@ use std::path::PathBuf;
 pub(super) enum Deployment {
     /// In this directory. `server` is the program for a new member, if it is not the one beside the tool.
     Local { dir: PathBuf, server: Option<PathBuf> },
-    /// At the addresses in their lines, except for those that are `known` to be elsewhere. `port` is for lines without one.
+    /// At the addresses in their lines, except for those that are `known` to be elsewhere. `port` is for lines without
+    /// one.
     Remote { known: BTreeMap<ServerId, String>, port: u16, has_tls: bool, new_host: Option<Host> },
 }
 
@@ -100,7 +101,8 @@ impl Deployment {
         }
     }
 
-    /// Starts a server that follows the members of `current` without a vote, or has the operator start it. Returns what to say.
+    /// Starts a server that follows the members of `current` without a vote, or has the operator start it. Returns what
+    /// to say.
     pub(super) fn start(
         &mut self,
         id: ServerId,

@@ -275,8 +275,8 @@ fn create_super_user(dir: &Path) -> std::io::Result<String> {
     Ok(auth)
 }
 
-/// Writes the files of a server that joins the ensemble in `dir`, with these lines of members and the other settings of a present
-/// member. What an earlier server with this id has left is moved away.
+/// Writes the files of a server that joins the ensemble in `dir`, with these lines of members and the other settings of
+/// a present member. What an earlier server with this id has left is moved away.
 pub(super) fn create_joiner(dir: &Path, id: u8, servers: &[String]) -> Result<LocalMember, Failure> {
     let all = members(dir)?;
     let model = all.iter().find(|member| member.pid().is_some()).unwrap_or(&all[0]);
@@ -398,8 +398,8 @@ impl Target for Local {
 
 /// Returns true if this process is alive and has `argument` on its command line.
 ///
-/// While a wrapper script executes the server, the command line reads as empty or truncated. A mismatch therefore counts only if it is
-/// stable. Unlike such a process, a zombie or a kernel thread has no executable.
+/// While a wrapper script executes the server, the command line reads as empty or truncated. A mismatch therefore
+/// counts only if it is stable. Unlike such a process, a zombie or a kernel thread has no executable.
 fn has_argument(pid: i32, argument: &Path) -> bool {
     const READS_MAX: usize = 1_000;
     let mut previous = Vec::new();

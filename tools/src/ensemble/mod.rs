@@ -1,11 +1,11 @@
-//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures. It also performs a
-//! rolling restart of any ensemble, and changes its members.
+//! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures. It also
+//! performs a rolling restart of any ensemble, and changes its members.
 //!
-//! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log and
-//! process id. A member counts as running if the process with that id was started with that configuration.
+//! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log
+//! and process id. A member counts as running if the process with that id was started with that configuration.
 //!
-//! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`) and of a change of
-//! members (`change`), and how clients are spread over the members (`spread`).
+//! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`) and of a
+//! change of members (`change`), and how clients are spread over the members (`spread`).
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 
@@ -55,8 +55,8 @@ enum Action {
     /// Perform a rolling restart, leader last, waiting for each member to rejoin; then rebalance the clients across the
     /// members
     Roll(Roll),
-    /// Rebalance clients: members with too many close some connections, and those clients reconnect elsewhere and keep their
-    /// sessions
+    /// Rebalance clients: members with too many close some connections, and those clients reconnect elsewhere and keep
+    /// their sessions
     Spread(Spread),
     /// Show the address, process id, role and newest zxid of each member
     Status(Location),
@@ -133,8 +133,8 @@ struct Start {
     /// Number of members of a new ensemble [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     servers: Option<u8>,
-    /// Client port of the first member of a new ensemble [default: 2181]; the others get the next ports. Quorum, election
-    /// and admin ports are 1000, 2000 and 3000 higher
+    /// Client port of the first member of a new ensemble [default: 2181]; the others get the next ports. Quorum,
+    /// election and admin ports are 1000, 2000 and 3000 higher
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(local::FIRST_PORT_MAX)))]
     port: Option<u16>,
     /// A setting for the configuration file of every member of a new ensemble; may be repeated
@@ -166,7 +166,8 @@ struct Roll {
     hosts: Vec<Host>,
     #[command(flatten)]
     client: ClientOptions,
-    /// The command that restarts a member of --hosts, run with `sh -c`. {host} and {port} are replaced by the member's address
+    /// The command that restarts a member of --hosts, run with `sh -c`. {host} and {port} are replaced by the member's
+    /// address
     #[arg(long, value_name = "COMMAND", requires = "hosts")]
     restart: Option<String>,
     /// The server binary [default: the corral-server next to this tool]
@@ -204,8 +205,8 @@ struct AdminOptions {
     /// The port of the admin servers of --hosts
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     admin_port: u16,
-    /// A command that connects its standard input and output with the admin server of a member of --hosts, for example 'ssh -W
-    /// localhost:8080 {host}'. By default, the admin server listens only on localhost
+    /// A command that connects its standard input and output with the admin server of a member of --hosts, for example
+    /// 'ssh -W localhost:8080 {host}'. By default, the admin server listens only on localhost
     #[arg(long, value_name = "COMMAND", requires = "hosts", conflicts_with = "admin_port")]
     admin_via: Option<String>,
     /// Credentials with all permissions on the root node, if its ACL does not grant them to everyone

@@ -1,7 +1,7 @@
 //! Members on other hosts, which are restarted by a command that the operator supplies.
 //!
-//! **Invariants**: substitution into the command cannot inject shell syntax, because a [`Host`] contains no character that is
-//! special to a shell, quoted or not. No command outlives its [`Remote`].
+//! **Invariants**: substitution into the command cannot inject shell syntax, because a [`Host`] contains no character
+//! that is special to a shell, quoted or not. No command outlives its [`Remote`].
 //!
 //! **Not here**: what is restarted when ([`super::roll`]).
 
@@ -87,8 +87,8 @@ pub(super) struct AdminEndpoint {
 }
 
 impl Remote {
-    /// `command` restarts the member. `{host}` and `{port}` in commands stand for the member's address. With TLS, that is its
-    /// port for TLS.
+    /// `command` restarts the member. `{host}` and `{port}` in commands stand for the member's address. With TLS, that
+    /// is its port for TLS.
     pub(super) fn new(host: Host, security: ClientSecurity, command: &str, admin: AdminEndpoint) -> Remote {
         Remote { command: host.insert_into(command), host, security, admin, running: None, old: None }
     }
@@ -184,8 +184,8 @@ impl Drop for Remote {
     }
 }
 
-/// Kills a process, and what it has started. A process group would be simpler, but it would be in the background, where ssh
-/// cannot ask for a password.
+/// Kills a process, and what it has started. A process group would be simpler, but it would be in the background, where
+/// ssh cannot ask for a password.
 fn kill_with_children(id: u32) {
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
     if let Some(pid) = i32::try_from(id).ok().and_then(Pid::from_raw) {
@@ -197,8 +197,8 @@ fn kill_with_children(id: u32) {
     }
 }
 
-/// A connection to a server's process, which ends with that process. A command may return before the old process has stopped.
-/// That one still serves, and would pass for the new one. Nothing is said on it, so it needs no TLS.
+/// A connection to a server's process, which ends with that process. A command may return before the old process has
+/// stopped. That one still serves, and would pass for the new one. Nothing is said on it, so it needs no TLS.
 struct Witness {
     address: SocketAddr,
     stream: TcpStream,

@@ -42,7 +42,8 @@ pub(super) trait Target {
     /// Why that is not possible.
     fn begin(&mut self) -> Result<(), String>;
 
-    /// Goes on with its restart. `None` if a new process has taken the place of the old one, or else what is missing for that.
+    /// Goes on with its restart. `None` if a new process has taken the place of the old one, or else what is missing
+    /// for that.
     ///
     /// # Errors
     /// Why there will be no new process.
@@ -66,8 +67,9 @@ pub(super) struct MemberError {
     pub(super) what: String,
 }
 
-/// Restarts those members of an ensemble whose indexes are in `chosen`, or says in which order it would. `timeout` is the longest
-/// time for one member. Returns how many clients each member had before. `None` if nothing was to be restarted.
+/// Restarts those members of an ensemble whose indexes are in `chosen`, or says in which order it would. `timeout` is
+/// the longest time for one member. Returns how many clients each member had before. `None` if nothing was to be
+/// restarted.
 ///
 /// # Errors
 /// One line that says which member is not there or did not come back. No other member is touched after that.

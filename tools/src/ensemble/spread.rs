@@ -1,7 +1,8 @@
 //! Rebalances clients across the members. After a rolling restart, the member that was restarted last has none.
 //!
-//! Members with too many clients close connections, and those clients move their sessions to other members. A client chooses
-//! its next member itself, usually at random, so members close more than their excess, and the result is checked afterwards.
+//! Members with too many clients close connections, and those clients move their sessions to other members. A client
+//! chooses its next member itself, usually at random, so members close more than their excess, and the result is
+//! checked afterwards.
 //!
 //! **Invariant**: no connection is closed while any member is not serving.
 //!
@@ -27,8 +28,8 @@ pub(super) fn clients(views: &[View]) -> Vec<u64> {
     views.iter().map(|view| view.clients).collect()
 }
 
-/// Spreads the clients so that each member has at least half of an even share, and says how many each one has. `before` has the
-/// numbers before a restart. `remedy` says how to do it otherwise.
+/// Spreads the clients so that each member has at least half of an even share, and says how many each one has. `before`
+/// has the numbers before a restart. `remedy` says how to do it otherwise.
 ///
 /// # Errors
 /// The output cannot be written.
@@ -76,7 +77,8 @@ pub(super) fn spread(
     }
 }
 
-/// Returns false for `leaderServes=no`. A leader also has no clients if all have reconnected elsewhere after its election.
+/// Returns false for `leaderServes=no`. A leader also has no clients if all have reconnected elsewhere after its
+/// election.
 fn leader_serves(members: &[Box<dyn Target>], views: &[View]) -> bool {
     // Without any clients there is nothing to rebalance, so no session is opened.
     let has_clients = views.iter().any(|view| view.clients > 0);
@@ -86,8 +88,9 @@ fn leader_serves(members: &[Box<dyn Target>], views: &[View]) -> bool {
 
 /// The share of its connections that each member has to close, in percent. All are 0 if no member has too few clients.
 ///
-/// Of `n` members, the one with fewest clients has `least`. A client that is sent away goes to each of the others equally often.
-/// Then all have the same number if each member sends away `(n - 1) / n` of what it has more than `least`.
+/// Of `n` members, the one with fewest clients has `least`. A client that is sent away goes to each of the others
+/// equally often. Then all have the same number if each member sends away `(n - 1) / n` of what it has more than
+/// `least`.
 fn shares(views: &[View], leader_serves: bool) -> Vec<u64> {
     // Observers serve clients of their own.
     let takes = |view: &View| match view.mode.as_str() {

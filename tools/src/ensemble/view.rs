@@ -1,7 +1,7 @@
 //! A member's status, as reported by the four-letter words `srvr` and `mntr`.
 //!
-//! `srvr` is always allowed. Few servers whitelist `mntr`, so nothing here depends on it: without it, its values are `None`.
-//! Apache's older releases lack some of its lines.
+//! `srvr` is always allowed. Few servers whitelist `mntr`, so nothing here depends on it: without it, its values are
+//! `None`. Apache's older releases lack some of its lines.
 //!
 //! **Not here**: what follows from it ([`super::roll`]).
 
@@ -57,8 +57,8 @@ impl View {
         Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })
     }
 
-    /// The newest txn that it surely had, or 0. Each epoch begins with a zxid that ends in 32 zero bits and belongs to no txn.
-    /// Apache's leaders show it, and their followers do not.
+    /// The newest txn that it surely had, or 0. Each epoch begins with a zxid that ends in 32 zero bits and belongs to
+    /// no txn. Apache's leaders show it, and their followers do not.
     pub(super) fn last_txn(&self) -> u64 {
         if self.zxid.trailing_zeros() >= 32 { 0 } else { self.zxid }
     }
@@ -119,8 +119,8 @@ impl Counts {
         self.synced_followers.is_some()
     }
 
-    /// Which of the members are not synchronized, as a phrase that follows the leader's name. `members` are those that are
-    /// known to serve. There may be more that vote.
+    /// Which of the members are not synchronized, as a phrase that follows the leader's name. `members` are those that
+    /// are known to serve. There may be more that vote.
     pub(super) fn missing(&self, members: &[View]) -> Option<String> {
         let serving = |mode| members.iter().filter(|member| member.mode == mode).count() as u64;
         let followers = serving("follower").max(self.voters.unwrap_or(0).saturating_sub(1));

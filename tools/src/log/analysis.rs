@@ -1,7 +1,8 @@
-//! Classifies a whole log: which batches are valid (its *history*), which ones a crash left behind, and what is corrupt.
+//! Classifies a whole log: which batches are valid (its *history*), which ones a crash left behind, and what is
+//! corrupt.
 //!
-//! Recovery stops at the first batch that it cannot follow, and reports either a torn tail or corruption at that position. The
-//! analysis also reads what comes after it. It reaches the same verdict in three steps:
+//! Recovery stops at the first batch that it cannot follow, and reports either a torn tail or corruption at that
+//! position. The analysis also reads what comes after it. It reaches the same verdict in three steps:
 //!
 //! 1. *Extents.* Find every batch with a valid header. Whole batches that follow each other form one extent.
 //!    This includes batches from before and after a restart, because the first batch after a restart names
@@ -100,7 +101,8 @@ impl Analysis {
                     previous_faults = Some(analysis.faults);
                 }
                 Err(Failure::Missing(why)) => {
-                    // One purge deletes many segments in a row, each of which can be the one that an attempt reads first.
+                    // One purge deletes many segments in a row, each of which can be the one that an attempt reads
+                    // first.
                     if deleted.len() < DELETIONS_MAX && deleted.insert(why) {
                         continue;
                     }

@@ -1,8 +1,9 @@
 //! `corral-tool log dump`: prints transactions, one per line.
 //!
-//! For a directory it prints what recovery would replay: the chain of batches up to its end. If the chain ends at corruption,
-//! the dump reports this last and exits with 1. For single segment files it prints every readable transaction, even after a
-//! corrupt region. Some of these may never have been acknowledged, which only the other segments could show.
+//! For a directory it prints what recovery would replay: the chain of batches up to its end. If the chain ends at
+//! corruption, the dump reports this last and exits with 1. For single segment files it prints every readable
+//! transaction, even after a corrupt region. Some of these may never have been acknowledged, which only the other
+//! segments could show.
 //!
 //! **Invariants**: a dump prints while it reads, and stops reading when the reader of its output is gone.
 

@@ -2,13 +2,15 @@
 //!
 //! - [`source`] finds the directory and the files of a log.
 //! - [`walk`] reads batches: along the chain, as recovery does, or every readable batch of one segment.
-//! - [`analysis`] classifies a whole log into valid batches, crash leftovers and corruption. It divides the log into [`extent`]s.
+//! - [`analysis`] classifies a whole log into valid batches, crash leftovers and corruption. It divides the log into
+//!   [`extent`]s.
 //! - [`fault`] describes corruption and the transactions lost to it.
 //! - [`transaction`] formats one transaction as text and as JSON.
 //! - [`ls`], [`dump`], [`verify`] and [`repair`] are the commands; [`writer`] writes the new log of a repair.
 //!
-//! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes elsewhere). A
-//! write in progress may look torn, but is not reported as corruption: corruption must look the same in two analyses.
+//! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes
+//! elsewhere). A write in progress may look torn, but is not reported as corruption: corruption must look the same in
+//! two analyses.
 //!
 //! **Not here**: snapshots; the files of Apache ZooKeeper.
 

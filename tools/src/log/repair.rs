@@ -1,9 +1,9 @@
 //! `corral-tool log repair`: writes the readable transactions of a log into a new log.
 //!
-//! Without `--salvage` the new log ends at the first corruption that no snapshot covers, so it holds a state that the server really had.
-//! With `--salvage` it also has the readable transactions after the corruption. Those in between are then missing, and later ones
-//! that depend on them may have no effect. Either way, unacknowledged writes that a crash left behind are not copied; a server
-//! ignores them as well.
+//! Without `--salvage` the new log ends at the first corruption that no snapshot covers, so it holds a state that the
+//! server really had. With `--salvage` it also has the readable transactions after the corruption. Those in between are
+//! then missing, and later ones that depend on them may have no effect. Either way, unacknowledged writes that a crash
+//! left behind are not copied; a server ignores them as well.
 //!
 //! **Invariants**: the original is only opened for reading; every dropped transaction is reported; the new
 //! log has been read back; each snapshot is read at most once.
@@ -247,7 +247,8 @@ impl<'a> Repair<'a> {
         })
     }
 
-    /// Copies the history: with `salvage` all of it, else up to the damage. With `cut`, it only counts what is readable.
+    /// Copies the history: with `salvage` all of it, else up to the damage. With `cut`, it only counts what is
+    /// readable.
     fn copy(&mut self, analysis: &Analysis, salvage: bool, mut cut: bool) -> Result<(), Failure> {
         let mut end = analysis.begin.prev;
         for extent in &analysis.history {

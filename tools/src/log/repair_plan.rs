@@ -1,7 +1,7 @@
 //! Decides where a repaired log begins, and which snapshots fit it.
 //!
-//! **Invariants**: corruption that a usable snapshot covers costs no transaction; the snapshot that the new log needs is never among
-//! those to move away.
+//! **Invariants**: corruption that a usable snapshot covers costs no transaction; the snapshot that the new log needs
+//! is never among those to move away.
 //!
 //! **Not here**: copying the transactions ([`super::repair`]).
 
@@ -42,7 +42,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Begins at the newest usable snapshot of `server` instead, if that recovers more. A `salvage` also counts the batches after corruption.
+    /// Begins at the newest usable snapshot of `server` instead, if that recovers more. A `salvage` also counts the
+    /// batches after corruption.
     ///
     /// # Errors
     /// When a file cannot be read.

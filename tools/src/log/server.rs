@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 pub(super) const NOT_FOUND: &str =
     "only the log was read; specify the server's dataDir to take its snapshots into account";
 
-/// The directory of the segments, and the files of their server if the user has `named` its `dataDir` or the log is in that directory.
+/// The directory of the segments, and the files of their server if the user has `named` its `dataDir` or the log is in
+/// that directory.
 ///
 /// # Errors
 /// When there is no log, or `named` is a `dataDir` that lacks its own log.
@@ -45,8 +46,9 @@ pub(super) fn find(named: &Path, log_home: Option<&Path>) -> Result<(PathBuf, Op
     Ok((dir, owner.map(Server::new)))
 }
 
-/// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server` covers, and
-/// says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the log was analyzed.
+/// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server`
+/// covers, and says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the
+/// log was analyzed.
 ///
 /// # Errors
 /// As [`Analysis::of`].

@@ -1,7 +1,8 @@
 //! `corral-tool log verify`: checks whether a log is intact. The verdict comes from recovery itself, the
 //! details from the [`Analysis`].
 //!
-//! **Invariants**: for a `dataDir`, the exit code is 0 only if its server recovers everything that it is known to have logged.
+//! **Invariants**: for a `dataDir`, the exit code is 0 only if its server recovers everything that it is known to have
+//! logged.
 
 use super::analysis::Analysis;
 use super::extent::Extent;

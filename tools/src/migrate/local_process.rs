@@ -1,6 +1,7 @@
 //! Reads the system properties of a ZooKeeper server on this host from `/proc`, wherever its service has set them.
 //!
-//! **Invariant**: only the process that listens on the checked address counts, and its flags are returned completely or not at all.
+//! **Invariant**: only the process that listens on the checked address counts, and its flags are returned completely or
+//! not at all.
 
 use corral_server::config::split_jvm_options;
 use std::collections::BTreeMap;

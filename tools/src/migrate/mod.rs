@@ -1,5 +1,5 @@
-//! `corral-tool migrate`: inspects a running Apache ZooKeeper ensemble over the network, and reports what would not work with
-//! Corral or needs a change.
+//! `corral-tool migrate`: inspects a running Apache ZooKeeper ensemble over the network, and reports what would not
+//! work with Corral or needs a change.
 //!
 //! **Invariant**: it only reads. Its one write is the session that it opens and closes.
 //!

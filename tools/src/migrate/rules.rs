@@ -48,8 +48,8 @@ impl Finding {
 /// The releases with which a live replacement is tested.
 const TESTED: (u32, u32) = (3, 8);
 
-/// Checks the state of one server. `members` is the text of `/zookeeper/config`. `file` is the text of a configuration that is
-/// checked elsewhere.
+/// Checks the state of one server. `members` is the text of `/zookeeper/config`. `file` is the text of a configuration
+/// that is checked elsewhere.
 pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) -> Vec<Finding> {
     let mut findings = of_health(server);
 
@@ -122,7 +122,8 @@ fn of_config(path: &Path, text: &str, server: &ServerView, members: &str) -> Vec
     of_settings(path, text, server, members, None)
 }
 
-/// Checks a configuration file on this machine, with the flags of Java that a server would find beside it and in `environment`.
+/// Checks a configuration file on this machine, with the flags of Java that a server would find beside it and in
+/// `environment`.
 pub(super) fn of_file(path: &Path, text: &str, members: &str, environment: &Environment) -> Vec<Finding> {
     of_settings(path, text, &ServerView::default(), members, Some(environment))
 }
@@ -207,8 +208,8 @@ fn of_cleanup(settings: &[Setting]) -> Option<Finding> {
     Some(Finding::new(Severity::Note, what, "set autopurge.purgeInterval=1, and remove the cron job"))
 }
 
-/// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or else those of
-/// the running ensemble.
+/// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or
+/// else those of the running ensemble.
 fn add_members(settings: &mut Vec<Setting>, local: Option<&Path>, members: &str, findings: &mut Vec<Finding>) {
     let named = last_value(settings, "dynamicConfigFile").map(PathBuf::from);
     settings.retain(|setting| setting.key != "dynamicConfigFile");
@@ -256,8 +257,8 @@ fn read_dynamic_file(named: &Path, config_file: &Path) -> Option<(String, PathBu
     None
 }
 
-/// The id of the server that has these settings: that in its `myid` if it `is_local`, that of the line with its client port, or the
-/// first one.
+/// The id of the server that has these settings: that in its `myid` if it `is_local`, that of the line with its client
+/// port, or the first one.
 fn likely_id(settings: &[Setting], is_local: bool) -> Option<i64> {
     let lines: Vec<(i64, &String)> = settings
         .iter()

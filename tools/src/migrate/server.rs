@@ -1,5 +1,5 @@
-//! Queries a running server through the four-letter words, of which most servers allow only `srvr`, and through the admin
-//! server, which is enabled by default and also shows the configuration.
+//! Queries a running server through the four-letter words, of which most servers allow only `srvr`, and through the
+//! admin server, which is enabled by default and also shows the configuration.
 
 use super::local_process;
 use crate::http::Route;
@@ -35,8 +35,8 @@ pub(super) struct ServerView {
 }
 
 impl ServerView {
-    /// Asks the server at `name` (`host:port`), with TLS if there is a configuration for it. `admin_port` is that of its admin
-    /// server, if the user has named one.
+    /// Asks the server at `name` (`host:port`), with TLS if there is a configuration for it. `admin_port` is that of
+    /// its admin server, if the user has named one.
     ///
     /// # Errors
     /// It does not answer.
@@ -124,9 +124,9 @@ impl ServerView {
 /// The port of admin servers, unless it is configured.
 const ADMIN_PORT: u16 = 8080;
 
-/// Returns true if an admin server with these settings does not belong to the server that has this port under this key. Of
-/// several servers on a host, only one can have the usual port for admin servers. They name the port for TLS only in the text of
-/// their configuration.
+/// Returns true if an admin server with these settings does not belong to the server that has this port under this key.
+/// Of several servers on a host, only one can have the usual port for admin servers. They name the port for TLS only in
+/// the text of their configuration.
 fn is_of_another(settings: &BTreeMap<String, String>, config: Option<&str>, key: &str, port: u16) -> bool {
     let shown = match key {
         "clientPort" => settings.get("client_port").map(String::as_str),

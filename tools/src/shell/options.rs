@@ -31,8 +31,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Parses the words behind the program's name. The first one without a dash begins the command. Before it, a word with a
-    /// colon is a server, because Kafka's `zookeeper-shell` takes it without the option.
+    /// Parses the words behind the program's name. The first one without a dash begins the command. Before it, a word
+    /// with a colon is a server, because Kafka's `zookeeper-shell` takes it without the option.
     ///
     /// # Errors
     /// An unknown option, a wrong value, or a settings file that cannot be followed.

@@ -96,7 +96,8 @@ impl Output {
     }
 }
 
-/// Text in which characters that a terminal obeys, except tabs and line breaks, and bytes that are not UTF-8 are escaped.
+/// Text in which characters that a terminal obeys, except tabs and line breaks, and bytes that are not UTF-8 are
+/// escaped.
 fn visible(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

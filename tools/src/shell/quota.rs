@@ -1,5 +1,6 @@
-//! Commands for quotas. A quota is a pair of nodes under `/zookeeper/quota` plus the path: one has the limits, the other the
-//! current usage. The server tracks the usage and, with `enforceQuota`, rejects writes that exceed a hard limit.
+//! Commands for quotas. A quota is a pair of nodes under `/zookeeper/quota` plus the path: one has the limits, the
+//! other the current usage. The server tracks the usage and, with `enforceQuota`, rejects writes that exceed a hard
+//! limit.
 
 use super::command::Command;
 use super::error::Error;

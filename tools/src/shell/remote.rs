@@ -160,7 +160,8 @@ impl Remote {
 
     /// Deletes all these nodes in one transaction, or none of them.
     pub fn delete_together(&self, paths: &[String]) -> Result<(), Error> {
-        // A plain deletion is smaller than the request that created the node, so it is accepted whatever the length of the path.
+        // A plain deletion is smaller than the request that created the node, so it is accepted whatever the length of
+        // the path.
         if let [path] = paths {
             return self.delete(path, -1);
         }

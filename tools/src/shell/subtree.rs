@@ -1,10 +1,10 @@
 //! Deletes a node and all nodes below it, children first, in transactions of bounded size.
 //!
-//! Listing every leaf would cost a round trip for each node. So once the first children of a node have turned out to be leaves, the
-//! others are presumed to be leaves too. A transaction that fails because of this is repeated node by node.
+//! Listing every leaf would cost a round trip for each node. So once the first children of a node have turned out to be
+//! leaves, the others are presumed to be leaves too. A transaction that fails because of this is repeated node by node.
 //!
-//! **Invariants**: only the lists of children along the current path are in memory; a node below the top that somebody else deletes
-//! meanwhile, such as an ephemeral node or a container, is no error.
+//! **Invariants**: only the lists of children along the current path are in memory; a node below the top that somebody
+//! else deletes meanwhile, such as an ephemeral node or a container, is no error.
 //!
 //! **Not here**: the requests ([`super::remote`]).
 

@@ -1,7 +1,7 @@
 //! `corral-tool sim`: the command line of the simulator ([`corral_sim`]).
 //!
-//! A violated property is a panic. This module reports it with the end of the journal and the command that reproduces it, and
-//! exits with 1. `minimize` searches for fewer faults that give the same failure.
+//! A violated property is a panic. This module reports it with the end of the journal and the command that reproduces
+//! it, and exits with 1. `minimize` searches for fewer faults that give the same failure.
 
 mod minimize;
 

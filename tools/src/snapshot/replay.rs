@@ -1,7 +1,7 @@
 //! Replays a log onto the tree of a snapshot, also while a server writes to the log.
 //!
-//! **Invariants**: corruption is detected by recovery itself ([`recover_after`]), as at server startup. Data that the server
-//! writes during the replay is never mistaken for corruption.
+//! **Invariants**: corruption is detected by recovery itself ([`recover_after`]), as at server startup. Data that the
+//! server writes during the replay is never mistaken for corruption.
 
 use corral_engine::txnlog::{LiveLogReader, recover_after};
 use corral_engine::{StorageError, Tree};

@@ -1,7 +1,7 @@
 //! Renders text tables. Each column is as wide as its widest cell.
 //!
-//! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a path or a
-//! server's reply may contain, are escaped.
+//! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a
+//! path or a server's reply may contain, are escaped.
 //!
 //! **Not here**: formatting numbers; the tables of HTML reports.
 
@@ -112,8 +112,8 @@ pub fn printable(text: &str) -> String {
     escaped
 }
 
-/// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more of the end
-/// is kept.
+/// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more
+/// of the end is kept.
 pub fn elided(text: &str, width: usize) -> String {
     const DOTS: &str = "...";
     let length = text.chars().count();

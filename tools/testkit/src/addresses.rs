@@ -1,13 +1,13 @@
 //! Loopback addresses for one test alone.
 //!
-//! A port that was free a moment ago may be taken by the time that a server binds it. So a test reserves a whole /24 network of
-//! 127.0.0.0/8, and uses fixed ports there.
+//! A port that was free a moment ago may be taken by the time that a server binds it. So a test reserves a whole /24
+//! network of 127.0.0.0/8, and uses fixed ports there.
 
 use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-/// Reserves a network until this process exits, and returns the first three bytes of its addresses. The addresses of all
-/// networks are equally long as text, so that a test can compare the sizes of two configurations.
+/// Reserves a network until this process exits, and returns the first three bytes of its addresses. The addresses of
+/// all networks are equally long as text, so that a test can compare the sizes of two configurations.
 pub fn own_net() -> [u8; 3] {
     /// A reservation is a listener on the network's last address, which no other process can bind meanwhile.
     static RESERVED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());

@@ -63,7 +63,8 @@ pub fn measure(hosts: &[&Stub], arguments: &str) -> (Option<i32>, Value, String)
     outcome(&load(hosts, &format!("{arguments} --json -")).output().unwrap())
 }
 
-/// The exit code, the report and the table of a run with `--json -`. The exit code of a load must match the problems in its report.
+/// The exit code, the report and the table of a run with `--json -`. The exit code of a load must match the problems in
+/// its report.
 pub fn outcome(output: &Output) -> (Option<i32>, Value, String) {
     let (code, table) = (output.status.code(), text(&output.stderr));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {table}"));

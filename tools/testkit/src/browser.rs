@@ -43,8 +43,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser. The test [leaves the machine's network](isolate_network), because Chromium calls its vendor's hosts. So
-    /// start it before the servers that it visits.
+    /// Starts the browser. The test [leaves the machine's network](isolate_network), because Chromium calls its
+    /// vendor's hosts. So start it before the servers that it visits.
     pub fn start() -> Browser {
         isolate_network();
         let profile = tempfile::tempdir().unwrap();

@@ -77,8 +77,8 @@ pub fn dump(address: SocketAddr) -> BTreeMap<String, Node> {
     tree
 }
 
-/// Repeats requests that an election has cut off, with a new session. Apache 3.8.0 may also forget the request of an only
-/// client until another one arrives (ZOOKEEPER-4537). Our server has no such excuse.
+/// Repeats requests that an election has cut off, with a new session. Apache 3.8.0 may also forget the request of an
+/// only client until another one arrives (ZOOKEEPER-4537). Our server has no such excuse.
 fn with_answer<T>(client: &mut BlockingClient, ask: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> T {
     eventually("the server answers", || {
         let error = match ask(client) {

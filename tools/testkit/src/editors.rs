@@ -1,7 +1,7 @@
 //! The same text as people's editors save it.
 //!
-//! **Not here**: what must come of it. Whoever reads a file has a test for that: the same result, or one line that names the
-//! cause.
+//! **Not here**: what must come of it. Whoever reads a file has a test for that: the same result, or one line that
+//! names the cause.
 
 /// All line ends in all encodings, each with and without a byte order mark, and with blank lines around the text.
 pub fn saved(text: &str) -> Vec<Vec<u8>> {

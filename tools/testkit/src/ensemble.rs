@@ -1,5 +1,5 @@
-//! Ensembles of real processes, Corral's or ZooKeeper's, on addresses that no other test uses, and the check that all members
-//! have the same tree.
+//! Ensembles of real processes, Corral's or ZooKeeper's, on addresses that no other test uses, and the check that all
+//! members have the same tree.
 //!
 //! **Invariant**: no process outlives its test, even if the test panics.
 
@@ -122,8 +122,8 @@ impl Ensemble {
         (1..=self.count()).for_each(|id| self.set_for_member(id, settings));
     }
 
-    /// Makes members time out after 1.5 s, for a test of that timeout. The default is 10 s, so that a pause of a busy machine causes
-    /// no election. Members notice a killed peer without a timeout.
+    /// Makes members time out after 1.5 s, for a test of that timeout. The default is 10 s, so that a pause of a busy
+    /// machine causes no election. Members notice a killed peer without a timeout.
     pub fn use_short_sync_limit(&self) {
         self.set(&format!("syncLimit={SHORT_SYNC_LIMIT}"));
     }

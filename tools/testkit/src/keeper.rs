@@ -1,6 +1,7 @@
 //! A client that speaks the extensions of ClickHouse Keeper, and describes each reply in one line.
 //!
-//! A result is its operation number, and then the name of its error or its content: `502 /a`, `12 [a b] of 3`, `4 NoNode`.
+//! A result is its operation number, and then the name of its error or its content: `502 /a`, `12 [a b] of 3`,
+//! `4 NoNode`.
 
 use crate::WAIT_MAX;
 use crate::raw::RawClient;

@@ -1,5 +1,5 @@
-//! Support for the tests of this workspace. It runs the programs that cargo has built and real ZooKeeper servers, on real disks
-//! and networks.
+//! Support for the tests of this workspace. It runs the programs that cargo has built and real ZooKeeper servers, on
+//! real disks and networks.
 //!
 //! | To | Use |
 //! |---|---|
@@ -12,8 +12,8 @@
 //! | run the tools and the benchmark | [`output`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
 //! | run other programs, and wait | [`external`], [`Process`], [`eventually`] |
 //!
-//! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or directory,
-//! whether they are threads or processes. A missing prerequisite fails the test.
+//! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or
+//! directory, whether they are threads or processes. A missing prerequisite fails the test.
 
 #![expect(clippy::disallowed_methods, reason = "tests need clocks, threads and the environment")]
 #![allow(missing_docs, reason = "only this workspace's tests use the crate, and accessors need no comment")]

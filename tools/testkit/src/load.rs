@@ -1,5 +1,5 @@
-//! Clients that write at a fixed rate and keep their sessions while the members of an ensemble change. Each write creates a node
-//! of its own, so that no later write can hide a lost one. Each session owns an ephemeral node.
+//! Clients that write at a fixed rate and keep their sessions while the members of an ensemble change. Each write
+//! creates a node of its own, so that no later write can hide a lost one. Each session owns an ephemeral node.
 //!
 //! **Not here**: clients that write as fast as they can, with a new session after each error ([`crate::writers`]).
 
@@ -52,7 +52,8 @@ impl Load {
         load
     }
 
-    /// Starts one more client. It stays at member `at` until its connection is lost, and then tries the members in turn.
+    /// Starts one more client. It stays at member `at` until its connection is lost, and then tries the members in
+    /// turn.
     pub fn add_client(&mut self, at: usize) {
         let (mut servers, parent) = (self.servers.clone(), parent(self.clients.len()));
         servers.rotate_left(at - 1);

@@ -1,7 +1,8 @@
-//! Ensembles that `corral-tool ensemble` creates and manages, for the tests of that tool. Other tests use [`crate::ensemble`].
+//! Ensembles that `corral-tool ensemble` creates and manages, for the tests of that tool. Other tests use
+//! [`crate::ensemble`].
 //!
-//! **Invariants**: the tool puts all members on 127.0.0.1, so each ensemble reserves its own ports there. The members are killed
-//! when the test ends.
+//! **Invariants**: the tool puts all members on 127.0.0.1, so each ensemble reserves its own ports there. The members
+//! are killed when the test ends.
 
 use crate::output::{Run, run};
 use crate::ports::Ports;
@@ -149,7 +150,8 @@ impl LocalEnsemble {
         format!("exec >/dev/null 2>&1; {} && {} --server '{}'", member("stop"), member("start"), self.program)
     }
 
-    /// Gives a stopped member the data that `command` makes of `from`, or else of its present data. It keeps its configuration.
+    /// Gives a stopped member the data that `command` makes of `from`, or else of its present data. It keeps its
+    /// configuration.
     pub fn exchange_data(&self, id: &str, command: &str, from: Option<&Path>) -> Run {
         let own = self.dir.join(id);
         let old = own.with_extension(format!("before-{command}"));

@@ -41,7 +41,8 @@ pub fn owner(ensemble: &Ensemble, at: usize, path: &str) -> Option<SessionId> {
     })
 }
 
-/// Checks the sessions of member `at` in an ensemble [`WITH_UPGRADE`] that has no other clients. `other` is another member.
+/// Checks the sessions of member `at` in an ensemble [`WITH_UPGRADE`] that has no other clients. `other` is another
+/// member.
 pub fn check_with_upgrade(ensemble: &Ensemble, at: usize, other: usize) {
     check_local(ensemble, at, other);
 

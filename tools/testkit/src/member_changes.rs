@@ -1,4 +1,5 @@
-//! Scenarios for `corral-tool ensemble add`, `remove` and `replace`, which must pass with both Corral and ZooKeeper servers.
+//! Scenarios for `corral-tool ensemble add`, `remove` and `replace`, which must pass with both Corral and ZooKeeper
+//! servers.
 
 use crate::local_ensemble::{KillGuard, Kind, LocalEnsemble, TIMEOUTS, Writer, tool};
 use crate::output::{Run, run};

@@ -1,5 +1,5 @@
-//! Ensembles whose members change: `reconfig` requests, servers that join as an operator would start them, and the files in which
-//! a member keeps its configuration. All of it works with Apache's servers, too.
+//! Ensembles whose members change: `reconfig` requests, servers that join as an operator would start them, and the
+//! files in which a member keeps its configuration. All of it works with Apache's servers, too.
 //!
 //! **Not here**: the processes ([`crate::ensemble`]), and the clients that write meanwhile ([`crate::load`]).
 
@@ -81,7 +81,8 @@ pub fn code_of<T>(result: Result<T, ClientError>) -> i32 {
     }
 }
 
-/// Reads from a server after a `sync`. It tries again if the server drops its clients, as it does when its role changes.
+/// Reads from a server after a `sync`. It tries again if the server drops its clients, as it does when its role
+/// changes.
 pub fn read_at<T>(server: SocketAddr, read: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> T {
     eventually(&format!("{server} answers"), || {
         let mut client = connect(&[server]);
@@ -140,8 +141,8 @@ impl Ensemble {
         self.await_mode(id, "leader");
     }
 
-    /// Starts servers whose files have the configuration of member `at`, and themselves as observers. Waits until they follow
-    /// without a vote.
+    /// Starts servers whose files have the configuration of member `at`, and themselves as observers. Waits until they
+    /// follow without a vote.
     pub fn start_joiners(&mut self, at: usize, joiners: &[(usize, &Implementation)]) {
         self.spawn_joiners(at, joiners);
         for (id, _) in joiners.iter() {
@@ -158,14 +159,16 @@ impl Ensemble {
         }
     }
 
-    /// Starts an ensemble in which member `n` is of the kind `kinds[n - 1]`. The first `voters` of them vote, and member 1 leads.
+    /// Starts an ensemble in which member `n` is of the kind `kinds[n - 1]`. The first `voters` of them vote, and
+    /// member 1 leads.
     pub fn grow(&mut self, kinds: &[&Implementation], voters: usize) -> Configuration {
         self.start_alone(1, kinds[0]);
         self.start_joiners(1, &(1..).zip(kinds.iter().copied()).skip(1).collect::<Vec<_>>());
         self.reconfigure(1, bulk(&self.participants(&(1..=voters).collect::<Vec<_>>())))
     }
 
-    /// Sends a request through member `at`, which must succeed. Checks that all running members then have its configuration.
+    /// Sends a request through member `at`, which must succeed. Checks that all running members then have its
+    /// configuration.
     pub fn reconfigure(&self, at: usize, request: ReconfigRequest<'_>) -> Configuration {
         let reply = reconfig(&mut connect(&[self.address(at)]), request);
         let reply = reply.unwrap_or_else(|error| panic!("{request:?}: {error}"));

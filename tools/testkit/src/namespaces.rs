@@ -1,13 +1,15 @@
 //! Network and mount namespaces for one test. They need root.
 //!
-//! Only the calling thread moves, so tests in one process stay apart. The threads and processes that it starts afterwards inherit
-//! the namespace, and the kernel removes it with the last of them. Use `/proc/thread-self`, not `/proc/self`, to look at it.
+//! Only the calling thread moves, so tests in one process stay apart. The threads and processes that it starts
+//! afterwards inherit the namespace, and the kernel removes it with the last of them. Use `/proc/thread-self`, not
+//! `/proc/self`, to look at it.
 
 use crate::{external, succeed};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// Moves the test to a network of its own, which has only the loopback interface and forwards packets. A second call does nothing.
+/// Moves the test to a network of its own, which has only the loopback interface and forwards packets. A second call
+/// does nothing.
 pub fn isolate_network() {
     static ORIGINAL: OnceLock<PathBuf> = OnceLock::new();
     if leave(&ORIGINAL, "net", libc::CLONE_NEWNET) {

@@ -31,7 +31,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// Connects `count` members. Their addresses are `net`.1, `net`.2, …. The test [leaves the network of the machine](isolate_network).
+    /// Connects `count` members. Their addresses are `net`.1, `net`.2, …. The test [leaves the network of the
+    /// machine](isolate_network).
     pub fn new(net: [u8; 3], count: usize) -> Network {
         isolate_network();
         let members = (1..=count).map(|_| namespace()).collect();

@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-/// Writes the certificate into the directory. Returns the settings of a server with a port for TLS, and the settings file of its
-/// clients.
+/// Writes the certificate into the directory. Returns the settings of a server with a port for TLS, and the settings
+/// file of its clients.
 pub fn certify(dir: &Path) -> (Vec<String>, PathBuf) {
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(names).expect("valid names");

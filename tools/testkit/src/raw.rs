@@ -1,5 +1,5 @@
-//! A client that sends and receives single frames, for what a well-behaved client does not do: pipelining without reading, unusual
-//! handshakes, and invalid requests.
+//! A client that sends and receives single frames, for what a well-behaved client does not do: pipelining without
+//! reading, unusual handshakes, and invalid requests.
 
 use crate::WAIT_MAX;
 use corral_net::client::Session;

@@ -1,5 +1,5 @@
-//! A disk of known behaviour: ext4 on a loop device, whose blocks nbdkit keeps in memory and writes one request at a time, each after a
-//! delay. Further filters of nbdkit limit its rate or pause it.
+//! A disk of known behaviour: ext4 on a loop device, whose blocks nbdkit keeps in memory and writes one request at a
+//! time, each after a delay. Further filters of nbdkit limit its rate or pause it.
 //!
 //! It needs root. The test gets its own mount namespace.
 
@@ -18,7 +18,8 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
-    /// A disk of 2 GiB that takes `write_ms` for each write request. `filters` are nbdkit's, each with its `key=value` parameters.
+    /// A disk of 2 GiB that takes `write_ms` for each write request. `filters` are nbdkit's, each with its `key=value`
+    /// parameters.
     pub fn new(write_ms: u64, filters: &[(&str, &[String])]) -> SlowDisk {
         SlowDisk::with_threads(1, write_ms, filters)
     }

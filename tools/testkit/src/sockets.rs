@@ -1,5 +1,5 @@
-//! The TCP sockets of this network namespace, as the kernel lists them. Tests see from them where a member listens, whether it
-//! has bound a port again, and to which port another member is connected.
+//! The TCP sockets of this network namespace, as the kernel lists them. Tests see from them where a member listens,
+//! whether it has bound a port again, and to which port another member is connected.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,7 +1,7 @@
 //! Three hosts for `corral-bench disks --ensemble`, each a real sshd in namespaces of its own.
 //!
-//! Keys, accounts and configuration exist only in a temporary directory. Each host has its own process namespace, so nothing
-//! outlives a test.
+//! Keys, accounts and configuration exist only in a temporary directory. Each host has its own process namespace, so
+//! nothing outlives a test.
 
 use crate::bench::bench;
 use crate::network::Network;
@@ -19,8 +19,8 @@ use tempfile::TempDir;
 const AWKWARD: &str = "-it's \"$(touch injected)\" `id`; \\é\n*";
 pub const HOSTS: &str = "zk1,bench@zk2,zk3";
 
-/// Runs sshd with private mounts: its own accounts, and the directories that different builds of sshd need. The arguments are sshd,
-/// the lab's directory, and the directory that becomes the awkward one.
+/// Runs sshd with private mounts: its own accounts, and the directories that different builds of sshd need. The
+/// arguments are sshd, the lab's directory, and the directory that becomes the awkward one.
 const BOOT: &str = r#"set -e
 mount -n --bind "$2/passwd" /etc/passwd
 mount -n --bind "$3" "$2"/disks/-*

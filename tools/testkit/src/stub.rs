@@ -66,8 +66,8 @@ impl Stub {
         Stub::new(episodes, |_| None)
     }
 
-    /// A server that applies `fault(n)` to `setData` number `n`, counted from 0. A fault affects only the connection of that
-    /// request. [`Fault::Stall`] needs an end, and has no effect here.
+    /// A server that applies `fault(n)` to `setData` number `n`, counted from 0. A fault affects only the connection of
+    /// that request. [`Fault::Stall`] needs an end, and has no effect here.
     pub fn by_request(fault: fn(u64) -> Option<Fault>) -> Stub {
         Stub::new(&[], fault)
     }

@@ -1,4 +1,5 @@
-//! The test suites in other languages, which are in `server/tests/clients`. `.ci/install` compiles them and installs their libraries.
+//! The test suites in other languages, which are in `server/tests/clients`. `.ci/install` compiles them and installs
+//! their libraries.
 
 use crate::{Server, built, identities, installed, succeed, temp_dir, workspace};
 use std::path::PathBuf;

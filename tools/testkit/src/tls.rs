@@ -107,8 +107,8 @@ pub fn peer_stores(own: &Path, trusted: &Path) -> String {
     format!("ssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={trusted}")
 }
 
-/// Gives each member a certificate for its address. Whether they use it is another setting. Apache's members look at the address
-/// from which another one connects, and on loopback that is `127.0.0.1`.
+/// Gives each member a certificate for its address. Whether they use it is another setting. Apache's members look at
+/// the address from which another one connects, and on loopback that is `127.0.0.1`.
 pub fn give_to_members(ca: &Ca, ensemble: &Ensemble) {
     for id in 1..=ensemble.count() {
         let own = ca.issue_for(

@@ -1,4 +1,5 @@
-//! Data directories as ZooKeeper leaves them, for tests of the conversion. They hold a snapshot and a log of a real ZooKeeper.
+//! Data directories as ZooKeeper leaves them, for tests of the conversion. They hold a snapshot and a log of a real
+//! ZooKeeper.
 
 use crate::{Node, Server, assert_refused, command, dump, temp_dir};
 use std::collections::BTreeMap;

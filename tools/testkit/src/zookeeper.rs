@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const DEBIAN_JARS: &str = "/usr/share/java";
 
-/// A JVM. Several run at once and not for long, so each gets a small heap, the serial collector and only the C1 compiler.
+/// A JVM. Several run at once and not for long, so each gets a small heap, the serial collector and only the C1
+/// compiler.
 pub fn java(class_path: &str) -> Command {
     let mut java = external("java");
     java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xshare:auto"]);
@@ -84,8 +85,8 @@ pub struct Standalone {
 }
 
 impl Standalone {
-    /// Starts a server with more lines for its configuration, and waits until it serves. The configuration and the server's output
-    /// are in files beside the data directory, with the extensions `cfg` and `log`.
+    /// Starts a server with more lines for its configuration, and waits until it serves. The configuration and the
+    /// server's output are in files beside the data directory, with the extensions `cfg` and `log`.
     pub fn start(release: Release, data: &Path, settings: &str, properties: &[String]) -> Standalone {
         let (address, config, log) = (free_address(), data.with_extension("cfg"), data.with_extension("log"));
         let text = format!(

@@ -1,11 +1,13 @@
-//! Every configuration key that a message of any program names exists. The messages are the string literals of the sources.
+//! Every configuration key that a message of any program names exists. The messages are the string literals of the
+//! sources.
 
 use crate::tidy::rules::rust_files;
 use corral_server::config::keys::{self, KEYS};
 use std::fs;
 use std::path::Path;
 
-/// What looks like a key of a server and is none: properties of Java's clients, names of files, and fields of transactions.
+/// What looks like a key of a server and is none: properties of Java's clients, names of files, and fields of
+/// transactions.
 const FOREIGN: &str =
     "client.secure sasl.client log4j.rootLogger user_NAME snapshot.N ttlMs parentCversion timeoutMs ephemeralOwner";
 
@@ -17,7 +19,8 @@ fn messages(source: &str) -> Vec<String> {
     code.split('"').skip(1).step_by(2).filter(|literal| literal.contains(' ')).map(str::to_owned).collect()
 }
 
-/// The words of a message that look like a key: they begin like a dotted key, or they are in camel case and get a value.
+/// The words of a message that look like a key: they begin like a dotted key, or they are in camel case and get a
+/// value.
 fn named_keys(message: &str) -> Vec<&str> {
     let words = message.split(|c: char| !c.is_ascii_alphanumeric() && !"._={".contains(c));
     let keys = words.filter_map(|word| {

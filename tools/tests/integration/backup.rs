@@ -338,8 +338,8 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
     }
 }
 
-/// Regression: a point inside the fuzzy range of a leader's snapshot gave a state that never existed, and a replay of that range
-/// counted as digest mismatches.
+/// Regression: a point inside the fuzzy range of a leader's snapshot gave a state that never existed, and a replay of
+/// that range counted as digest mismatches.
 #[test]
 fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatches() {
     let dir = temp_dir();
@@ -504,7 +504,8 @@ fn after_a_rollback_the_copies_follow_the_server() {
     assert!(out.contains(&format!("up to transaction {last} of")), "{last}: {out}");
 }
 
-/// Regression: a member that had quarantined a damaged history had an empty one, and that became the newest part of the backup.
+/// Regression: a member that had quarantined a damaged history had an empty one, and that became the newest part of the
+/// backup.
 #[test]
 fn a_lost_history_is_not_copied() {
     let dir = temp_dir();

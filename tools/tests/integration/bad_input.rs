@@ -1,5 +1,5 @@
-//! Gives every command something that it cannot use: files, options, addresses. Each must say so in one line, fail, leave
-//! the input as it was, and leave nothing new behind.
+//! Gives every command something that it cannot use: files, options, addresses. Each must say so in one line, fail,
+//! leave the input as it was, and leave nothing new behind.
 
 use crate::common::contents;
 use corral_net::client::{BlockingClient, Session};

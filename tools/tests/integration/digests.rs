@@ -1,5 +1,5 @@
-//! A base snapshot whose digest differs from the log's: the server and the tools tell a foreign snapshot from a salvaged
-//! log, and keep a copy of the data if they cannot.
+//! A base snapshot whose digest differs from the log's: the server and the tools tell a foreign snapshot from a
+//! salvaged log, and keep a copy of the data if they cannot.
 //!
 //! **Not here**: foreign directories, which their identity reveals (`startup`).
 

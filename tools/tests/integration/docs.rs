@@ -1,4 +1,5 @@
-//! Checks the manual's links, titles and table of contents, and that Troubleshooting agrees with the alert rules and the messages.
+//! Checks the manual's links, titles and table of contents, and that Troubleshooting agrees with the alert rules and
+//! the messages.
 //!
 //! **Not here**: the commands on its pages (`system`).
 

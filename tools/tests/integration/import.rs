@@ -86,7 +86,8 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     }
 }
 
-/// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of `epoch` on.
+/// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of
+/// `epoch` on.
 fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
     let (mut log, mut at) = (LOG[..16].to_vec(), 16);
     let mut records = Vec::new();
@@ -126,7 +127,8 @@ fn a_log_without_a_snapshot_is_imported_if_it_begins_with_the_first_transaction(
     assert_eq!(nodes(&old_one), nodes(&whole));
     assert!(old_one.contains("complete from its beginning"), "{old_one}");
     assert!(old_one.contains("no digest"), "{old_one}");
-    // The first one here changes a node that an earlier one has created. The second one creates a node beside earlier ones.
+    // The first one here changes a node that an earlier one has created. The second one creates a node beside earlier
+    // ones.
     for log in [as_of_3_4(7..8, 5), as_of_3_4(12..15, 5), [&LOG[..16], &LOG[LAST..]].concat()] {
         let run = import(&log);
         assert!(run.expect_exit(2).contains("does not begin with the server's first transaction"), "{run:?}");

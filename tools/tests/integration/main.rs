@@ -1,5 +1,5 @@
-//! Runs `corral-tool` and `corral-cli` as users do, on intact and corrupt files and with Corral servers. Also checks the released
-//! names and the rules of the source tree.
+//! Runs `corral-tool` and `corral-cli` as users do, on intact and corrupt files and with Corral servers. Also checks
+//! the released names and the rules of the source tree.
 //!
 //! **Not here**: what needs other programs (`system`, `interop`) or asserts on time (`timing`); the simulator (`sim`).
 

@@ -1,8 +1,8 @@
 //! Imports what servers of old ZooKeeper releases have left behind, and starts a Corral server from it. Its clients see
 //! what the clients of the old server saw, and go on with their sessions.
 //!
-//! The files were recorded from real servers, which were killed in the end: `golden/releases/record.sh`. They hold several
-//! snapshots and logs. `outside/apache.rs` has the newer releases.
+//! The files were recorded from real servers, which were killed in the end: `golden/releases/record.sh`. They hold
+//! several snapshots and logs. `outside/apache.rs` has the newer releases.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corral_net::client::{BlockingClient, Session};

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-/// A stranger unpacks the archive in an empty system, and measures the disk. Then a server and a client find each other by name.
+/// A stranger unpacks the archive in an empty system, and measures the disk. Then a server and a client find each other
+/// by name.
 const IN_AN_EMPTY_SYSTEM: &str = r#"
 run() { program=$1; shift; chroot "$SYSTEM" "/$FOLDER/$program" "$@"; }
 run corral-bench probe --quick /

@@ -18,8 +18,8 @@ fn apaches_servers_are_restarted_by_a_command() {
     assert!(restarts.len() == 3, "{output}");
     assert!(restarts[2].ends_with(" (leader): restart"), "{output}");
 
-    // The new leader shows the zxid with which its epoch begins. Back as a follower, it shows that of the last txn, which is
-    // older.
+    // The new leader shows the zxid with which its epoch begins. Back as a follower, it shows that of the last txn,
+    // which is older.
     let leader = now.iter().position(|(_, role)| role == "leader").unwrap();
     ensemble.roll_hosts(&command, &["--timeout", "2m", &ensemble.addresses()[leader].to_string()]).expect_success();
 }

@@ -1,9 +1,11 @@
 //! Checks that the commands of README.md, docs/getting-started.md and docs/security.md work as they are written.
 //!
-//! The commands of a page run in the order of the page, in a new directory, with a network and processes of their own. So the
-//! default ports are free, and nothing is left. One thing differs from a reader's terminal: `cargo` is the script below.
+//! The commands of a page run in the order of the page, in a new directory, with a network and processes of their own.
+//! So the default ports are free, and nothing is left. One thing differs from a reader's terminal: `cargo` is the
+//! script below.
 //!
-//! **Not here**: `docs/reference/configuration.md` and `docs/internals/consensus-protocols.md`, which their own tests compare with the programs.
+//! **Not here**: `docs/reference/configuration.md` and `docs/internals/consensus-protocols.md`, which their own tests
+//! compare with the programs.
 
 use corral_testkit::pages::parse;
 use corral_testkit::sandbox::isolated;

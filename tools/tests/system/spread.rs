@@ -1,4 +1,5 @@
-//! Tests the rebalancing of clients by `corral-tool ensemble roll` and `spread`. The tunnel for `--admin-via` needs bash.
+//! Tests the rebalancing of clients by `corral-tool ensemble roll` and `spread`. The tunnel for `--admin-via` needs
+//! bash.
 
 use corral_net::client::four_letter_word;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer};

@@ -41,8 +41,8 @@ impl Silence {
         self.end = self.end.min(end);
     }
 
-    /// Adds the replies of another thread for the same time. If that one was interrupted, the sum ends where it ended: what would
-    /// have come later is no silence.
+    /// Adds the replies of another thread for the same time. If that one was interrupted, the sum ends where it ended:
+    /// what would have come later is no silence.
     pub fn add(&mut self, other: &Silence) {
         // Other workers have clocks of their own.
         self.end = self.end.min(self.from + other.end.saturating_sub(other.from));

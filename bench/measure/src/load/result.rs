@@ -1,7 +1,7 @@
 //! The result of one worker as text, and the sum of the results of all workers.
 //!
-//! The first line has the counters as JSON, and each other line an interval. Histograms are in HdrHistogram's compressed
-//! V2 form. Times count from the start of the window, which is about the same moment for all workers.
+//! The first line has the counters as JSON, and each other line an interval. Histograms are in HdrHistogram's
+//! compressed V2 form. Times count from the start of the window, which is about the same moment for all workers.
 //!
 //! **Not here**: how the texts reach the others (`load::rendezvous` in the program).
 

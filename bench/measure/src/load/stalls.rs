@@ -1,11 +1,11 @@
 //! Counts the separate stalls behind the slowest requests.
 //!
-//! While a disk or a server stalls, every request that falls due has to wait. In an open loop, a single stall of 89 ms can
-//! account for the slowest 1 % of a run. A percentile can therefore be based on many requests but only one event, which may not
-//! recur in the next run.
+//! While a disk or a server stalls, every request that falls due has to wait. In an open loop, a single stall of 89 ms
+//! can account for the slowest 1 % of a run. A percentile can therefore be based on many requests but only one event,
+//! which may not recur in the next run.
 //!
-//! The longest latency in each short time slot is kept. The longest of all represents one stall and absorbs the others that
-//! overlap it in time. The longest remaining one represents the next stall, and so on.
+//! The longest latency in each short time slot is kept. The longest of all represents one stall and absorbs the others
+//! that overlap it in time. The longest remaining one represents the next stall, and so on.
 //!
 //! **Invariants**: recording does not allocate. The memory has a bound, however long the run is. No wait counts for two
 //! stalls.
@@ -26,8 +26,8 @@ pub(crate) const STALLS_MAX: usize = 100;
 /// A percentile that rests on fewer stalls says little about the next run.
 pub const ENOUGH: u64 = 10;
 
-/// How long a run has to be until a percentile rests on [`ENOUGH`] stalls, if it rests on `stalls` after this `length`. The unit
-/// is that of `length`.
+/// How long a run has to be until a percentile rests on [`ENOUGH`] stalls, if it rests on `stalls` after this `length`.
+/// The unit is that of `length`.
 pub fn length_needed(length: f64, stalls: u64) -> f64 {
     length * ENOUGH as f64 / stalls.max(1) as f64
 }
@@ -103,8 +103,8 @@ impl Waits {
     }
 }
 
-/// The number of `stalls` that a percentile of this many µs rests on: those that took as long or longer. Histograms round, so
-/// slightly shorter ones count as well.
+/// The number of `stalls` that a percentile of this many µs rests on: those that took as long or longer. Histograms
+/// round, so slightly shorter ones count as well.
 pub fn behind(stalls: &[u64], percentile_us: f64) -> u64 {
     stalls.iter().filter(|ns| **ns as f64 / 1e3 >= percentile_us * 0.995).count() as u64
 }

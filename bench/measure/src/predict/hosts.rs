@@ -1,7 +1,7 @@
 //! The hosts of the simulated servers, and the network paths between them.
 //!
-//! Either all hosts are alike, or each of them and each path between two was measured. Then every client is on the host of its
-//! server.
+//! Either all hosts are alike, or each of them and each path between two was measured. Then every client is on the host
+//! of its server.
 //!
 //! **Invariant**: the server with the highest number leads, because an election without any history decides so.
 //!
@@ -38,13 +38,14 @@ fn ns(us: f64) -> u64 {
 }
 
 impl Hosts {
-    /// So many hosts, all like the one that was measured. Servers and clients are this `round_trip` away from each other.
+    /// So many hosts, all like the one that was measured. Servers and clients are this `round_trip` away from each
+    /// other.
     pub fn alike(times: &Rc<ServiceTimes>, count: usize, round_trip: Duration) -> Hosts {
         Hosts { times: vec![times.clone(); count], between: Between::Same(round_trip.as_nanos() as u64 / 2) }
     }
 
-    /// These hosts. The links are those between the first and the second one, the first and the third, and the second and the
-    /// third. The server of host `leader` will lead.
+    /// These hosts. The links are those between the first and the second one, the first and the third, and the second
+    /// and the third. The server of host `leader` will lead.
     pub fn measured(times: &[Rc<ServiceTimes>; MEASURED], links: &[Rc<Link>; MEASURED], leader: usize) -> Hosts {
         let order = [(leader + 1) % MEASURED, (leader + 2) % MEASURED, leader];
         Hosts {
@@ -73,8 +74,8 @@ impl Hosts {
         ns(self.times(server).message_us.0 / 2.0)
     }
 
-    /// The way between a server and its clients. Votes take as long, so that an election ends in the same way however far apart
-    /// the servers are.
+    /// The way between a server and its clients. Votes take as long, so that an election ends in the same way however
+    /// far apart the servers are.
     pub(super) fn near(&self, server: usize) -> OneWayDelay {
         let more = if let Between::Same(more) = self.between { more } else { 0 };
         let echo = ns(self.times(server).echo_us.p50() / 2.0);

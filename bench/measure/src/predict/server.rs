@@ -6,7 +6,8 @@
 //! **Invariants**: the settings are the defaults of a real server. All files are in a directory that the caller
 //! removes.
 //!
-//! **Not here**: how long things take ([`super::wire::Costs`], [`super::device`]); when a server runs ([`super::world`]).
+//! **Not here**: how long things take ([`super::wire::Costs`], [`super::device`]); when a server runs
+//! ([`super::world`]).
 
 use super::device::Device;
 use super::wire::{Clock, Costs, Lane, OneWayDelay, Pipe};
@@ -51,8 +52,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Size of a log segment, the default of a real server. The next one is prepared in step with the log, so the size decides how
-/// often a write meets that.
+/// Size of a log segment, the default of a real server. The next one is prepared in step with the log, so the size
+/// decides how often a write meets that.
 const SEGMENT_BYTES: u64 = 64 << 20;
 /// Transactions after which the log is released, as after a snapshot.
 const RELEASE_AFTER: u64 = 5_000;

@@ -33,8 +33,8 @@ pub(super) struct Costs {
 }
 
 impl Costs {
-    /// CPU time that a write takes at the leader for each learner. At full load, a real follower needs 1.5 µs for a write, like
-    /// a server alone, and the leader of two needs 2.5 µs.
+    /// CPU time that a write takes at the leader for each learner. At full load, a real follower needs 1.5 µs for a
+    /// write, like a server alone, and the leader of two needs 2.5 µs.
     pub(super) fn proposal(&self) -> u64 {
         self.request / 3
     }

@@ -1,4 +1,5 @@
-//! The properties of the network path between two hosts that [`crate::predict`] needs. The JSON of `probe --to` contains them.
+//! The properties of the network path between two hosts that [`crate::predict`] needs. The JSON of `probe --to`
+//! contains them.
 //!
 //! **Not here**: measuring it ([`super::round_trips`]).
 

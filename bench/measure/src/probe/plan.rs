@@ -4,9 +4,9 @@
 //! the default leaves out those that nobody would choose. Every mode is measured with every state of the file at the
 //! size of one block. Other sizes and depths are measured with the modes that a server would use.
 //!
-//! The *final* measures the fastest cells of the survey again, often enough to detect significant differences. The survey's
-//! results are not reused, because the minimum of many measurements is biased low. Everything that is compared with the winner
-//! is measured in the same rounds.
+//! The *final* measures the fastest cells of the survey again, often enough to detect significant differences. The
+//! survey's results are not reused, because the minimum of many measurements is biased low. Everything that is compared
+//! with the winner is measured in the same rounds.
 //!
 //! **Invariants**: no cell occurs twice. Each size has its baseline. Each round measures every item once. More than one
 //! write in flight is measured only with io_uring and written blocks.

@@ -2,7 +2,8 @@
 //!
 //! A file is replaced only when it is full, because a stall of the disk that begins between two files is not measured.
 //!
-//! **Invariants**: a change begins when the one before it is durable. All files are in a directory that the caller removes.
+//! **Invariants**: a change begins when the one before it is durable. All files are in a directory that the caller
+//! removes.
 //!
 //! **Not here**: how each program writes ([`super::programs`]).
 

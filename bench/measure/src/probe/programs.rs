@@ -1,10 +1,11 @@
-//! The programs that `probe --for` knows: how each makes a small change durable, and how long that may take. The program's own
-//! documentation or source decides, and each entry says where that is.
+//! The programs that `probe --for` knows: how each makes a small change durable, and how long that may take. The
+//! program's own documentation or source decides, and each entry says where that is.
 //!
-//! An entry has a limit only if its program publishes one for the p99 latency of a disk, and only etcd does. A timeout, or the
-//! threshold for a warning about a single sync, says nothing about which disk is fast enough.
+//! An entry has a limit only if its program publishes one for the p99 latency of a disk, and only etcd does. A timeout,
+//! or the threshold for a warning about a single sync, says nothing about which disk is fast enough.
 //!
-//! **Not here**: writing such a log ([`super::program_log`]), judging the result (`probe::programs::report` in the program).
+//! **Not here**: writing such a log ([`super::program_log`]), judging the result (`probe::programs::report` in the
+//! program).
 
 use std::fmt;
 use std::time::Duration;

@@ -4,7 +4,8 @@
 //! Back-to-back messages keep both hosts awake. At a fixed rate, their CPUs and network cards can enter sleep states in
 //! between; such a round trip is measured from the time the message was due.
 //!
-//! **Invariants**: every round measures everything once, in a new order. A host that stops answering ends the measurement.
+//! **Invariants**: every round measures everything once, in a new order. A host that stops answering ends the
+//! measurement.
 //!
 //! **Not here**: the protocol ([`super::wire`]).
 

@@ -1,5 +1,5 @@
-//! What [`crate::predict`] needs to know about a disk and a host: how long the parts of a commit take there, in the mode
-//! that a server picks. The JSON of a probe has it, so a prediction can be made elsewhere.
+//! What [`crate::predict`] needs to know about a disk and a host: how long the parts of a commit take there, in the
+//! mode that a server picks. The JSON of a probe has it, so a prediction can be made elsewhere.
 //!
 //! **Not here**: the prediction.
 
@@ -120,8 +120,8 @@ impl ServiceTimes {
         (is_member || !self.uses_pwrite()).then_some((self.write_cpu_us.0 * 1e3) as u64)
     }
 
-    /// The time of a write of 4 KiB on a disk that does nothing else, at a quantile from 0 to 1. `idle_us` is the time since
-    /// its last write.
+    /// The time of a write of 4 KiB on a disk that does nothing else, at a quantile from 0 to 1. `idle_us` is the time
+    /// since its last write.
     pub(crate) fn alone_us(&self, idle_us: f64, quantile: f64) -> f64 {
         if idle_us < BUSY_US {
             return self.write_us.at(quantile);

@@ -1,4 +1,5 @@
-//! Sleeps until a moment, as a load generator does until its next request is due. [`std::thread::sleep`] would add 50 µs.
+//! Sleeps until a moment, as a load generator does until its next request is due. [`std::thread::sleep`] would add 50
+//! µs.
 
 #![expect(clippy::disallowed_methods, reason = "it waits for a time")]
 

@@ -8,8 +8,8 @@
 //!   listening side    the same number (u64), filling: 20 bytes, as long as an acknowledgement between servers
 //! ```
 //!
-//! **Invariants**: nothing from the other side can make this one panic, or keep more than one message of limited length. An
-//! error continues a sentence that begins with the address of the other side.
+//! **Invariants**: nothing from the other side can make this one panic, or keep more than one message of limited
+//! length. An error continues a sentence that begins with the address of the other side.
 //!
 //! **Not here**: sockets, time.
 
@@ -93,7 +93,8 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
     if answer.starts_with(&number.to_be_bytes()) { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked before each.
+/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked
+/// before each.
 pub(super) fn answer(
     from: &mut impl Read,
     to: &mut impl Write,

@@ -8,7 +8,8 @@
 //! **Invariants**: no I/O, no randomness. For a series without a change, the false-positive rate is at most 3 %, and
 //! 0.4 % with 180 values, whatever the distribution of its noise. This assumes that the values are independent.
 //!
-//! **Not here**: the significance of a single change ([`super::change`]); drift and short collapses ([`super::trends`]).
+//! **Not here**: the significance of a single change ([`super::change`]); drift and short collapses
+//! ([`super::trends`]).
 
 use super::median;
 
@@ -20,7 +21,8 @@ const SHIFTS: usize = 4;
 /// How often the change points are moved against each other at most.
 const PASSES: usize = 5;
 
-/// The places at which `values` changes to another level, in order. Smaller changes than by the factor `least` do not count.
+/// The places at which `values` changes to another level, in order. Smaller changes than by the factor `least` do not
+/// count.
 pub fn change_points(values: &[f64], least: f64) -> Vec<usize> {
     let limits = Limits { deviations: deviations(values.len()), least };
     let mut found = Vec::new();
@@ -36,8 +38,8 @@ pub fn change_points(values: &[f64], least: f64) -> Vec<usize> {
     found
 }
 
-/// How many standard deviations the rank sum of `count` values must be off. By chance, the clearest of all cuts exceeds that in 2 % of
-/// all series. The formula is accurate to 0.06 for 8 to 360 values, by simulation.
+/// How many standard deviations the rank sum of `count` values must be off. By chance, the clearest of all cuts exceeds
+/// that in 2 % of all series. The formula is accurate to 0.06 for 8 to 360 values, by simulation.
 fn deviations(count: usize) -> f64 {
     let usual = 1.7 * (count as f64).ln().sqrt() + 0.04;
     if count >= 4 * SIDE_MIN {
@@ -101,7 +103,8 @@ fn neighbours(found: &[usize], nth: usize, end: usize) -> (usize, usize) {
     (from, until)
 }
 
-/// Moves each change point to where the values between its neighbours differ most, and leaves it out if they do not differ.
+/// Moves each change point to where the values between its neighbours differ most, and leaves it out if they do not
+/// differ.
 fn settle(values: &[f64], limits: Limits, mut found: Vec<usize>) -> Vec<usize> {
     for _ in 0..PASSES {
         let before = found.clone();
@@ -125,7 +128,8 @@ fn settle(values: &[f64], limits: Limits, mut found: Vec<usize>) -> Vec<usize> {
     found
 }
 
-/// The place at which the values before and after differ most, and by how many standard deviations; `None` if that is no change.
+/// The place at which the values before and after differ most, and by how many standard deviations; `None` if that is
+/// no change.
 fn clearest(values: &[f64], limits: Limits) -> Option<(f64, usize)> {
     let count = values.len() as f64;
     let mut rank_sum = 0.0;
@@ -158,8 +162,8 @@ fn clearest(values: &[f64], limits: Limits) -> Option<(f64, usize)> {
     (before.max(after) >= before.min(after) * limits.least).then_some(clearest)
 }
 
-/// The place at which two levels fit best: where the values are nearest to the median of their side. Disturbed values move the rank sum
-/// more than that. `None` if there are too few values.
+/// The place at which two levels fit best: where the values are nearest to the median of their side. Disturbed values
+/// move the rank sum more than that. `None` if there are too few values.
 fn border(values: &[f64]) -> Option<usize> {
     let logs: Vec<f64> = values.iter().map(|value| value.max(f64::MIN_POSITIVE).ln()).collect();
     let distance = |side: &[f64]| {

@@ -21,8 +21,8 @@ pub(crate) struct FewRounds {
 }
 
 impl FewRounds {
-    /// From the times of all candidates in the same rounds. A difference is too high by more than its margin with this chance, and too
-    /// low with the same chance. `None` if there is only one round or one candidate.
+    /// From the times of all candidates in the same rounds. A difference is too high by more than its margin with this
+    /// chance, and too low with the same chance. `None` if there is only one round or one candidate.
     pub(super) fn of(candidates: &[&[f64]], chance: f64) -> Option<FewRounds> {
         let count = candidates.len();
         let rounds = candidates.first()?.len();
@@ -43,7 +43,8 @@ impl FewRounds {
         Some(FewRounds { error, critical_value: student(chance, freedom) })
     }
 
-    /// How far the mean difference of two candidates can be from the true one, as the logarithm of the ratio of their times.
+    /// How far the mean difference of two candidates can be from the true one, as the logarithm of the ratio of their
+    /// times.
     pub(super) fn margin(&self, times: &[f64], to: &[f64]) -> f64 {
         let logs: Vec<f64> = times.iter().zip(to).map(|(a, b)| (a / b).ln()).collect();
         // If one of the two was disturbed, they vary more than the others.
@@ -74,8 +75,8 @@ pub(super) fn student(chance: f64, freedom: usize) -> f64 {
     low.tan() * (freedom as f64).sqrt()
 }
 
-/// The chance that a value of Student's distribution is at most `tan(angle) * sqrt(freedom)` away from 0. The finite series are
-/// formulas 26.7.3 and 26.7.4 of Abramowitz and Stegun.
+/// The chance that a value of Student's distribution is at most `tan(angle) * sqrt(freedom)` away from 0. The finite
+/// series are formulas 26.7.3 and 26.7.4 of Abramowitz and Stegun.
 fn within(angle: f64, freedom: usize) -> f64 {
     let (sin, cos) = angle.sin_cos();
     let is_odd = freedom % 2 == 1;

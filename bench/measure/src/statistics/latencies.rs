@@ -98,8 +98,9 @@ impl Distribution {
 pub enum Weight {
     /// Once. In an open loop, this is what a request that arrives at a random time experiences.
     Count,
-    /// In proportion to its latency, which corrects a closed loop for coordinated omission. A request that arrives during a slow
-    /// one is assumed to wait for the rest of it and then to take the median, but no longer than the slow one in total.
+    /// In proportion to its latency, which corrects a closed loop for coordinated omission. A request that arrives
+    /// during a slow one is assumed to wait for the rest of it and then to take the median, but no longer than the slow
+    /// one in total.
     Duration,
 }
 
@@ -200,11 +201,11 @@ impl Latencies {
 
     /// The 95 % confidence interval of a percentile, in µs. `None` if there are too few rounds for one.
     ///
-    /// The share of slow requests differs from round to round. That gives an interval for the mean share, and the latencies
-    /// that belong to its ends (Woodruff's method, on a logarithmic scale because most shares are small). That method fails
-    /// if a few rounds hold the whole tail, so the interval is extended at both ends. It reaches down to the lower quartile of the rounds,
-    /// because the next run may have no stall. It reaches up to what a slower round than the measured ones would show, given
-    /// how much their medians vary.
+    /// The share of slow requests differs from round to round. That gives an interval for the mean share, and the
+    /// latencies that belong to its ends (Woodruff's method, on a logarithmic scale because most shares are small).
+    /// That method fails if a few rounds hold the whole tail, so the interval is extended at both ends. It reaches down
+    /// to the lower quartile of the rounds, because the next run may have no stall. It reaches up to what a slower
+    /// round than the measured ones would show, given how much their medians vary.
     pub fn interval_us(&self, quantile: f64) -> Option<(f64, f64)> {
         if self.rounds.len() < ROUNDS_MIN {
             return None;
@@ -261,8 +262,8 @@ fn us(ns: u64) -> f64 {
     tenths(ns as f64 / 1e3)
 }
 
-/// How many standard errors a mean lies from the true value at most, in 95 % of all cases: Student's distribution with these
-/// degrees of freedom, by Fisher's expansion. It is exact to 1 % from three on.
+/// How many standard errors a mean lies from the true value at most, in 95 % of all cases: Student's distribution with
+/// these degrees of freedom, by Fisher's expansion. It is exact to 1 % from three on.
 fn deviations(freedom: f64) -> f64 {
     const NORMAL: f64 = 1.96;
     let power = |n: i32| NORMAL.powi(n);
@@ -354,7 +355,8 @@ mod tests {
     #[test]
     fn the_interval_has_the_true_percentile_in_most_runs() {
         let mut random = SmallRng::seed_from_u64(4);
-        // A write takes about 100 µs. In each round, the disk stalls up to four times, and delays four writes by up to 20 ms.
+        // A write takes about 100 µs. In each round, the disk stalls up to four times, and delays four writes by up to
+        // 20 ms.
         let mut one = || {
             let mut latencies = histogram();
             (0..400).for_each(|_| latencies.record(random.random_range(90_000..110_000)).unwrap());

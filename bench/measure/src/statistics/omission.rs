@@ -1,5 +1,5 @@
-//! Coordinated omission: a closed loop sends nothing while it waits, so a stall of any length is one slow sample, and percentiles
-//! hide a disk that is frozen half the time. Here a stall counts by its duration.
+//! Coordinated omission: a closed loop sends nothing while it waits, so a stall of any length is one slow sample, and
+//! percentiles hide a disk that is frozen half the time. Here a stall counts by its duration.
 //!
 //! **Invariants**: no I/O. Latencies are in ns, of a closed loop. With several requests in flight, their times add up.
 //!
@@ -15,7 +15,8 @@ const STALL_FACTOR: u64 = 10;
 /// From this share of the time on, stalls make the median misleading.
 const MISLEADING_SHARE: f64 = 0.2;
 
-/// Adds the requests that stalls have held back in a loop with one in flight, as if one were due at every median latency.
+/// Adds the requests that stalls have held back in a loop with one in flight, as if one were due at every median
+/// latency.
 pub fn corrected(latencies: &Histogram<u64>) -> Histogram<u64> {
     latencies.clone_correct(latencies.value_at_quantile(0.5))
 }

@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 
 /// The chance of a false winner in one comparison.
 const ERROR: f64 = 0.05;
-/// The exact distribution of signed ranks takes cubic time. Beyond this number of rounds, the normal distribution approximates it.
+/// The exact distribution of signed ranks takes cubic time. Beyond this number of rounds, the normal distribution
+/// approximates it.
 const EXACT_ROUNDS_MAX: usize = 100;
 
 /// How many times as long one candidate takes as another.
@@ -57,13 +58,15 @@ pub struct Candidate<'a> {
 /// The result of a comparison.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranking {
-    /// The candidate that is faster than any other in the same rounds. If that goes round in a circle, one of the circle.
+    /// The candidate that is faster than any other in the same rounds. If that goes round in a circle, one of the
+    /// circle.
     pub best: usize,
     /// Each candidate compared with the best one.
     pub ratios: Vec<Ratio>,
 }
 
-/// Compares candidates that were measured in the same rounds. `None` if there are no rounds, or if none of them may win.
+/// Compares candidates that were measured in the same rounds. `None` if there are no rounds, or if none of them may
+/// win.
 pub fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
     let eligible: Vec<usize> =
         (0..candidates.len()).filter(|at| candidates[*at].may_win && !candidates[*at].rounds.is_empty()).collect();
@@ -82,7 +85,8 @@ pub fn rank(candidates: &[Candidate<'_>]) -> Option<Ranking> {
     }
 }
 
-/// Compares each candidate with this one, in the rounds that both have completed. `error` is the family-wise error rate.
+/// Compares each candidate with this one, in the rounds that both have completed. `error` is the family-wise error
+/// rate.
 pub fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> impl Iterator<Item = Ratio> {
     let eligible = || candidates.iter().filter(|candidate| candidate.may_win).map(|candidate| candidate.rounds);
     let to = candidates[to].rounds;
@@ -107,7 +111,8 @@ pub fn compare(candidates: &[Candidate<'_>], to: usize, error: f64) -> impl Iter
     })
 }
 
-/// The ratio of two series of equal length. `skip` is the result of [`ranks_to_skip`]. If that is `None`, `few` decides.
+/// The ratio of two series of equal length. `skip` is the result of [`ranks_to_skip`]. If that is `None`, `few`
+/// decides.
 fn ratio(times: &[f64], to: &[f64], skip: Option<usize>, few: Option<FewRounds>) -> Ratio {
     assert_eq!(times.len(), to.len(), "every round measures everything");
 

@@ -1,4 +1,5 @@
-//! The changes in a time series that are no level shifts: a gradual drift, and collapses that are too short to be a phase.
+//! The changes in a time series that are no level shifts: a gradual drift, and collapses that are too short to be a
+//! phase.
 //!
 //! **Invariants**: no I/O, no randomness.
 //!
@@ -8,7 +9,8 @@ use super::change_points::{SIDE_MIN, ranks};
 use super::median;
 use serde::{Deserialize, Serialize};
 
-/// How many standard deviations Spearman's correlation with time must be from zero. Chance exceeds it in 1.2 % of all series.
+/// How many standard deviations Spearman's correlation with time must be from zero. Chance exceeds it in 1.2 % of all
+/// series.
 const DEVIATIONS: f64 = 2.5;
 /// The throughput has collapsed if it is below this share of the usual one.
 const COLLAPSED_SHARE: f64 = 0.5;
@@ -43,8 +45,8 @@ pub struct Throughput {
     pub ops_per_s: f64,
 }
 
-/// The number of times that the throughput of a closed loop fell below half of its usual level. That level is the upper quartile,
-/// so that it holds for a disk that is frozen half the time.
+/// The number of times that the throughput of a closed loop fell below half of its usual level. That level is the upper
+/// quartile, so that it holds for a disk that is frozen half the time.
 pub fn collapses(intervals: &[Throughput]) -> usize {
     let mut rates: Vec<f64> = intervals.iter().map(|interval| interval.ops_per_s).collect();
     rates.sort_by(f64::total_cmp);

@@ -1,9 +1,10 @@
 //! `corral-bench disks`: compares disks, file systems and modes of writing the log.
 //!
-//! A *cell* is one configuration under test, run as a real server process in its own directories. All cells get the same loads.
-//! One request at a time shows the latency of the disk. Many requests at once show group commit. Every round measures every cell
-//! once, and also the floor: the latency of a durable append without a server. A *scenario* is a combination of tree size and
-//! background I/O. A *pass* is one sweep over all cells, with some or all of a round's loads.
+//! A *cell* is one configuration under test, run as a real server process in its own directories. All cells get the
+//! same loads. One request at a time shows the latency of the disk. Many requests at once show group commit. Every
+//! round measures every cell once, and also the floor: the latency of a durable append without a server. A *scenario*
+//! is a combination of tree size and background I/O. A *pass* is one sweep over all cells, with some or all of a
+//! round's loads.
 //!
 //! [`plan`] defines what to measure, [`mod@run`] measures it, and [`analysis`] draws the conclusions.
 //!
@@ -26,8 +27,8 @@ pub(crate) use analysis::report::tests::report as example;
 pub(crate) use analysis::steady::{Phase, TimeSeries};
 pub(crate) use plan::Plan;
 pub(crate) use plan::options::DisksOptions;
-// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes another
-// program so that it is killed when the benchmark exits.
+// `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes
+// another program so that it is killed when the benchmark exits.
 pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
 
 use crate::cli::interrupt::{self, SecondInterrupt};
@@ -63,8 +64,8 @@ pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     }
 }
 
-/// Runs the comparison and prints the report. `render` returns its text, given `--verbose` and the path of the HTML report.
-/// An error is a one-line message.
+/// Runs the comparison and prints the report. `render` returns its text, given `--verbose` and the path of the HTML
+/// report. An error is a one-line message.
 pub(crate) fn run(
     options: &DisksOptions,
     plan: &Plan,
@@ -134,8 +135,8 @@ pub(crate) fn run(
     }
 }
 
-/// Writes the HTML report and returns its path. Without `--html`, a failure to create the default file is only printed, so that
-/// the run does not fail.
+/// Writes the HTML report and returns its path. Without `--html`, a failure to create the default file is only printed,
+/// so that the run does not fail.
 fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksReport) -> Result<Option<PathBuf>, String> {
     if options.no_html || !report.has_figures() {
         return Ok(None);

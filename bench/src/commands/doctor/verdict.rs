@@ -54,8 +54,8 @@ impl Measured {
     }
 }
 
-/// Weighs the `known` findings and adds those of the measurement. `mode` is how the server writes its log, and `durability`
-/// what a power loss does to its directory.
+/// Weighs the `known` findings and adds those of the measurement. `mode` is how the server writes its log, and
+/// `durability` what a power loss does to its directory.
 pub(crate) fn weigh(
     known: Vec<Finding>,
     measured: &Measured,

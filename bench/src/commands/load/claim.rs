@@ -10,8 +10,8 @@
 //! killed, its session expires, and its nodes stay without a lock. The next run names them, and `--clean`
 //! removes them.
 //!
-//! With `--reuse`, a run marks its tree once it is filled, and keeps it. A later run adopts the tree by creating the lock of the
-//! same name, which only one session can do.
+//! With `--reuse`, a run marks its tree once it is filled, and keeps it. A later run adopts the tree by creating the
+//! lock of the same name, which only one session can do.
 //!
 //! **Invariants**: a lock exists before the nodes that it protects. Another run is removed only if it has no
 //! lock and [`super::ownership`] proves their origin, and a root only if a run created it. A reusable tree is complete:

@@ -1,10 +1,11 @@
-//! Server events during a run: very slow writes, restarts, and with `--events` also snapshots, segment rollovers and elections.
+//! Server events during a run: very slow writes, restarts, and with `--events` also snapshots, segment rollovers and
+//! elections.
 //!
-//! For the latter, each server is polled with `mntr` at the end of every interval, so their times are accurate to one interval.
-//! Slow writes carry the time of their reply, by the server's clock.
+//! For the latter, each server is polled with `mntr` at the end of every interval, so their times are accurate to one
+//! interval. Slow writes carry the time of their reply, by the server's clock.
 //!
-//! **Invariant**: an event is always a difference between two replies. A server that does not report its counters has no
-//! events.
+//! **Invariant**: an event is always a difference between two replies. A server that does not report its counters has
+//! no events.
 
 use super::observe::{Server, query_all};
 use super::slow_writes::SlowWrite;

@@ -1,4 +1,5 @@
-//! Matches the server processes on this machine with the servers that a load talks to, so that each is watched with its own disks.
+//! Matches the server processes on this machine with the servers that a load talks to, so that each is watched with its
+//! own disks.
 //!
 //! **Invariant**: a process that cannot be matched has no directories, so that no disk is blamed for its stalls.
 //!

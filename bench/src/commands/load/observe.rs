@@ -199,8 +199,8 @@ pub(crate) struct Reading {
     refused_words: Vec<String>,
 }
 
-/// Reads all servers. Takes a few times `timeout` at most. The histograms come last, because they have to fit best to what the
-/// client measures from then on.
+/// Reads all servers. Takes a few times `timeout` at most. The histograms come last, because they have to fit best to
+/// what the client measures from then on.
 pub(crate) fn read(hosts: &[Endpoint], timeout: Duration) -> Vec<Reading> {
     let [mntr, slow, hist] = MEASURING_WORDS.map(|word| query_all(hosts, word, timeout));
     let reading = |at: usize| Reading {
@@ -223,8 +223,9 @@ pub(crate) fn query_all(hosts: &[Endpoint], word: &str, timeout: Duration) -> Ve
     })
 }
 
-/// Adds to `server` what changed between two readings, which are at least `seconds` apart. Values that only one reading has are left
-/// out. So is all that the server has counted if it was started in between, because then the difference means nothing.
+/// Adds to `server` what changed between two readings, which are at least `seconds` apart. Values that only one reading
+/// has are left out. So is all that the server has counted if it was started in between, because then the difference
+/// means nothing.
 pub(crate) fn compare(server: &mut Server, before: &Reading, after: &Reading, seconds: f64) {
     server.refused_words.extend_from_slice(&after.refused_words);
     server.slowest_writes = slow_writes::between(&before.slow, &after.slow);
@@ -235,7 +236,8 @@ pub(crate) fn compare(server: &mut Server, before: &Reading, after: &Reading, se
     }
 }
 
-/// When the server was started between two readings, in seconds after the first one; `None` if it was not, or does not tell.
+/// When the server was started between two readings, in seconds after the first one; `None` if it was not, or does not
+/// tell.
 pub(crate) fn started_at(before: &Reading, after: &Reading, seconds: f64) -> Option<f64> {
     // Apache's servers count from their last election.
     after.metrics.get("zk_log_records")?;

@@ -60,9 +60,9 @@ pub(crate) struct LoadOptions {
     #[arg(long, conflicts_with = "clean")]
     pub print_workload: bool,
 
-    /// Shape of the tree: flat, or deep, which resembles ClickHouse's (paths of 115 bytes and eight levels, 100 keys in each
-    /// directory). On the deep tree, a multi consists of check, set, delete and create, and a list sets a watch [default: flat;
-    /// deep for the production workload]
+    /// Shape of the tree: flat, or deep, which resembles ClickHouse's (paths of 115 bytes and eight levels, 100 keys in
+    /// each directory). On the deep tree, a multi consists of check, set, delete and create, and a list sets a watch
+    /// [default: flat; deep for the production workload]
     // It must precede the options whose defaults depend on it.
     #[arg(
         long,
@@ -100,8 +100,8 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_enum, hide_possible_values = true)]
     pub arrivals: Option<Arrivals>,
 
-    /// Search for the highest rate that the servers sustain within --p99 and --fail-if. Each step runs for --duration; the
-    /// first step uses --rate [default: 1000]
+    /// Search for the highest rate that the servers sustain within --p99 and --fail-if. Each step runs for --duration;
+    /// the first step uses --rate [default: 1000]
     #[arg(long, conflicts_with_all = ["hgrm", "hlog"])]
     pub sweep: bool,
 
@@ -123,8 +123,8 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     pub warmup: Duration,
 
-    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1 [default: 100; 47 on the deep
-    /// tree]
+    /// Value size in bytes: a number, a range, or a weighted list such as 100:9,1000-4000:1 [default: 100; 47 on the
+    /// deep tree]
     #[arg(
         long,
         value_name = "BYTES",
@@ -134,15 +134,15 @@ pub(crate) struct LoadOptions {
     )]
     pub value_size: ValueSizes,
 
-    /// Number of nodes to read and write, chosen at random. They are created before the run. On the flat tree, workloads
-    /// that create nodes do not need them. The deep tree is rounded up to a multiple of 1000 [default: 1000; 1000000 on the deep
-    /// tree]
+    /// Number of nodes to read and write, chosen at random. They are created before the run. On the flat tree,
+    /// workloads that create nodes do not need them. The deep tree is rounded up to a multiple of 1000 [default: 1000;
+    /// 1000000 on the deep tree]
     #[arg(long, value_name = "N", default_value = "1000", default_value_if("tree", "deep", DEEP_KEYS),
         hide_default_value = true, value_parser = parse_count::<KEYS_MAX>)]
     pub keys: usize,
 
-    /// Keep the tree for later runs, and skip the fill if an earlier run with --reuse left a tree with the same --tree, --keys,
-    /// --value-size and --auth. Remove it with --clean
+    /// Keep the tree for later runs, and skip the fill if an earlier run with --reuse left a tree with the same --tree,
+    /// --keys, --value-size and --auth. Remove it with --clean
     #[arg(long, requires = "hosts")]
     pub reuse: bool,
 
@@ -369,7 +369,8 @@ impl LoadOptions {
         self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 })
     }
 
-    /// The same load as an open loop. Unless `--outstanding` is given, it allows enough requests in flight for twice this latency.
+    /// The same load as an open loop. Unless `--outstanding` is given, it allows enough requests in flight for twice
+    /// this latency.
     pub(crate) fn at_rate(&self, rate: f64, latency: Duration) -> LoadOptions {
         let needed = (2.0 * rate * latency.as_secs_f64() / self.connections as f64).clamp(64.0, 100_000.0);
         LoadOptions { rate: Some(rate), outstanding: self.outstanding.or(Some(needed as usize)), ..self.clone() }

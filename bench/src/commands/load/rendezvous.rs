@@ -1,4 +1,5 @@
-//! Coordinates several load generators that share one load, through a node of any ensemble that speaks the ZooKeeper protocol.
+//! Coordinates several load generators that share one load, through a node of any ensemble that speaks the ZooKeeper
+//! protocol.
 //!
 //! Each worker has a [`Claim`] there. Below its own node it publishes texts under keys, and the others wait for them.
 //! So each key is also a barrier:

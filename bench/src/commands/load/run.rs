@@ -5,14 +5,16 @@
 //!                      start      ask servers ask servers
 //! ```
 //!
-//! The servers are asked for their metrics as late before the window as they need to answer. What they count is then what the
-//! client measures, except for the requests of about a millisecond.
+//! The servers are asked for their metrics as late before the window as they need to answer. What they count is then
+//! what the client measures, except for the requests of about a millisecond.
 //!
 //! **Invariants**: the load starts when all connections are open and all nodes exist. Nobody asks the servers
-//! for metrics during the window. Only the machine's counters are read ([`corral_measure::host::origin`]). The nodes that a run
-//! created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the tree is complete.
+//! for metrics during the window. Only the machine's counters are read ([`corral_measure::host::origin`]). The nodes
+//! that a run created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the
+//! tree is complete.
 //!
-//! **Not here**: what a thread does ([`corral_measure::load::worker`]), how a report looks ([`crate::commands::load::report`]).
+//! **Not here**: what a thread does ([`corral_measure::load::worker`]), how a report looks
+//! ([`crate::commands::load::report`]).
 
 use super::claim::{self, Claim, Leftover, StakeError};
 use super::cleanup;
@@ -53,9 +55,11 @@ use std::time::Duration;
 
 /// Time between the start signal and the first request, so that every thread gets the signal in time.
 const LEAD_NS: u64 = 10_000_000;
-/// How long before the window the servers are asked for their metrics for the first time. That shows how long they take.
+/// How long before the window the servers are asked for their metrics for the first time. That shows how long they
+/// take.
 const OBSERVE_NS: u64 = 400_000_000;
-/// The second time, which counts, begins this much earlier than the answers need. If they need too long, the first one counts.
+/// The second time, which counts, begins this much earlier than the answers need. If they need too long, the first one
+/// counts.
 const RESERVE_NS: u64 = 500_000;
 const LATEST_NS: u64 = 200_000_000;
 const TIMEOUT: Duration = Duration::from_secs(3);

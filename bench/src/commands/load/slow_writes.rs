@@ -1,7 +1,8 @@
 //! The slowest writes of a run, with their time in each stage of the server.
 //!
 //! The four-letter word `slow` returns the slowest writes of the last hour. What only the second of two readings has
-//! are the slowest writes between them. Only Corral knows the word. For other servers this part of the report is missing.
+//! are the slowest writes between them. Only Corral knows the word. For other servers this part of the report is
+//! missing.
 //!
 //! **Not here**: the distribution of the same times ([`super::server_timings`]).
 

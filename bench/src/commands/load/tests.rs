@@ -1,7 +1,7 @@
 //! Tests the accounting of the load generator with scripted timestamps, from the arrival schedule to the report.
 //!
-//! **Invariants**: time is simulated in steps of one millisecond, so every expected value is exact. Only the event loop and the
-//! server are simulated.
+//! **Invariants**: time is simulated in steps of one millisecond, so every expected value is exact. Only the event loop
+//! and the server are simulated.
 //!
 //! **Not here**: sockets (`tests/integration`), and the same scenarios on the wall clock (`tests/timing`).
 

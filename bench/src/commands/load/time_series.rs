@@ -1,4 +1,5 @@
-//! Collects the time series of a run on the main thread: it monitors the load threads and passes on each interval's results.
+//! Collects the time series of a run on the main thread: it monitors the load threads and passes on each interval's
+//! results.
 //!
 //! **Not here**: the counters of the whole load ([`corral_measure::load::measure`]).
 

@@ -1,7 +1,8 @@
 //! The witness's notes: which writes of each run were acknowledged.
 //!
-//! Each run has a slot of two pages that are written in turn. Each page has the newest state as a whole, with a number that
-//! grows. So if the witness fails in the middle of a write, the other page has what it promised last. A new run appends a slot.
+//! Each run has a slot of two pages that are written in turn. Each page has the newest state as a whole, with a number
+//! that grows. So if the witness fails in the middle of a write, the other page has what it promised last. A new run
+//! appends a slot.
 //!
 //! | bytes of a page | |
 //! |---|---|
@@ -115,7 +116,8 @@ impl Runs {
         self.position(run).map_or_else(|| self.latest(), |at| self.0[at].record).recorded
     }
 
-    /// The latest run in the directory of `location`. If there is none, it may be the latest run of an unknown location.
+    /// The latest run in the directory of `location`. If there is none, it may be the latest run of an unknown
+    /// location.
     pub(super) fn find(&self, location: Location) -> Option<Record> {
         let found = self.0.iter().map(|slot| slot.record).rfind(|record| record.location.dir == location.dir);
         let found = found.or(Some(self.latest()).filter(|record| !record.location.is_known()));

@@ -1,6 +1,7 @@
 //! The blocks that a run writes. Each says of which run and which write it is, and a checksum covers all of it.
 //!
-//! **Invariant**: no sector of a block is the same as in another write, so a part of an older write never passes for a newer one.
+//! **Invariant**: no sector of a block is the same as in another write, so a part of an older write never passes for a
+//! newer one.
 //!
 //! **Not here**: where a block is ([`super::run_dir`]).
 

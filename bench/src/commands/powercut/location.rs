@@ -1,7 +1,8 @@
-//! Identifies the directory of a run to the witness, so that the run can be found even if the disk has lost all of its files.
+//! Identifies the directory of a run to the witness, so that the run can be found even if the disk has lost all of its
+//! files.
 //!
-//! **Invariants**: a location is the same before and after a reboot, and does not depend on whether the directory exists. Notes
-//! files store it, so its hash function never changes.
+//! **Invariants**: a location is the same before and after a reboot, and does not depend on whether the directory
+//! exists. Notes files store it, so its hash function never changes.
 //!
 //! **Not here**: what the witness does with it ([`super::ack_log`]).
 

@@ -1,8 +1,8 @@
-//! `corral-bench powercut`: tests whether a disk keeps acknowledged writes through a power loss. Latency measurements cannot
-//! show that.
+//! `corral-bench powercut`: tests whether a disk keeps acknowledged writes through a power loss. Latency measurements
+//! cannot show that.
 //!
-//! A writer fills blocks in each directory. A witness on another machine records, in its *notes*, each write that the disk has
-//! acknowledged. The user cuts the power. After the reboot, the blocks are compared with the notes.
+//! A writer fills blocks in each directory. A witness on another machine records, in its *notes*, each write that the
+//! disk has acknowledged. The user cuts the power. After the reboot, the blocks are compared with the notes.
 //!
 //! ```text
 //! run ─┬─ writer ─ blocks, run_dir       witness ─ notes
@@ -10,8 +10,8 @@
 //! verify ── verdict, run_dir, location, notes              after the power cut
 //! ```
 //!
-//! **Invariants**: a write is promised from the moment that the witness has it in a synced file. Exit code 1 means that something
-//! is lost, and nothing else does.
+//! **Invariants**: a write is promised from the moment that the witness has it in a synced file. Exit code 1 means that
+//! something is lost, and nothing else does.
 //!
 //! **Not here**: cutting the power.
 

@@ -1,7 +1,7 @@
 //! Which writes of a run were acknowledged. Writes are numbered from 0, and those in flight end in any order.
 //!
-//! **Invariant**: this takes 16 bytes, however long a run is. So at most [`SPAN`] writes may lie between the first one that is
-//! not acknowledged and the last one that is.
+//! **Invariant**: this takes 16 bytes, however long a run is. So at most [`SPAN`] writes may lie between the first one
+//! that is not acknowledged and the last one that is.
 //!
 //! **Not here**: who has acknowledged them, the disk or the witness.
 

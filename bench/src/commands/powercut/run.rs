@@ -1,8 +1,8 @@
-//! The runs of one command, one for each directory: each writes as fast as its disk and the witness allow, until the power is cut
-//! or the user stops it.
+//! The runs of one command, one for each directory: each writes as fast as its disk and the witness allow, until the
+//! power is cut or the user stops it.
 //!
-//! **Invariants**: the witness hears of a write only after the disk has acknowledged it. Once a run has begun, its files are
-//! removed only if it is cancelled. An error may be the first sign of the power cut, so it leaves them.
+//! **Invariants**: the witness hears of a write only after the disk has acknowledged it. Once a run has begun, its
+//! files are removed only if it is cancelled. An error may be the first sign of the power cut, so it leaves them.
 //!
 //! **Not here**: which writes are allowed ([`super::writer`]).
 
@@ -51,13 +51,14 @@ struct Runs<'a> {
     ready: AtomicUsize,
 }
 
-/// Writes in all `dirs` until `stop` is set, and removes the files then. Returns false if a run has failed, and has said why.
+/// Writes in all `dirs` until `stop` is set, and removes the files then. Returns false if a run has failed, and has
+/// said why.
 ///
 /// # Errors
 /// One line: why no run has begun.
 pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBool) -> Result<bool, String> {
-    // A single-run witness that is busy would take a queued `Begin` after the power cut, and overwrite its notes. This request
-    // is harmless, and times out instead.
+    // A single-run witness that is busy would take a queued `Begin` after the power cut, and overwrite its notes. This
+    // request is harmless, and times out instead.
     let is_single_run = Link::find(witness, Location::default())?.is_single_run;
     if is_single_run && dirs.len() > 1 {
         return Err(format!(

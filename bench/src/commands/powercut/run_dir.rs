@@ -1,10 +1,10 @@
 //! The files of a run, in `DIR/corral-powercut`: a description, and blocks that are written in turn, over and over.
 //!
-//! The files are made like segments of a server's log: filled with zeros and synced, so that a write changes nothing but its
-//! blocks. The description is written last. So a run that has one is complete.
+//! The files are made like segments of a server's log: filled with zeros and synced, so that a write changes nothing
+//! but its blocks. The description is written last. So a run that has one is complete.
 //!
-//! **Invariants**: the state left by a power cut is not overwritten before it has been verified. Only the holder of a [`Claim`]
-//! deletes files, and only those that a run creates.
+//! **Invariants**: the state left by a power cut is not overwritten before it has been verified. Only the holder of a
+//! [`Claim`] deletes files, and only those that a run creates.
 //!
 //! **Not here**: what must be in the blocks ([`super::verdict`]).
 
@@ -127,7 +127,8 @@ impl RunDir {
         self.0.join(format!("blocks-{at}"))
     }
 
-    /// The files of a run. [`CHECKED`] is last, so that an interrupted removal leaves no run that seems to await its verdict.
+    /// The files of a run. [`CHECKED`] is last, so that an interrupted removal leaves no run that seems to await its
+    /// verdict.
     fn own_files(&self) -> impl Iterator<Item = PathBuf> {
         let small = [DESCRIPTION, STOPPED].into_iter().flat_map(|name| [name.to_owned(), format!("{name}.new")]);
         (0..FILES).map(|at| self.file(at)).chain(small.chain([CHECKED.to_owned()]).map(|name| self.0.join(name)))
@@ -253,8 +254,8 @@ impl RunDir {
         Ok(is_valid.then_some(run))
     }
 
-    /// Reads all blocks of a run, and calls `visit` with the number of each and what it is. A missing file, and what is missing at
-    /// the end of one, counts as zeros.
+    /// Reads all blocks of a run, and calls `visit` with the number of each and what it is. A missing file, and what is
+    /// missing at the end of one, counts as zeros.
     ///
     /// # Errors
     /// One line: a file cannot be read.

@@ -17,8 +17,8 @@ use std::path::Path;
 const BYTES: u64 = 8 << 20;
 const WRITES: u64 = 3000;
 
-/// Writes to a simulated disk that acknowledges a write too early with the probability `lies`. Then cuts its power, and checks
-/// what is left.
+/// Writes to a simulated disk that acknowledges a write too early with the probability `lies`. Then cuts its power, and
+/// checks what is left.
 fn cut(seed: u64, lies: f64) -> Verdict {
     let memory = Path::new("/dev/shm");
     let dir = tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(".") }).unwrap();

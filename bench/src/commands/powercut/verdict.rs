@@ -1,11 +1,11 @@
 //! Compares what the witness has noted with what is on the disk after a power cut.
 //!
 //! The files are written as a ring, so a block holds only the last write to it. A write is *checked* if the witness has
-//! recorded it and no later write to the same block can have started: it must then be on the disk. An unfinished write may have
-//! left anything.
+//! recorded it and no later write to the same block can have started: it must then be on the disk. An unfinished write
+//! may have left anything.
 //!
-//! A lost write is *out of order* if a write that started after its acknowledgement has survived. The disk has then lost not
-//! only its most recent writes, but has left a hole before surviving ones.
+//! A lost write is *out of order* if a write that started after its acknowledgement has survived. The disk has then
+//! lost not only its most recent writes, but has left a hole before surviving ones.
 //!
 //! **Invariant**: no I/O. Notes from outside may have any numbers.
 //!

@@ -1,10 +1,10 @@
 //! `powercut --verify`: finds the run of a directory, and compares its files with the notes of the witness.
 //!
-//! The disk may have lost the description of the run, or may have fallen back to an earlier run. So the witness decides which run
-//! belongs in the directory.
+//! The disk may have lost the description of the run, or may have fallen back to an earlier run. So the witness decides
+//! which run belongs in the directory.
 //!
-//! **Invariants**: there is no KEPT without a reboot, because the blocks may come from the page cache until then. A loss needs no
-//! reboot to count. A run without a verdict stays protected from the next one.
+//! **Invariants**: there is no KEPT without a reboot, because the blocks may come from the page cache until then. A
+//! loss needs no reboot to count. A run without a verdict stays protected from the next one.
 //!
 //! **Not here**: which writes must be in the blocks ([`super::verdict`]).
 
@@ -96,8 +96,8 @@ enum Subject {
     Missing(RunRecord),
 }
 
-/// Decides between the run that the directory `name` has, with the witness's answer about it, and the `latest` run that the
-/// witness has for its `location`.
+/// Decides between the run that the directory `name` has, with the witness's answer about it, and the `latest` run that
+/// the witness has for its `location`.
 fn subject(
     name: &str,
     location: Location,

@@ -10,7 +10,8 @@
 //!
 //! A message says everything that the ones before it have said. So only the newest one counts, however many have come.
 //!
-//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `RunRecord` for its only run.
+//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `RunRecord` for its
+//! only run.
 //!
 //! **Invariants**: a reader keeps no more than a few KiB. Bytes from outside lead to an error at most.
 //!

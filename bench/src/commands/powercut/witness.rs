@@ -1,10 +1,11 @@
-//! The witness: records the writes that a writer on another machine reports, and confirms them to the writer or reports them to
-//! the verification after the power cut.
+//! The witness: records the writes that a writer on another machine reports, and confirms them to the writer or reports
+//! them to the verification after the power cut.
 //!
-//! Each connection has a thread. A writer that has lost power does not close its connection, so connections have an idle timeout.
+//! Each connection has a thread. A writer that has lost power does not close its connection, so connections have an
+//! idle timeout.
 //!
-//! **Invariants**: a write is confirmed to the writer only after the file is synced. Invalid input at most closes the sender's
-//! connection.
+//! **Invariants**: a write is confirmed to the writer only after the file is synced. Invalid input at most closes the
+//! sender's connection.
 //!
 //! **Not here**: the file ([`super::ack_log`]), the other side ([`super::link`]).
 

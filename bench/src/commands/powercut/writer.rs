@@ -1,7 +1,8 @@
 //! Writes blocks, several at a time, and knows which of them the disk and the witness have acknowledged.
 //!
-//! **Invariants**: a write begins only when all but the last few before it are acknowledged, by the disk ([`SPAN`]) and by the
-//! witness ([`AHEAD`]). So a power cut finds only the newest writes unfinished, and only they have replaced older ones.
+//! **Invariants**: a write begins only when all but the last few before it are acknowledged, by the disk ([`SPAN`]) and
+//! by the witness ([`AHEAD`]). So a power cut finds only the newest writes unfinished, and only they have replaced
+//! older ones.
 //!
 //! **Not here**: waiting for the disk and the witness ([`super::run`]).
 

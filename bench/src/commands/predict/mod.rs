@@ -93,7 +93,8 @@ pub(crate) struct PredictOptions {
 pub(crate) enum Source {
     Disk(PathBuf),
     Saved(Box<ServiceTimes>),
-    /// Three hosts, and the links between the first and the second one, the first and the third, and the second and the third.
+    /// Three hosts, and the links between the first and the second one, the first and the third, and the second and the
+    /// third.
     Hosts(Vec<Host>, Vec<Link>),
 }
 
@@ -170,8 +171,8 @@ const ROUND_TRIP_MAX_US: f64 = 1e6;
 const BYTE_MAX_US: f64 = 5.0;
 /// Answers that count in a load, and in a step of the search for the highest rate.
 const ANSWERS: u64 = 5_000;
-/// The connections that a real server with fewer than four core threads keeps on the one that writes the log. The simulated server
-/// has no other core.
+/// The connections that a real server with fewer than four core threads keeps on the one that writes the log. The
+/// simulated server has no other core.
 const CONNECTIONS_MAX: usize = 32;
 
 /// Measures if necessary, predicts, and prints the report. An error is one line.

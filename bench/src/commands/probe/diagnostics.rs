@@ -58,7 +58,8 @@ pub(crate) struct ModeStats {
 }
 
 impl Diagnostics {
-    /// Measures commits of `bytes` in `dir`. That takes about eight seconds, and four more unless they have the default size.
+    /// Measures commits of `bytes` in `dir`. That takes about eight seconds, and four more unless they have the default
+    /// size.
     pub(crate) fn measure(dir: &Path, bytes: usize, stop: &AtomicBool) -> Result<Diagnostics, String> {
         let (mut report, mut best) = probe(dir, Extent::Quick, "quick", seed(None), stop)?;
         if bytes != FLOOR_BYTES {

@@ -1,6 +1,7 @@
-//! `corral-bench probe DIR`: measures the baseline latency (the *floor*) of a directory's disk, with which other measurements
-//! are compared. Three variants of the command have their own modules: `floors` compares several disks, `programs` measures
-//! the log of a program and checks it against a limit, and `hosts` measures the network path to another host.
+//! `corral-bench probe DIR`: measures the baseline latency (the *floor*) of a directory's disk, with which other
+//! measurements are compared. Three variants of the command have their own modules: `floors` compares several disks,
+//! `programs` measures the log of a program and checks it against a limit, and `hosts` measures the network path to
+//! another host.
 //!
 //! It reports the file system and the devices of the directory. Then it appends to files in every mode in
 //! which a server can write its log, through the same code, and names the best mode.
@@ -53,8 +54,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use verdict::Facts;
 
-/// Runs the probe and prints the report. Returns the exit code. The outer error is an invalid option, or that there is no
-/// verdict about a program. The inner one is a failed measurement. Both are one line.
+/// Runs the probe and prints the report. Returns the exit code. The outer error is an invalid option, or that there is
+/// no verdict about a program. The inner one is a failed measurement. Both are one line.
 pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> {
     if let Some(address) = &options.listen {
         return Ok(hosts::listen(address).map(|()| 0));

@@ -27,9 +27,9 @@ pub(crate) struct ProbeOptions {
     #[arg(value_name = "DIR", required_unless_present_any = ["to", "listen"])]
     pub dirs: Vec<PathBuf>,
 
-    /// Measure only the most important configurations: about 5 s per directory on an SSD, and 40 s or more on a slow disk.
-    /// With --for or --p99: create the log, then measure for 2 s instead of 10, and for up to 15 s instead of 60 if a
-    /// limit needs more commits. With --to: measure for one second instead of five
+    /// Measure only the most important configurations: about 5 s per directory on an SSD, and 40 s or more on a slow
+    /// disk. With --for or --p99: create the log, then measure for 2 s instead of 10, and for up to 15 s instead of 60
+    /// if a limit needs more commits. With --to: measure for one second instead of five
     #[arg(long, conflicts_with = "full")]
     pub quick: bool,
 

@@ -1,7 +1,8 @@
 //! The report of a probe. Its table and its JSON come from one [`ProbeReport`], which a saved file can be read into.
 //!
 //! **Invariants**: scripts rely on the names in the JSON. Every cell of the plan is in `cells` or `refused`,
-//! unless the run was interrupted. A field that released versions did not write has a default, so that their reports open.
+//! unless the run was interrupted. A field that released versions did not write has a default, so that their reports
+//! open.
 //!
 //! **Not here**: measuring; interpreting the results ([`super::verdict`]).
 

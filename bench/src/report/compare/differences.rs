@@ -1,7 +1,7 @@
 //! Differences between the machines and the settings of two sides. They explain a change better than any metric.
 //!
-//! **Invariants**: values that differ in every run are ignored: times, random names and ports. What a server did not report is
-//! called unknown, never equal or different.
+//! **Invariants**: values that differ in every run are ignored: times, random names and ports. What a server did not
+//! report is called unknown, never equal or different.
 //!
 //! **Not here**: which facts there are ([`facts`]).
 
@@ -9,7 +9,8 @@ use crate::commands::load::observe::Server;
 use crate::report::saved::{Saved, facts};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Facts that are different in every run, or that a comparison is about. Reports on different trees are refused before this.
+/// Facts that are different in every run, or that a comparison is about. Reports on different trees are refused before
+/// this.
 const ALWAYS: [&str; 9] = [
     "tree",
     "unix seconds",
@@ -46,8 +47,8 @@ pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
     let owners_after = owners(&after.values);
     let mut lines = Vec::new();
 
-    // All facts of a directory that only one side has would hide the others. If each side has its own, they are what differs. And a
-    // server may only have kept its settings to itself.
+    // All facts of a directory that only one side has would hide the others. If each side has its own, they are what
+    // differs. And a server may only have kept its settings to itself.
     let is_one_sided = owners_before.is_subset(&owners_after) || owners_after.is_subset(&owners_before);
     let mut unmatched = Vec::new();
     for &owner in owners_before.symmetric_difference(&owners_after) {

@@ -1,6 +1,7 @@
 //! Decides the conditions of `--fail-if`.
 //!
-//! **Invariants**: no I/O. The gate fails closed: it passes only if all runs are valid, and every condition is refuted for every cell.
+//! **Invariants**: no I/O. The gate fails closed: it passes only if all runs are valid, and every condition is refuted
+//! for every cell.
 
 use super::advice::{Estimate, advice};
 use super::condition::Condition;

@@ -30,7 +30,8 @@ pub(super) fn warnings(reports: &[&Value]) -> Vec<String> {
     warnings
 }
 
-/// Whether the version that wrote a report of `disks` uses direct I/O for `pwrite/dsync`. `None` if no cell has that mode.
+/// Whether the version that wrote a report of `disks` uses direct I/O for `pwrite/dsync`. `None` if no cell has that
+/// mode.
 fn has_direct_pwrite(report: &Value) -> Option<bool> {
     let mut modes =
         report["cells"].as_array()?.iter().filter_map(|cell| cell["picked"].as_str().or(cell["mode"].as_str()));

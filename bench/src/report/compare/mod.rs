@@ -70,8 +70,8 @@ pub(crate) struct CompareOptions {
     #[arg(long, value_name = "CONDITION")]
     pub fail_if: Vec<Condition>,
 
-    /// Compare two servers on several workloads instead: group the reports of `load` by workload, draw their throughput into
-    /// this file, and print a Markdown table
+    /// Compare two servers on several workloads instead: group the reports of `load` by workload, draw their throughput
+    /// into this file, and print a Markdown table
     #[arg(long, value_name = "FILE", conflicts_with = "fail_if")]
     pub svg: Option<PathBuf>,
 
@@ -80,7 +80,8 @@ pub(crate) struct CompareOptions {
     pub names: Option<String>,
 }
 
-/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a failed write.
+/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a
+/// failed write.
 pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String> {
     let (before, after) = match (options.before.as_slice(), options.after.as_slice()) {
         ([before, after], []) => (std::slice::from_ref(before), std::slice::from_ref(after)),

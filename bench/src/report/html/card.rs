@@ -1,7 +1,8 @@
 //! The result of a comparison as a small picture, for a forum or an issue.
 //!
-//! **Invariants**: it is one SVG file that loads nothing. It brings its own background, so it can be read on any page, and follows the
-//! reader's light or dark colours. Text from the machine is escaped, and cut where it would leave the picture.
+//! **Invariants**: it is one SVG file that loads nothing. It brings its own background, so it can be read on any page,
+//! and follows the reader's light or dark colours. Text from the machine is escaped, and cut where it would leave the
+//! picture.
 //!
 //! **Not here**: which result that is ([`crate::report::model::best`]).
 

@@ -1,4 +1,5 @@
-//! The section about the hosts of `disks --ensemble`: their machines, disks and findings, and the results of each member.
+//! The section about the hosts of `disks --ensemble`: their machines, disks and findings, and the results of each
+//! member.
 //!
 //! **Not here**: slow disks, which are warnings at the head of the page.
 

@@ -1,7 +1,8 @@
-//! `corral-bench report`: a saved report as one HTML file that people can forward, with charts, their numbers, and how to get
-//! them again, or as a picture or a row of a Markdown table, which have only its main result.
+//! `corral-bench report`: a saved report as one HTML file that people can forward, with charts, their numbers, and how
+//! to get them again, or as a picture or a row of a Markdown table, which have only its main result.
 //!
-//! A page is drawn from the report itself, right after a run or when it was read from a file. So both pages are the same.
+//! A page is drawn from the report itself, right after a run or when it was read from a file. So both pages are the
+//! same.
 //!
 //! ```text
 //! report ─┬─ disks ─┬─ budget, curves, matrix, … ─┬─ rows, lines   charts
@@ -59,8 +60,8 @@ pub(crate) struct ReportOptions {
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
-    /// Instead of HTML, print a `disks` report as one Markdown table row: its recommended Corral server with one write at a
-    /// time, with 95 % confidence intervals in parentheses
+    /// Instead of HTML, print a `disks` report as one Markdown table row: its recommended Corral server with one write
+    /// at a time, with 95 % confidence intervals in parentheses
     #[arg(long, conflicts_with = "html")]
     pub row: bool,
 
@@ -189,7 +190,8 @@ mod tests {
     #[test]
     fn text_from_a_report_is_never_markup() {
         for mut report in reports() {
-            // The benchmark, the tree and the criterion are enumerations, and a report with other text in them is refused.
+            // The benchmark, the tree and the criterion are enumerations, and a report with other text in them is
+            // refused.
             let benchmark = report["benchmark"].clone();
             change(&mut report, &|value| {
                 if value.is_string() && !matches!(value.as_str(), Some("flat" | "p99")) {

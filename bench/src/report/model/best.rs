@@ -1,4 +1,5 @@
-//! The result of a comparison of disks in short: its winner, and the disk below it. For those who collect results of many machines.
+//! The result of a comparison of disks in short: its winner, and the disk below it. For those who collect results of
+//! many machines.
 //!
 //! **Not here**: how it is shown, as a Markdown row or as a picture.
 
@@ -16,7 +17,8 @@ pub(crate) struct Percentile {
     pub interval: Option<(f64, f64)>,
 }
 
-/// The recommended Corral server with one write at a time. Without such a load, that of the first one. A table with noise comes last.
+/// The recommended Corral server with one write at a time. Without such a load, that of the first one. A table with
+/// noise comes last.
 #[derive(Clone, Debug)]
 pub(crate) struct Best<'a> {
     /// The model of the disk, or its driver.
@@ -27,7 +29,8 @@ pub(crate) struct Best<'a> {
     pub mode: &'a str,
     /// The load, such as `1x1`.
     pub load: String,
-    /// Why it cannot stand in a table with the results of others: the end of a sentence that begins with the name of the file.
+    /// Why it cannot stand in a table with the results of others: the end of a sentence that begins with the name of
+    /// the file.
     pub unlike_others: Option<String>,
     pub p50: Percentile,
     pub p99: Percentile,

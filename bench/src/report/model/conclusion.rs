@@ -1,7 +1,7 @@
 //! The result of a comparison in a few sentences: which configuration to use, why, and what speaks against it.
 //!
-//! **Invariants**: no I/O. If the median and the tail favour different disks, the headline has the numbers of both. With ZooKeeper as a
-//! peer, it has a ratio for every load, and all of them are those of the same Corral configuration.
+//! **Invariants**: no I/O. If the median and the tail favour different disks, the headline has the numbers of both.
+//! With ZooKeeper as a peer, it has a ratio for every load, and all of them are those of the same Corral configuration.
 //!
 //! **Not here**: the decisions that it states ([`crate::commands::disks::analysis::decision`]).
 
@@ -169,7 +169,8 @@ impl Writer<'_> {
         self.report.cells[row.cell].shares_dirs(&self.report.cells[other.cell])
     }
 
-    /// The alternative that a reader would ask about: the fastest cell on another disk, else the default, else the fastest other cell.
+    /// The alternative that a reader would ask about: the fastest cell on another disk, else the default, else the
+    /// fastest other cell.
     fn rival<'t>(&self, table: &'t Table, row: &Row) -> Option<&'t Row> {
         let cells = &self.report.cells;
         let others = table.durable(cells).filter(|other| other.cell != row.cell && cells[other.cell].is_corral);

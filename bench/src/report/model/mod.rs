@@ -1,6 +1,8 @@
-//! The one model of a comparison's result, from which its text, its HTML page, its Markdown row and its picture are rendered.
+//! The one model of a comparison's result, from which its text, its HTML page, its Markdown row and its picture are
+//! rendered.
 //!
-//! **Invariants**: no I/O. A renderer only lays out this model and the numbers of the report, so no two of them can disagree.
+//! **Invariants**: no I/O. A renderer only lays out this model and the numbers of the report, so no two of them can
+//! disagree.
 
 pub(crate) mod best;
 mod conclusion;

@@ -1,7 +1,8 @@
 //! Reads saved reports, for the commands that show or compare them.
 //!
-//! A file is read into the type that its command has written: [`crate::commands::load::report`], [`crate::commands::disks`].
-//! These types have defaults for what released versions did not write, and ignore what only a newer one knows.
+//! A file is read into the type that its command has written: [`crate::commands::load::report`],
+//! [`crate::commands::disks`]. These types have defaults for what released versions did not write, and ignore what only
+//! a newer one knows.
 //!
 //! **Invariants**: a file from outside never causes a panic, and an error is one line that names the file.
 //!
@@ -48,8 +49,8 @@ impl Saved {
         read_as(file, Saved::parse)
     }
 
-    /// Describes the tree as far as it decides whether reports are comparable. The size of a flat tree is an ordinary setting, and
-    /// `disks` has a table for each size.
+    /// Describes the tree as far as it decides whether reports are comparable. The size of a flat tree is an ordinary
+    /// setting, and `disks` has a table for each size.
     pub(crate) fn tree(&self) -> String {
         let (layout, keys) = match &self.figures {
             Figures::Disks(disks) => (disks.parameters.tree, 0),
@@ -153,8 +154,9 @@ mod tests {
         assert!(Saved::read(Path::new("/no/such.json")).unwrap_err().contains("/no/such.json"));
     }
 
-    /// What is left of a report if it has only the fields that a released version wrote. In their list, `[]` stands for the items of
-    /// a list and `*` for keys that are data. A field without fields in the list was empty, and keeps what it has.
+    /// What is left of a report if it has only the fields that a released version wrote. In their list, `[]` stands for
+    /// the items of a list and `*` for keys that are data. A field without fields in the list was empty, and keeps what
+    /// it has.
     fn released(json: &Value, at: &str, names: &[&str]) -> Value {
         match json {
             Value::Object(fields) => {

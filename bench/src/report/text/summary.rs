@@ -1,7 +1,8 @@
-//! The default terminal output of a comparison: the conclusion, the lines for `zoo.cfg`, a table for each load, and the warnings.
+//! The default terminal output of a comparison: the conclusion, the lines for `zoo.cfg`, a table for each load, and the
+//! warnings.
 //!
-//! **Invariants**: it has at most [`LINES_MAX`] lines of [`WIDTH`] characters. Only what is meant to be copied, the path of the
-//! HTML report and the lines for `zoo.cfg`, is never shortened. Whatever is left out is counted.
+//! **Invariants**: it has at most [`LINES_MAX`] lines of [`WIDTH`] characters. Only what is meant to be copied, the
+//! path of the HTML report and the lines for `zoo.cfg`, is never shortened. Whatever is left out is counted.
 //!
 //! **Not here**: the full report ([`super::full`]); the sentences ([`crate::report::model`]).
 
@@ -120,7 +121,8 @@ impl DisksModel<'_> {
         lines
     }
 
-    /// At most `count` rows in the order of the table. Those that the conclusion is about have priority, then the durable ones.
+    /// At most `count` rows in the order of the table. Those that the conclusion is about have priority, then the
+    /// durable ones.
     fn main_rows<'a>(&self, table: &'a Table, count: usize) -> Vec<&'a Row> {
         let pair = self.report.corral_and_zookeeper();
         let named = [table.winner, self.report.advice.as_ref().map(|advice| advice.cell), pair.map(|(_, peer)| peer)];

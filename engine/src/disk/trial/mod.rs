@@ -126,8 +126,8 @@ impl Trial {
         self.times.modes[0]
     }
 
-    /// The mode for the log: the first of the [`modes`], unless another one is clearly faster. `io` allows only the modes that write
-    /// like that.
+    /// The mode for the log: the first of the [`modes`], unless another one is clearly faster. `io` allows only the
+    /// modes that write like that.
     pub fn fastest(&self, io: Option<LogIo>) -> Mode {
         self.times.fastest(io)
     }

@@ -1,4 +1,5 @@
-//! Compares the modes in which the log can be written: times writes in all of them, and says which mode is clearly the fastest.
+//! Compares the modes in which the log can be written: times writes in all of them, and says which mode is clearly the
+//! fastest.
 //!
 //! The modes are interleaved, so that noise from other programs affects them equally. Each round contributes its median
 //! latency, because one stall says nothing about a mode.
@@ -15,8 +16,8 @@ use std::time::Duration;
 /// How writes reach the disk, and how they become durable.
 pub type Mode = (LogIo, LogSync);
 
-/// The modes that are compared, the most wanted one first. The others are never faster than these: `fsync` does all that
-/// `fdatasync` does, and buffered writes through io_uring need a thread of the kernel each.
+/// The modes that are compared, the most wanted one first. The others are never faster than these: `fsync` does all
+/// that `fdatasync` does, and buffered writes through io_uring need a thread of the kernel each.
 pub const MODES: [Mode; 3] = [
     (LogIo::UringDirect, LogSync::Dsync),
     (LogIo::UringDirect, LogSync::Fdatasync),
@@ -86,7 +87,8 @@ impl Times {
         Ok(times)
     }
 
-    /// The mode in which a disk with these times gets the log's writes. `io` allows only the modes that write like that.
+    /// The mode in which a disk with these times gets the log's writes. `io` allows only the modes that write like
+    /// that.
     pub(super) fn fastest(&self, io: Option<LogIo>) -> Mode {
         let allowed = (0..self.modes.len()).filter(|mode| io.is_none_or(|io| self.modes[*mode].0 == io));
         let best = allowed.reduce(|best, other| if self.is_clearly_faster(other, best) { other } else { best });

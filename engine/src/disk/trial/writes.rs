@@ -1,8 +1,8 @@
-//! The writes of a trial: small commits like the log's, through the devices that the log itself uses, into files whose blocks were
-//! written before.
+//! The writes of a trial: small commits like the log's, through the devices that the log itself uses, into files whose
+//! blocks were written before.
 //!
-//! **Invariants**: the files are removed, also after an error. If the process is killed, their names say that nobody needs them:
-//! the next start of the server deletes what ends in `.new`.
+//! **Invariants**: the files are removed, also after an error. If the process is killed, their names say that nobody
+//! needs them: the next start of the server deletes what ends in `.new`.
 //!
 //! **Not here**: which writes are made, and what their times mean ([`super::times`]).
 

@@ -1,5 +1,5 @@
-//! The messages between members of an ensemble: who has connected and its proof, votes on the election connections, and packets
-//! on the link between a learner and its leader. The bytes are the same as in Apache ZooKeeper 3.8 and 3.9
+//! The messages between members of an ensemble: who has connected and its proof, votes on the election connections, and
+//! packets on the link between a learner and its leader. The bytes are the same as in Apache ZooKeeper 3.8 and 3.9
 //! (`QuorumCnxManager`, `FastLeaderElection`, `QuorumPacket`).
 //!
 //! The first message of an election connection and the packets of a learner link have no length in front.

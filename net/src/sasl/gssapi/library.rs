@@ -323,7 +323,8 @@ pub(super) struct Context {
     handle: Handle,
 }
 
-// SAFETY: only one thread at a time can use a context, because every call needs `&mut`, and it need not be the same one.
+// SAFETY: only one thread at a time can use a context, because every call needs `&mut`, and it need not be the same
+// one.
 unsafe impl Send for Context {}
 
 impl fmt::Debug for Context {

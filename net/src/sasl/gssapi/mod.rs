@@ -7,7 +7,8 @@
 //! | server | signed: what it offers, which is no encryption |
 //! | client | signed: that it agrees |
 //!
-//! The signature of the server proves that it has the key to the ticket, so our own clients do not ask for the other proof.
+//! The signature of the server proves that it has the key to the ticket, so our own clients do not ask for the other
+//! proof.
 //!
 //! **Invariant**: the peer's messages are accepted only with a valid signature.
 //!

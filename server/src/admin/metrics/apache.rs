@@ -1,5 +1,5 @@
-//! Metrics that dashboards and alerts for Apache's servers look for, under Apache's names. `docs/reference/metrics.md` says what to watch
-//! instead of those that have no meaning here.
+//! Metrics that dashboards and alerts for Apache's servers look for, under Apache's names. `docs/reference/metrics.md`
+//! says what to watch instead of those that have no meaning here.
 //!
 //! **Invariant**: each one is measured. A name without a meaning here is missing, so that nobody relies on it.
 

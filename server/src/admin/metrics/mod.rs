@@ -1,6 +1,7 @@
 //! The metrics of a running server. There is one list (`metrics`), and each output shows it in its own way:
 //! `mntr` and `monitor` as names and values, `/metrics` for Prometheus (`super::prometheus`), and `hist` the
-//! complete histograms. Those that exist only for the sake of dashboards and alerts for Apache's servers are in `apache`.
+//! complete histograms. Those that exist only for the sake of dashboards and alerts for Apache's servers are in
+//! `apache`.
 //!
 //! A line of `hist` is `zk_<name>_<unit>`, a tab, and `value:count` pairs in ascending order (the text format
 //! of [`Histogram`]). All histograms count from the start of the server. So the difference between two

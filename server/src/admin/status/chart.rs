@@ -1,7 +1,8 @@
-//! Draws the last hour ([`super::time_series`]): throughput and write latency, and below them the events that may explain them.
+//! Draws the last hour ([`super::time_series`]): throughput and write latency, and below them the events that may
+//! explain them.
 //!
-//! The charts have no fixed size. They stretch to the width of the page, so they contain no text: labels and scales are next to
-//! them. One unit of the axis is a second. A server that started a moment ago has a shorter axis.
+//! The charts have no fixed size. They stretch to the width of the page, so they contain no text: labels and scales are
+//! next to them. One unit of the axis is a second. A server that started a moment ago has a shorter axis.
 //!
 //! **Not here**: what the marks look like (`status.css`).
 

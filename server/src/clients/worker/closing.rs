@@ -88,8 +88,8 @@ impl Worker {
     }
 }
 
-/// Returns true if the connection has requests that will still be answered. A handshake does not count: its client has to
-/// connect to another server anyway.
+/// Returns true if the connection has requests that will still be answered. A handshake does not count: its client has
+/// to connect to another server anyway.
 fn awaits_replies(conn: &Conn) -> bool {
     matches!(conn.phase, Phase::Open(_)) && !conn.waiting.is_empty()
 }

@@ -74,8 +74,8 @@ pub(super) enum PendingRequest {
         /// Whether it can go to the replica before earlier requests are answered.
         kind: RequestKind,
     },
-    /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it, and those
-    /// behind it wait.
+    /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it,
+    /// and those behind it wait.
     Deferred {
         /// The client's number for the request.
         xid: Xid,
@@ -220,8 +220,8 @@ pub struct ConnCounters {
     pub latency: Latencies,
     /// When the last reply was made, measured from the server's start. Zero after a reset.
     pub last_at: Duration,
-    /// When the client's newest request came, or when its session was opened here. No reset changes it: it tells how long the
-    /// client has been silent.
+    /// When the client's newest request came, or when its session was opened here. No reset changes it: it tells how
+    /// long the client has been silent.
     pub active_at: Duration,
     /// Latency of the last request in µs.
     pub last_us: u64,
@@ -244,7 +244,8 @@ impl ConnCounters {
         self.last_zxid = zxid.max(self.last_zxid);
     }
 
-    /// Resets all counters except what the server decides by: the zxid that the client has seen, and when it was active.
+    /// Resets all counters except what the server decides by: the zxid that the client has seen, and when it was
+    /// active.
     pub(super) fn reset(&mut self) {
         *self = ConnCounters { last_zxid: self.last_zxid, active_at: self.active_at, ..ConnCounters::default() };
     }
@@ -402,8 +403,8 @@ impl Conn {
         self.waiting.iter().take(self.sent).map(PendingRequest::bytes).sum()
     }
 
-    /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a silence of
-    /// more than half of the session's timeout.
+    /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a
+    /// silence of more than half of the session's timeout.
     pub(super) fn record_activity(&mut self, now: Duration) -> bool {
         let silence = now.saturating_sub(self.counters.active_at);
         let was_active = self.is_active;

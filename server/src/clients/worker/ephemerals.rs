@@ -1,11 +1,13 @@
 //! A getEphemerals request that is executed in slices, while transactions are applied in between.
 //!
-//! A cursor visits the session's ephemeral nodes once. Deleted nodes are removed from the result, and each slice checks the owner of
-//! the nodes that were created since the previous one. The reply is therefore a snapshot of the tree at the last slice.
+//! A cursor visits the session's ephemeral nodes once. Deleted nodes are removed from the result, and each slice checks
+//! the owner of the nodes that were created since the previous one. The reply is therefore a snapshot of the tree at
+//! the last slice.
 //!
 //! **Invariants**: the caller passes in every change before the next slice; every slice advances the cursor.
 //!
-//! **Not here**: a request that fits into one slice ([`super::reads`]), scheduling and the reply ([`super::long_reads`]).
+//! **Not here**: a request that fits into one slice ([`super::reads`]), scheduling and the reply
+//! ([`super::long_reads`]).
 
 use super::reads::{View, ephemerals_prefix};
 use super::slices::{LOOKUP_COST, SliceLimits};

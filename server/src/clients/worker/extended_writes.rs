@@ -27,7 +27,8 @@ impl ExtendedWrite {
         }
     }
 
-    /// Translates the replica's reply to the multi into the reply to the client. `None` if it does not match the request.
+    /// Translates the replica's reply to the multi into the reply to the client. `None` if it does not match the
+    /// request.
     pub(super) fn translate(&self, reply: &[u8]) -> Option<Vec<u8>> {
         let mut decoder = Decoder::new(reply);
         let header = ReplyHeader::decode(&mut decoder).ok()?;

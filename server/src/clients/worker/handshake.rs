@@ -1,7 +1,8 @@
 //! The session handshake: a client opens a new session or resumes an existing one.
 //!
-//! If the queue to the replica is full, the handshake is held and retried when there is capacity, as requests are. After a leader
-//! change all clients reconnect at once, and rejecting some of them would only move the load to the next server.
+//! If the queue to the replica is full, the handshake is held and retried when there is capacity, as requests are.
+//! After a leader change all clients reconnect at once, and rejecting some of them would only move the load to the next
+//! server.
 //!
 //! **Not here**: which sessions exist ([`crate::requests::session`]), how many clients may come at once
 //! ([`crate::requests::throttle`]).
@@ -22,7 +23,8 @@ impl Worker {
         let id = ConnId { core: self.options.core, slot, generation: conn.generation };
         let Ok(request) = ConnectRequest::decode(frame) else { return self.hang_up(slot) };
 
-        // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries another server.
+        // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
+        // another server.
         if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
                 conn.phase = Phase::Opening { read_only: request.read_only };

@@ -20,8 +20,8 @@ pub(super) struct Incoming<'a> {
 }
 
 impl<'a> Incoming<'a> {
-    /// Reads the header. `None` if the frame is too short for one. An operation of ClickHouse Keeper is read as the standard
-    /// operation that resembles it.
+    /// Reads the header. `None` if the frame is too short for one. An operation of ClickHouse Keeper is read as the
+    /// standard operation that resembles it.
     pub(super) fn read(frame: &'a [u8]) -> Option<Incoming<'a>> {
         let RequestHeader { xid, op } = RequestHeader::decode(&mut Decoder::new(frame)).ok()?;
         let op = match op {

@@ -1,11 +1,12 @@
-//! The extensions of ClickHouse Keeper at a client's connection: which of them are accepted, the computed nodes below `/keeper`,
-//! and the extended reads.
+//! The extensions of ClickHouse Keeper at a client's connection: which of them are accepted, the computed nodes below
+//! `/keeper`, and the extended reads.
 //!
-//! A request with one of Keeper's operation numbers is scheduled and counted as the standard operation that resembles it
-//! ([`Incoming::read`]). A filtered list without a filter also executes as one.
+//! A request with one of Keeper's operation numbers is scheduled and counted as the standard operation that resembles
+//! it ([`Incoming::read`]). A filtered list without a filter also executes as one.
 //!
-//! **Invariants**: an extension that is not offered, or cannot be decoded, is answered as ZooKeeper answers it; the offered flags do
-//! not change while a connection has a session; nothing is computed below a `/keeper` node that is in the tree.
+//! **Invariants**: an extension that is not offered, or cannot be decoded, is answered as ZooKeeper answers it; the
+//! offered flags do not change while a connection has a session; nothing is computed below a `/keeper` node that is in
+//! the tree.
 //!
 //! **Not here**: executing the reads ([`super::multi_read`]), the extended writes ([`super::extended_writes`]).
 
@@ -29,8 +30,8 @@ const ROOT: &str = "/keeper";
 /// The API version that stands for filtered lists and multiRead.
 const API_VERSION: &[u8] = b"2";
 
-/// ClickHouse batches reads as soon as it may, without regard to `jute.maxbuffer`. A query that works with ZooKeeper would otherwise
-/// fail because of the extensions.
+/// ClickHouse batches reads as soon as it may, without regard to `jute.maxbuffer`. A query that works with ZooKeeper
+/// would otherwise fail because of the extensions.
 const MULTI_READ_BYTES_MAX: usize = 16 << 20;
 /// Upper bound for the reads in an extended multiRead, because each takes far more memory than its shortest encoding.
 const READS_MAX: usize = 1 << 17;

@@ -1,11 +1,12 @@
 //! Bounds the memory of large multiRead and getEphemerals requests over all cores, with backpressure.
 //!
-//! A connection takes a [`Share`] of one budget before it receives a request above `jute.maxbuffer`, and of another before its reply
-//! grows beyond [`LARGE`]. Shares are granted in the order in which they were requested. Only one reply at a time may be
-//! *oversized*, and its share lasts until the client has read it or has timed out.
+//! A connection takes a [`Share`] of one budget before it receives a request above `jute.maxbuffer`, and of another
+//! before its reply grows beyond [`LARGE`]. Shares are granted in the order in which they were requested. Only one
+//! reply at a time may be *oversized*, and its share lasts until the client has read it or has timed out.
 //!
-//! **Invariants**: whoever has a share for a large reply waits for no other, so there is no deadlock; a client that is slow to send or to
-//! read loses its share after [`GRACE`] and counts as a busy connection, so it cannot block the others.
+//! **Invariants**: whoever has a share for a large reply waits for no other, so there is no deadlock; a client that is
+//! slow to send or to read loses its share after [`GRACE`] and counts as a busy connection, so it cannot block the
+//! others.
 //!
 //! **Not here**: executing the reads ([`super::long_reads`]).
 
@@ -207,7 +208,8 @@ impl Worker {
         self.receives(slot, len);
     }
 
-    /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in every turn.
+    /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in
+    /// every turn.
     pub fn review_large_reads(&mut self, now: Duration) {
         self.large_reads.holders.retain_mut(|holder| {
             let conn = &mut self.conns[holder.slot as usize];

@@ -1,10 +1,10 @@
 //! Authentication of clients with SASL and `auth`, and the handling of clients that do not authenticate.
 //!
-//! A login takes several requests. DIGEST-MD5 steps run inline. Kerberos steps read and write files, so they run on another
-//! thread ([`LoginStep`]).
+//! A login takes several requests. DIGEST-MD5 steps run inline. Kerberos steps read and write files, so they run on
+//! another thread ([`LoginStep`]).
 //!
-//! **Invariants**: each connection has its own login state; requests that follow a step wait for it to finish, so replies stay in
-//! order; a connection has at most one step in progress.
+//! **Invariants**: each connection has its own login state; requests that follow a step wait for it to finish, so
+//! replies stay in order; a connection has at most one step in progress.
 //!
 //! **Not here**: tokens ([`corral_net::sasl`]), credentials and what an identity may do ([`crate::requests::acl`]).
 

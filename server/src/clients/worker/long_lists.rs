@@ -1,13 +1,15 @@
 //! Replies with so many children that writes would notice it if the tree were held for the whole list.
 //!
-//! Such a list is made in steps, one in each turn of the core. It still shows one state of the tree: that of its first step.
+//! Such a list is made in steps, one in each turn of the core. It still shows one state of the tree: that of its first
+//! step.
 //!
-//! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait for it; so do
-//! the events of later changes, because a client must know of a watch before it fires; a worker has at most one unsent reply
-//! above [`OVERSIZED`], and another list that reaches that size starts again once the client has read it or has timed out.
+//! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait
+//! for it; so do the events of later changes, because a client must know of a watch before it fires; a worker has at
+//! most one unsent reply above [`OVERSIZED`], and another list that reaches that size starts again once the client has
+//! read it or has timed out.
 //!
-//! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists ([`super::reads`]), and
-//! those in a multiRead ([`super::multi_read`]).
+//! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists
+//! ([`super::reads`]), and those in a multiRead ([`super::multi_read`]).
 
 use super::Worker;
 use super::conn::Phase;
@@ -27,7 +29,8 @@ use std::time::Duration;
 
 /// A reply with more bytes than this is oversized.
 const OVERSIZED: usize = 64 << 20;
-/// Upper bound in bytes for a reply without its stat. The protocol encodes the length of a frame as a signed 32-bit number.
+/// Upper bound in bytes for a reply without its stat. The protocol encodes the length of a frame as a signed 32-bit
+/// number.
 const FRAME_MAX: usize = i32::MAX as usize - Stat::LEN;
 
 /// A request for a long list.
@@ -49,7 +52,8 @@ struct Listing {
     children: ChildList,
     /// The request has set a watch that the connection did not have.
     has_new_watch: bool,
-    /// The reply as far as it is made, behind `headroom` bytes for the connection's unsent output ([`ByteQueue::append`]).
+    /// The reply as far as it is made, behind `headroom` bytes for the connection's unsent output
+    /// ([`ByteQueue::append`]).
     frame: Vec<u8>,
     headroom: usize,
     /// The events for the connection since the list began.
@@ -205,7 +209,8 @@ impl Worker {
         self.conns[slot as usize].out.extend(events.rest());
     }
 
-    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had set.
+    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had
+    /// set.
     fn release_events(&mut self, listing: &Listing) {
         let slot = listing.slot;
         let conn = &mut self.conns[slot as usize];
@@ -223,7 +228,8 @@ impl Worker {
         self.dirty.push(slot);
     }
 
-    /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any more.
+    /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any
+    /// more.
     fn begin_listing(&mut self, tree: &Tree, now: Duration) -> Option<Listing> {
         let (slot, request) = self.long_lists.pop()?;
         if request.is_oversized && self.long_lists.oversized.is_some() {

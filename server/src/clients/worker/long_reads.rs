@@ -1,9 +1,10 @@
 //! Schedules the multiRead and getEphemerals requests that exceed one slice, and sends their replies.
 //!
-//! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it (R3).
+//! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it
+//! (R3).
 //!
-//! **Invariants**: a worker executes one such request at a time, in the order of arrival unless one waits for memory; the
-//! requests behind it on its connection wait; no delivery comes between its last slice and its reply.
+//! **Invariants**: a worker executes one such request at a time, in the order of arrival unless one waits for memory;
+//! the requests behind it on its connection wait; no delivery comes between its last slice and its reply.
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
 
@@ -76,7 +77,8 @@ impl LongRead {
     }
 }
 
-/// The long reads of one worker. Only the first one has begun, and those directly behind it that have asked for a share.
+/// The long reads of one worker. Only the first one has begun, and those directly behind it that have asked for a
+/// share.
 #[derive(Default)]
 pub(super) struct LongReads {
     queue: VecDeque<LongRead>,
@@ -179,8 +181,8 @@ impl Worker {
         }
     }
 
-    /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the tree's lock,
-    /// and before the next [`Worker::deliver`].
+    /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the
+    /// tree's lock, and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
         let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
         let Some(LongRead { slot, query, share, oversized, has_released_request, outcome: Some((progress, zxid)) }) =

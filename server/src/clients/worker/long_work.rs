@@ -1,5 +1,5 @@
-//! Work that would make the writes of all clients wait if it were done at once. It is done in steps, or by another thread, and a
-//! request that needs it is set aside meanwhile.
+//! Work that would make the writes of all clients wait if it were done at once. It is done in steps, or by another
+//! thread, and a request that needs it is set aside meanwhile.
 //!
 //! **Invariant**: no request passes one of its connection that is set aside.
 //!
@@ -21,8 +21,8 @@ impl Worker {
         !self.long_lists.is_idle() || self.long_reads.can_continue() || !self.closed_with_watches.is_empty()
     }
 
-    /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with the next
-    /// [`Worker::retry`].
+    /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with
+    /// the next [`Worker::retry`].
     pub fn run_long_work_slice(&mut self, tree: &Tree, now: Duration) {
         self.continue_closing();
         self.continue_listing(tree, now);
@@ -50,8 +50,8 @@ impl Worker {
         self.unanswered.add(bytes);
     }
 
-    /// Returns the xid of the request that was set aside, and when it was read, so that the caller answers it. `None` if the
-    /// connection is closing, and so has got its last message.
+    /// Returns the xid of the request that was set aside, and when it was read, so that the caller answers it. `None`
+    /// if the connection is closing, and so has got its last message.
     pub(super) fn end_deferral(&mut self, slot: u32) -> Option<(Xid, Duration)> {
         let conn = &mut self.conns[slot as usize];
         let Some(PendingRequest::Deferred { xid, since, bytes }) = conn.waiting.pop_front() else {

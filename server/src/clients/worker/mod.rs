@@ -130,8 +130,8 @@ pub trait Port {
     }
     /// Sends a write to the replica. The caller has checked for capacity.
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
-    /// Asks to be told when the transaction that a new client has `seen` is applied. Returns false if this member has not even logged
-    /// it, or if the queue to the replica is full.
+    /// Asks to be told when the transaction that a new client has `seen` is applied. Returns false if this member has
+    /// not even logged it, or if the queue to the replica is full.
     fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool;
     /// Asks for a new session. The caller has checked for capacity.
     fn open_session(&mut self, tree: &Tree, conn: ConnId, timeout_ms: i32);
@@ -269,8 +269,9 @@ impl Worker {
         has_capacity
     }
 
-    /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now, or if it yields. In the
-    /// second case [`Worker::wants_more`] stays true, and the caller continues after it has released the tree's lock.
+    /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now, or if it
+    /// yields. In the second case [`Worker::wants_more`] stays true, and the caller continues after it has released the
+    /// tree's lock.
     pub fn frame(
         &mut self,
         tree: &Tree,
@@ -601,8 +602,8 @@ impl Worker {
         !self.watches.is_empty() || self.wants_all_changes()
     }
 
-    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress, or a
-    /// piggybacked read is about to set a watch.
+    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress, or
+    /// a piggybacked read is about to set a watch.
     pub fn wants_all_changes(&self) -> bool {
         !self.long_lists.is_idle()
             || self.long_lists.has_blocked()

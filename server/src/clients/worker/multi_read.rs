@@ -1,16 +1,18 @@
 //! A multiRead that is executed in slices, while transactions are applied in between.
 //!
-//! Each result is kept until a change of its node invalidates it, and is then read again. The request is complete when a slice ends
-//! with all results valid, so the reply is a snapshot of the tree at that last slice (R4).
+//! Each result is kept until a change of its node invalidates it, and is then read again. The request is complete when
+//! a slice ends with all results valid, so the reply is a snapshot of the tree at that last slice (R4).
 //!
-//! Invalidated results are read again in rounds. If a round does not halve their number, the slices double in size. Under any write
-//! load the remaining results therefore fit into one slice after a logarithmic number of rounds.
+//! Invalidated results are read again in rounds. If a round does not halve their number, the slices double in size.
+//! Under any write load the remaining results therefore fit into one slice after a logarithmic number of rounds.
 //!
-//! The extended reads of ClickHouse Keeper are executed here whatever their size. Their watches are set after the last slice.
+//! The extended reads of ClickHouse Keeper are executed here whatever their size. Their watches are set after the last
+//! slice.
 //!
 //! **Invariant**: the caller passes in every change before the next slice.
 //!
-//! **Not here**: a standard multiRead that fits into one slice ([`super::reads`]), scheduling and the reply ([`super::long_reads`]).
+//! **Not here**: a standard multiRead that fits into one slice ([`super::reads`]), scheduling and the reply
+//! ([`super::long_reads`]).
 
 use super::reads::{View, short_list};
 use super::slices::{LOOKUP_COST, SliceLimits};
@@ -31,7 +33,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::ops::{Range, RangeInclusive};
 
-/// Upper bound in bytes for the data and names in the reply. A small request can name the same large node thousands of times.
+/// Upper bound in bytes for the data and names in the reply. A small request can name the same large node thousands of
+/// times.
 const BYTES_MAX: usize = 16 << 20;
 /// The same for a client of Keeper, until its reply [may be oversized](MultiRead::allow_oversized).
 const KEEPER_BYTES_MAX: usize = 64 << 20;
@@ -44,8 +47,8 @@ const CHILDREN_STEP: u32 = 256;
 /// The key of all nodes that hold quota statistics. Any transaction may update them without a [`Change`].
 const QUOTA_KEY: u64 = 0;
 
-/// Identifies the results that a change invalidates. `is_list` is true for a result that has only names and no stat. A hash
-/// collision only causes an unnecessary read.
+/// Identifies the results that a change invalidates. `is_list` is true for a result that has only names and no stat. A
+/// hash collision only causes an unnecessary read.
 fn key(path: &str, is_list: bool) -> u64 {
     match path {
         "" => key("/", is_list),
@@ -170,8 +173,8 @@ impl MultiRead {
         }
     }
 
-    /// Lets the reply have all `tree_bytes`, because ClickHouse batches by rows what it would otherwise read one by one. Returns false for
-    /// ZooKeeper's multiRead.
+    /// Lets the reply have all `tree_bytes`, because ClickHouse batches by rows what it would otherwise read one by
+    /// one. Returns false for ZooKeeper's multiRead.
     pub(super) fn allow_oversized(&mut self, tree_bytes: u64) -> bool {
         if self.form == ReplyForm::Standard {
             return false;
@@ -306,8 +309,8 @@ impl MultiRead {
         self.payload += payload;
     }
 
-    /// Continues the listing, and adds the work of a filter to `work`. It needs no changes, because one that affects it also
-    /// discards it.
+    /// Continues the listing, and adds the work of a filter to `work`. It needs no changes, because one that affects it
+    /// also discards it.
     fn list(&mut self, view: &View<'_>, limits: SliceLimits, work: &mut usize) -> Progress {
         let Some(Listing { index, stat, count, cursor }) = &mut self.listing else { return Progress::Complete };
         let read = &mut self.reads[*index];

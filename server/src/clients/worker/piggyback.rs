@@ -1,14 +1,15 @@
-//! Piggybacked reads: small reads between two writes of a connection go to the replica with the second write, and are answered right
-//! before it is applied. So they do not stall the connection's pipeline.
+//! Piggybacked reads: small reads between two writes of a connection go to the replica with the second write, and are
+//! answered right before it is applied. So they do not stall the connection's pipeline.
 //!
-//! Watches belong to the worker. It registers that of a piggybacked read when the reply is delivered, which is after the events of
-//! all changes that the read has seen, and before those of all later ones.
+//! Watches belong to the worker. It registers that of a piggybacked read when the reply is delivered, which is after
+//! the events of all changes that the read has seen, and before those of all later ones.
 //!
 //! Backpressure is only possible until the write is sent, because the reads must then be answered before it is applied.
 //! So a read stays with the worker if its reply is large, or if the connection's own writes in flight can make it
 //! large. Other clients' writes cannot be foreseen, and [`READS_WITH_WRITE_BYTES_MAX`] leaves room for their effect.
 //!
-//! **Invariant** (R3): while such a read is in flight, the worker gets all changes, because the watch filter lacks its watch.
+//! **Invariant** (R3): while such a read is in flight, the worker gets all changes, because the watch filter lacks its
+//! watch.
 //!
 //! **Not here**: when a write may pass held reads ([`super::conn`]), and the replies ([`super::reads`]).
 
@@ -22,7 +23,8 @@ use corral_engine::tree::NodeId;
 use corral_net::{put_frame, split_frames};
 use corral_proto::{Decoder, ErrorCode, Jute, OpCode, Request};
 
-/// Upper bounds for the reply to a piggybacked read when it is sent: the bytes of data or names, and the number of children.
+/// Upper bounds for the reply to a piggybacked read when it is sent: the bytes of data or names, and the number of
+/// children.
 const BYTES_MAX: usize = 64 << 10;
 const CHILDREN_MAX: i32 = 1000;
 

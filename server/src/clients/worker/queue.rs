@@ -1,7 +1,8 @@
 //! A queue of bytes. It holds the output of a socket, or the held requests of a connection.
 //!
-//! An empty queue should not keep a large buffer, because there are many queues. But memory that is freed goes back to the
-//! kernel, and getting it again takes longer than sending a reply from it. So the queues of a core share their large buffers.
+//! An empty queue should not keep a large buffer, because there are many queues. But memory that is freed goes back to
+//! the kernel, and getting it again takes longer than sending a reply from it. So the queues of a core share their
+//! large buffers.
 //!
 //! **Not here**: upper bounds for a queue. The code that appends bytes checks them.
 
@@ -21,8 +22,8 @@ const SMALL: usize = 512;
 const KEEP: usize = 64 << 10;
 /// Larger buffers are not shared. A client that does not read a short reply would keep one in memory.
 const SHARED_MAX: usize = 4 << 20;
-/// Moving more bytes to the front would stall writes, because the caller holds the tree's lock. A queue with so many is not given more
-/// replies, so it shrinks.
+/// Moving more bytes to the front would stall writes, because the caller holds the tree's lock. A queue with so many is
+/// not given more replies, so it shrinks.
 const MOVED_MAX: usize = 8 << 20;
 
 impl ByteQueue {
@@ -38,8 +39,8 @@ impl ByteQueue {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Appends `bytes` except for the first `headroom`, without copying them: the bytes in the queue are moved into the headroom
-    /// instead, if they fit.
+    /// Appends `bytes` except for the first `headroom`, without copying them: the bytes in the queue are moved into the
+    /// headroom instead, if they fit.
     pub(super) fn append(&mut self, mut bytes: Vec<u8>, headroom: usize) {
         let Some(consumed) = headroom.checked_sub(self.rest().len()) else { return self.extend(&bytes[headroom..]) };
         bytes[consumed..headroom].copy_from_slice(self.rest());

@@ -1,7 +1,7 @@
 //! Requests that are answered from the tree, without the replica: reads, pings, and requests for watches.
 //!
-//! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is only
-//! recognized here, and executed as long work ([`super::long_work`]).
+//! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is
+//! only recognized here, and executed as long work ([`super::long_work`]).
 
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
@@ -20,8 +20,8 @@ use corral_proto::{
     AclList, ErrorCode, EventType, IdList, Jute, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
 };
 
-/// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the writes in flight can
-/// add more.
+/// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
+/// writes in flight can add more.
 const PIGGYBACKED_BYTES_MAX: usize = 64 << 20;
 /// Upper bound in bytes for the names in a list that is made in one slice.
 const SHORT_LIST_BYTES_MAX: usize = 1 << 20;
@@ -264,8 +264,8 @@ pub(super) fn short_list(tree: &Tree, id: NodeId, limits: SliceLimits, names: &m
     tree.children_within(id, SHORT_LIST_BYTES_MAX, names)
 }
 
-/// Answers all reads of a multiRead from the same state of the tree, unless they exceed one slice. (With Apache, other writes may
-/// come between them.)
+/// Answers all reads of a multiRead from the same state of the tree, unless they exceed one slice. (With Apache, other
+/// writes may come between them.)
 fn read_all<'a>(
     view: &View<'a>,
     limits: SliceLimits,

@@ -1,10 +1,12 @@
-//! Limits how much a worker reads while it holds the tree's lock, so that reads do not add to the tail latency of writes.
+//! Limits how much a worker reads while it holds the tree's lock, so that reads do not add to the tail latency of
+//! writes.
 //!
-//! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a pipeline of
-//! reads asks its [`Port`] after each quantum of work whether it should yield. A single read that exceeds a slice becomes long work
-//! ([`super::long_work`]).
+//! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a
+//! pipeline of reads asks its [`Port`] after each quantum of work whether it should yield. A single read that exceeds a
+//! slice becomes long work ([`super::long_work`]).
 //!
-//! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot starve it.
+//! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot
+//! starve it.
 //!
 //! **Not here**: how a waiting write is detected ([`crate::machine`]).
 

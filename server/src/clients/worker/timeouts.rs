@@ -1,8 +1,8 @@
 //! Decides whose silence counts: when a connection times out, and which sessions stay alive without a request.
 //!
-//! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its own, or
-//! while the client makes progress with a long reply; a connection whose client has closed its side times out even if its requests
-//! never complete.
+//! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its
+//! own, or while the client makes progress with a long reply; a connection whose client has closed its side times out
+//! even if its requests never complete.
 //!
 //! **Not here**: closing sockets ([`crate::process`]), the expiry of sessions ([`crate::replica`]).
 
@@ -12,8 +12,8 @@ use corral_proto::SessionId;
 use std::time::Duration;
 
 impl Worker {
-    /// The sessions with requests since the last call, also if their connections are closing or closed by now, and those whose
-    /// pings the server does not read because of its own backpressure.
+    /// The sessions with requests since the last call, also if their connections are closing or closed by now, and
+    /// those whose pings the server does not read because of its own backpressure.
     pub fn take_active_sessions(&mut self) -> Vec<SessionId> {
         for slot in self.paused_slots() {
             self.conns[slot].is_active = true;
@@ -21,9 +21,9 @@ impl Worker {
         self.activity.take_active(&mut self.conns)
     }
 
-    /// Those of the [active sessions](Worker::take_active_sessions) that may have expired before the replica hears of them
-    /// with the others, because their clients were silent for more than half of their timeout. Clients without requests ping
-    /// after a third of it.
+    /// Those of the [active sessions](Worker::take_active_sessions) that may have expired before the replica hears of
+    /// them with the others, because their clients were silent for more than half of their timeout. Clients without
+    /// requests ping after a third of it.
     pub fn take_returned_sessions(&mut self) -> Vec<SessionId> {
         self.activity.take_returned()
     }
@@ -35,7 +35,8 @@ impl Worker {
         paused.map(|(slot, _)| slot).collect()
     }
 
-    /// The socket has taken output. If so much remains that the connection is not read, this stands for the client's pings.
+    /// The socket has taken output. If so much remains that the connection is not read, this stands for the client's
+    /// pings.
     pub fn client_reads(&mut self, slot: u32, now: Duration) {
         let conn = &mut self.conns[slot as usize];
         if conn.has_unread_replies() {
@@ -45,8 +46,8 @@ impl Worker {
 
     /// When a connection times out unless it makes progress. `None` while its client waits for the server.
     ///
-    /// A client that has closed its sending side (`is_half_closed`) may be gone or may still read. It gets its replies if each
-    /// one comes within the session timeout, and the reply to its handshake within `handshake_timeout`.
+    /// A client that has closed its sending side (`is_half_closed`) may be gone or may still read. It gets its replies
+    /// if each one comes within the session timeout, and the reply to its handshake within `handshake_timeout`.
     pub fn timeout_at(
         &self,
         slot: u32,

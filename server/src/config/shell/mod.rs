@@ -1,10 +1,10 @@
 //! Finds the values that a shell script such as `java.env` gives to variables, without executing it.
 //!
-//! It understands assignments, `export`, `unset`, quotes, `~`, `$NAME`, `${NAME:-default}`, and scripts that are read with `.` or
-//! `source`. It does not know what a command prints, or which branch of an `if` is taken.
+//! It understands assignments, `export`, `unset`, quotes, `~`, `$NAME`, `${NAME:-default}`, and scripts that are read
+//! with `.` or `source`. It does not know what a command prints, or which branch of an `if` is taken.
 //!
-//! **Invariants**: nothing is guessed: text that cannot be known is marked as such (`value`), and whatever else is not understood is
-//! returned as a [`Unsupported`]; time and memory are bounded, whatever the script says.
+//! **Invariants**: nothing is guessed: text that cannot be known is marked as such (`value`), and whatever else is not
+//! understood is returned as a [`Unsupported`]; time and memory are bounded, whatever the script says.
 //!
 //! **Not here**: which variables matter, and which doubts ([`super::java_flags`]).
 
@@ -379,7 +379,8 @@ impl<'a> Shell<'a> {
         }
     }
 
-    /// Expands what follows a dollar sign or a backtick. `None`: only a command, or a feature that is missing here, could tell.
+    /// Expands what follows a dollar sign or a backtick. `None`: only a command, or a feature that is missing here,
+    /// could tell.
     fn expansion(&mut self, cursor: &mut Cursor<'_>, sign: char) -> Result<Option<Value>, Stop> {
         let location = cursor.location.clone();
         let start = cursor.rest;

@@ -39,8 +39,8 @@ impl Value {
         self.0.iter().map(|(c, _)| c).collect()
     }
 
-    /// The words into which it is split. The shell ignores quotes in a value, and the JVM `honours_quotes` in its own variables. An
-    /// unset variable before a word is left out.
+    /// The words into which it is split. The shell ignores quotes in a value, and the JVM `honours_quotes` in its own
+    /// variables. An unset variable before a word is left out.
     pub(in crate::config) fn words(&self, honours_quotes: bool) -> Vec<Word> {
         let mut words = Vec::new();
         let mut quote = None;
@@ -79,8 +79,8 @@ impl Value {
         self.0.iter().any(|(c, _)| is_marker(*c)) && self.words(false).iter().all(|word| word.doubt.is_some())
     }
 
-    /// The value after an assignment at `location` that may or may not happen. What `new` only adds to this value becomes doubtful. If it
-    /// replaces this value, both do.
+    /// The value after an assignment at `location` that may or may not happen. What `new` only adds to this value
+    /// becomes doubtful. If it replaces this value, both do.
     pub(super) fn or(&self, new: &Value, location: &Location) -> Value {
         let doubted = |part: &[(char, Location)]| {
             let mut marked = Vec::new();

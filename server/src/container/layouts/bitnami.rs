@@ -11,8 +11,8 @@ pub(super) const FILE: &str = "/opt/bitnami/zookeeper/conf/zoo.cfg";
 const CONF_DIR: &str = "/opt/bitnami/zookeeper/conf";
 const LAYOUT: &str = "the bitnami layout";
 
-/// The image's defaults for `preAllocSize` and `snapCount` are ZooKeeper's. They are not written, so that Corral adapts them to the
-/// volume and the tree.
+/// The image's defaults for `preAllocSize` and `snapCount` are ZooKeeper's. They are not written, so that Corral adapts
+/// them to the volume and the tree.
 const KEYS: [Mapping; 15] = [
     ("ZOO_DATA_LOG_DIR", "dataLogDir", ""),
     ("ZOO_PORT_NUMBER", "clientPort", "2181"),
@@ -148,7 +148,8 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
             .map(&[("ZOO_PROMETHEUS_METRICS_PORT_NUMBER", "metricsProvider.httpPort", "7000")], &mut properties)?;
     }
 
-    // Older generations have the admin server on, and health checks use it. Newer ones have it off, so it must not expose any data.
+    // Older generations have the admin server on, and health checks use it. Newer ones have it off, so it must not
+    // expose any data.
     if variables.get("ZOO_ENABLE_ADMIN_SERVER")?.is_none()
         && properties.get("admin.serverAddress").is_none()
         && variables.names("ZOO_CFG_admin_").is_empty()

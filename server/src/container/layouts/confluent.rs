@@ -11,8 +11,8 @@ const LOG: &str = "/var/lib/zookeeper/log";
 const NEW_VOLUME: &str = "/var/lib/zookeeper/.from-corral-image";
 const PREFIX: &str = "ZOOKEEPER_";
 
-/// The keys that a variable sets. Its name has the letters and digits of the key. The image ignores other variables, so they must
-/// not gain an effect here: `ZOOKEEPER_DATA_DIR` would move the server away from its data.
+/// The keys that a variable sets. Its name has the letters and digits of the key. The image ignores other variables, so
+/// they must not gain an effect here: `ZOOKEEPER_DATA_DIR` would move the server away from its data.
 const KEYS: &str = "clientPort clientPortAddress secureClientPort tickTime initLimit syncLimit globalOutstandingLimit preAllocSize \
     snapCount traceFile maxClientCnxns minSessionTimeout maxSessionTimeout fsync.warningthresholdms autopurge.snapRetainCount \
     autopurge.purgeInterval syncEnabled electionAlg leaderServes cnxTimeout forceSync jute.maxbuffer skipACL quorumListenOnAllIPs \
@@ -79,8 +79,8 @@ pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> 
     Ok(plan)
 }
 
-/// Confluent's image declares both directories as volumes. Unless the user mounts each, its data is in anonymous volumes, and a volume
-/// above them has only their mount points.
+/// Confluent's image declares both directories as volumes. Unless the user mounts each, its data is in anonymous
+/// volumes, and a volume above them has only their mount points.
 fn check_anonymous_volumes(variables: &mut Variables<'_>, container: &dyn Container) -> Result<(), String> {
     if container.has_data(DATA) || container.is_mount_point(DATA) || variables.is_on(START_EMPTY)? {
         return Ok(());

@@ -1,7 +1,8 @@
 //! Chooses the layout of a container whose command does not imply one.
 //!
-//! Stored data decides first. Then a layout with variables or a configuration file outranks one without. Deployments often also set
-//! variables of another image, which their own ignores, so a mounted volume decides next, and the number of variables last.
+//! Stored data decides first. Then a layout with variables or a configuration file outranks one without. Deployments
+//! often also set variables of another image, which their own ignores, so a mounted volume decides next, and the number
+//! of variables last.
 //!
 //! **Invariant**: the server never starts in an empty directory while that of another layout has data.
 
@@ -23,7 +24,8 @@ const OFFICIAL: &str = "ZOO_MY_ID ZOO_PORT ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR
 /// The layout with the strongest evidence, and the official one if there is none.
 ///
 /// # Errors
-/// The directories of several layouts have data, or a new server would ignore another layout's volume or security settings.
+/// The directories of several layouts have data, or a new server would ignore another layout's volume or security
+/// settings.
 pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
     let official_dir = official_data_dir(environment, container);
     let data_dir = |layout| match layout {
@@ -70,7 +72,8 @@ pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Re
         ));
     }
 
-    // With data, the image that has written it ignored these variables, too. Data on an anonymous volume may be a leftover.
+    // With data, the image that has written it ignored these variables, too. Data on an anonymous volume may be a
+    // leftover.
     if with_data.is_empty() || !is_mounted(best) {
         check_security_variables(environment, best)?;
     }

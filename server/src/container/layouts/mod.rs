@@ -1,9 +1,11 @@
-//! The conventions of ZooKeeper's container images: translates their variables and directories into a [`Plan`] for the server.
+//! The conventions of ZooKeeper's container images: translates their variables and directories into a [`Plan`] for the
+//! server.
 //!
-//! `detect` chooses the [`Layout`], and `official`, `bitnami` and `confluent` translate the variables of one image each.
+//! `detect` chooses the [`Layout`], and `official`, `bitnami` and `confluent` translate the variables of one image
+//! each.
 //!
-//! **Invariants**: no I/O except through [`Container`]. Each variable of these images that is set has an effect, or is named in
-//! a warning. No message has the value of a password.
+//! **Invariants**: no I/O except through [`Container`]. Each variable of these images that is set has an effect, or is
+//! named in a warning. No message has the value of a password.
 //!
 //! **Not here**: writing the files and running the commands ([`super`]), checking the values ([`crate::config`]).
 

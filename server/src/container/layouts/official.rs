@@ -1,4 +1,5 @@
-//! The variables and directories of Docker's official ZooKeeper image, and the defaults of Corral's image without any of them.
+//! The variables and directories of Docker's official ZooKeeper image, and the defaults of Corral's image without any
+//! of them.
 
 use super::plan::{Layout, MyId, Plan, Properties, Source, log_dir};
 use super::variables::{Mapping, Variables};

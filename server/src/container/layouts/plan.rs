@@ -160,7 +160,8 @@ impl Properties {
     }
 }
 
-/// The log directory if no variable names one. It is the image's `default`, unless that would put a new log off the user's only volume.
+/// The log directory if no variable names one. It is the image's `default`, unless that would put a new log off the
+/// user's only volume.
 pub(super) fn log_dir<'a>(container: &dyn Container, data_dir: &'a str, default: &'a str) -> &'a str {
     let is_in_data_dir = if container.has_data(data_dir) {
         let files = container.list(&Path::new(data_dir).join("version-2")).unwrap_or_default();

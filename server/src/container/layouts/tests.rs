@@ -131,7 +131,8 @@ fn data_and_then_volumes_decide_between_the_variables_of_several_images() {
     assert!(both.ends_with("set CORRAL_IMAGE to official or bitnami"), "{both}");
 }
 
-/// Regression: an empty volume at `/data` turned Bitnami's authentication off, and `zookeeper-server-start` dropped `KAFKA_OPTS`.
+/// Regression: an empty volume at `/data` turned Bitnami's authentication off, and `zookeeper-server-start` dropped
+/// `KAFKA_OPTS`.
 #[test]
 fn security_settings_do_not_depend_on_a_guess() {
     let volume = ("/proc/self/mountinfo", "1 2 0:3 /srv/zk /data rw\n");

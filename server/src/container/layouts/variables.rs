@@ -35,7 +35,8 @@ impl<'a> Variables<'a> {
         names(self.environment).filter(|name| name.starts_with(prefix)).collect()
     }
 
-    /// The value of a variable. In Bitnami's layout, a variable with the suffix `_FILE` may name a file that contains it.
+    /// The value of a variable. In Bitnami's layout, a variable with the suffix `_FILE` may name a file that contains
+    /// it.
     pub(super) fn get(&mut self, name: &str) -> Result<Option<String>, String> {
         let by_file = format!("{name}_FILE");
         let path = if self.layout == Layout::Bitnami { self.take(&by_file) } else { None };
@@ -76,8 +77,8 @@ impl<'a> Variables<'a> {
         self.get(name)?.map(parse).transpose()
     }
 
-    /// Corral's log level for a level of Log4j, which may be followed by appenders. Warnings are always logged, because they
-    /// name the settings without effect.
+    /// Corral's log level for a level of Log4j, which may be followed by appenders. Warnings are always logged, because
+    /// they name the settings without effect.
     pub(super) fn log_level(&mut self, name: &str) -> Result<Option<&'static str>, String> {
         let Some(value) = self.get(name)? else { return Ok(None) };
         Ok(match value.split(',').next().unwrap_or_default().trim().to_ascii_uppercase().as_str() {

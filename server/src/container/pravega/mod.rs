@@ -1,5 +1,5 @@
-//! The files and requests of the scripts that Pravega's operator runs in its pods. The paths are those of the operator's own image,
-//! so that either image starts on the other's volume.
+//! The files and requests of the scripts that Pravega's operator runs in its pods. The paths are those of the
+//! operator's own image, so that either image starts on the other's volume.
 //!
 //! **Not here**: the decisions ([`pod`]).
 
@@ -27,7 +27,8 @@ const FIRST_MEMBERS: &str = "/data/zoo.cfg.dynamic";
 const CONFIG: &str = "/data/conf/zoo.cfg";
 /// How long a new pod tries to add itself, before it exits and is restarted.
 const JOIN: Duration = Duration::from_secs(40);
-/// How long a stopping pod waits for its clients to leave. With two timeouts, it fits into the default grace period of 30 s.
+/// How long a stopping pod waits for its clients to leave. With two timeouts, it fits into the default grace period of
+/// 30 s.
 const DRAIN: Duration = Duration::from_secs(15);
 
 fn pod() -> Result<Pod, String> {
@@ -74,7 +75,8 @@ fn join_as_observer(pod: &Pod) -> Result<String, String> {
     Ok(members.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join("\n"))
 }
 
-/// A DNS outage is an error: a first pod that has lost its volume must not take it for the absence of an ensemble, and elect itself.
+/// A DNS outage is an error: a first pod that has lost its volume must not take it for the absence of an ensemble, and
+/// elect itself.
 fn resolves(name: &str) -> Result<bool, String> {
     match dns_lookup::getaddrinfo(Some(name), None, None) {
         Ok(_) => Ok(true),

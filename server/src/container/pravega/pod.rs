@@ -1,7 +1,7 @@
 //! The decisions of the scripts that Pravega's Kubernetes operator, and so Solr's, runs in its pods.
 //!
-//! The first pod starts as an ensemble of one. Each further pod adds itself as an observer, becomes a voter in its readiness probe,
-//! and removes itself before it stops if the ensemble was scaled down.
+//! The first pod starts as an ensemble of one. Each further pod adds itself as an observer, becomes a voter in its
+//! readiness probe, and removes itself before it stops if the ensemble was scaled down.
 //!
 //! **Not here**: the files and the requests ([`super`]).
 

@@ -42,9 +42,9 @@ pub struct EpochFiles {
 }
 
 impl EpochFiles {
-    /// The promised and the current epoch of a member whose history ends with `last`. A missing file counts as at a start of
-    /// Apache's server. If the current epoch is older than `last`, that server does not start: the member stopped while it
-    /// took over a leader's history.
+    /// The promised and the current epoch of a member whose history ends with `last`. A missing file counts as at a
+    /// start of Apache's server. If the current epoch is older than `last`, that server does not start: the member
+    /// stopped while it took over a leader's history.
     pub fn of(self, last: Zxid) -> Option<(u32, u32)> {
         if self.accepted.is_none() && self.current.is_none() {
             return None;

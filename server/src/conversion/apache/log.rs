@@ -1,8 +1,8 @@
 //! Reads and writes the transaction logs of an Apache server.
 //!
-//! A file has a header, then records, then zero padding. Each record has a checksum, a length, the transaction, and the byte
-//! `B`. Apache's own reader treats some kinds of corruption as the end of the file and drops what follows. Here an invalid
-//! record is the end only if no valid record follows it, in which case it is a torn write.
+//! A file has a header, then records, then zero padding. Each record has a checksum, a length, the transaction, and the
+//! byte `B`. Apache's own reader treats some kinds of corruption as the end of the file and drops what follows. Here an
+//! invalid record is the end only if no valid record follows it, in which case it is a torn write.
 //!
 //! The files do not refer to each other, so a missing file shows only as a gap between zxids.
 
@@ -94,7 +94,8 @@ pub fn needed_after(logs: &[(Zxid, PathBuf)], last: Zxid) -> &[(Zxid, PathBuf)] 
     &logs[started.saturating_sub(1)..]
 }
 
-/// Estimates the bytes of the transactions in these logs. ZooKeeper preallocates a log as a sparse file, so its size says little.
+/// Estimates the bytes of the transactions in these logs. ZooKeeper preallocates a log as a sparse file, so its size
+/// says little.
 pub fn written_bytes(logs: &[(Zxid, PathBuf)]) -> u64 {
     logs.iter().filter_map(|(_, path)| fs::metadata(path).ok()).map(|file| file.len().min(file.blocks() * 512)).sum()
 }

@@ -22,9 +22,10 @@ use std::path::{Path, PathBuf};
 const NODE_BYTES_MAX: usize = 1 << 30;
 /// Bytes that are read or written at once.
 const CHUNK: usize = 1 << 20;
-/// Marks a snapshot that has everything its server had. It stands where Apache's servers write a number that nobody reads,
-/// and the epoch that the server had promised stands behind it. Each start of Apache's server replaces the snapshot, except
-/// that of a follower, which promises a later epoch. So what is written after the mark cannot go unnoticed.
+/// Marks a snapshot that has everything its server had. It stands where Apache's servers write a number that nobody
+/// reads, and the epoch that the server had promised stands behind it. Each start of Apache's server replaces the
+/// snapshot, except that of a follower, which promises a later epoch. So what is written after the mark cannot go
+/// unnoticed.
 const COMPLETE: &[u8; 4] = b"CRRL";
 
 /// The contents of a snapshot.
@@ -44,8 +45,8 @@ pub fn read(path: &Path, start: Zxid) -> Result<Image, StorageError> {
     parse(path, start, |_| start)
 }
 
-/// Reads a snapshot that no log completes, with everything in it. The tree is as of the newest transaction that the file, its
-/// name (`named`) or any of its nodes has. It is zero if there is none.
+/// Reads a snapshot that no log completes, with everything in it. The tree is as of the newest transaction that the
+/// file, its name (`named`) or any of its nodes has. It is zero if there is none.
 ///
 /// # Errors
 /// As [`read`].
@@ -59,8 +60,8 @@ pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageErro
     Ok(image)
 }
 
-/// Returns true if [`write()`] made the newest snapshot of this directory, and ZooKeeper has not written there since. The snapshot
-/// then has everything and needs no log.
+/// Returns true if [`write()`] made the newest snapshot of this directory, and ZooKeeper has not written there since.
+/// The snapshot then has everything and needs no log.
 ///
 /// # Errors
 /// [`StorageError::Io`].
@@ -77,8 +78,8 @@ pub fn is_exported(dir: &Directory) -> Result<bool, StorageError> {
     Ok(epoch == Some(&dir.epochs.accepted.unwrap_or_default().to_be_bytes()))
 }
 
-/// Reads a snapshot without the nodes that were created after `start`. `last` gets the transaction of the digest, and returns
-/// that of the tree.
+/// Reads a snapshot without the nodes that were created after `start`. `last` gets the transaction of the digest, and
+/// returns that of the tree.
 fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Result<Image, StorageError> {
     let opened = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
     let file = BufReader::with_capacity(CHUNK, &opened);
@@ -244,8 +245,8 @@ impl<R: Read> Read for Snappy<R> {
     }
 }
 
-/// Writes `tree` as a snapshot into `dir` and makes it durable. It is everything that its server has, which has promised epoch
-/// `accepted`. Returns its path.
+/// Writes `tree` as a snapshot into `dir` and makes it durable. It is everything that its server has, which has
+/// promised epoch `accepted`. Returns its path.
 ///
 /// # Errors
 /// [`StorageError::Io`] and [`StorageError::Full`].
@@ -277,8 +278,8 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     // Only a stream to a learner ends with a signature.
     out.truncate(out.len() - SnapshotRecord::Signature.encoded_len());
     sum.add(&out);
-    // What may follow depends on `digest.enabled` and `serializeLastProcessedZxid.enabled`, which are often Java properties that
-    // cannot be seen from here. Every release reads a file that ends here, with any settings.
+    // What may follow depends on `digest.enabled` and `serializeLastProcessedZxid.enabled`, which are often Java
+    // properties that cannot be seen from here. Every release reads a file that ends here, with any settings.
     out.extend(sum.seal());
     put(&mut out)?;
 

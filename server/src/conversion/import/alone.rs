@@ -1,14 +1,14 @@
 //! Imports a snapshot without the log after it.
 //!
-//! Apache's snapshots are fuzzy: they are taken while clients write, and only the log makes them consistent. Without it, a
-//! snapshot may hold parts of later transactions. There are two ways to check this ([`Consistency`]):
+//! Apache's snapshots are fuzzy: they are taken while clients write, and only the log makes them consistent. Without
+//! it, a snapshot may hold parts of later transactions. There are two ways to check this ([`Consistency`]):
 //!
-//! - The digest at the end of the file is that of the server's tree. If the loaded tree has the same digest, it is exact.
-//!   Versions 3.4 and 3.5 write no digest.
+//! - The digest at the end of the file is that of the server's tree. If the loaded tree has the same digest, it is
+//!   exact. Versions 3.4 and 3.5 write no digest.
 //! - Each node records the zxids that changed it, and the file name has the zxid at which the snapshot began.
 //!
-//! Even an exact snapshot lacks the server's later writes. A directory therefore needs its log, unless `corral-tool export`
-//! wrote it, or the user accepts the loss with `--without-log`.
+//! Even an exact snapshot lacks the server's later writes. A directory therefore needs its log, unless
+//! `corral-tool export` wrote it, or the user accepts the loss with `--without-log`.
 
 use super::{Source, Target, finish, newest};
 use crate::conversion::apache;

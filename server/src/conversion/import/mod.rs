@@ -7,8 +7,8 @@
 //! | a single snapshot, or one whose log is lost | the snapshot (`alone`) |
 //!
 //! **Invariants**: Apache's files are only read. The new server has the same nodes, access control lists,
-//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one. Anything that
-//! is missing or cannot be verified is reported.
+//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one.
+//! Anything that is missing or cannot be verified is reported.
 
 mod alone;
 
@@ -86,8 +86,8 @@ fn with_tool_remedy(error: ImportError) -> ConversionError {
     }
 }
 
-/// Imports a snapshot and the log after it, or the whole log if there is no snapshot. Also returns what shows that the tree
-/// is right.
+/// Imports a snapshot and the log after it, or the whole log if there is no snapshot. Also returns what shows that the
+/// tree is right.
 pub(super) fn import_with_log(
     source: &Directory,
     to: Target<'_>,
@@ -104,7 +104,8 @@ pub(super) fn import_with_log(
     let mut server = to.create(image.tree)?;
     let mut beginning = source.snapshots.is_empty().then(Beginning::default);
 
-    // A member's last transactions may be uncommitted, so its snapshot has only those that ZooKeeper's snapshot has parts of.
+    // A member's last transactions may be uncommitted, so its snapshot has only those that ZooKeeper's snapshot has
+    // parts of.
     let is_member = source.epochs.of(start).is_some();
     let walked = image.digest.map(|(zxid, _)| zxid);
     let committed = walked.unwrap_or_default().max(server.tree.newest_write());
@@ -193,8 +194,8 @@ fn newest(
     Err(corruption.unwrap_or_else(no_snapshot))
 }
 
-/// Shows whether a log without a snapshot begins with the first transaction of its server. Then each transaction finds the
-/// nodes that it changes, and the root has had no other children.
+/// Shows whether a log without a snapshot begins with the first transaction of its server. Then each transaction finds
+/// the nodes that it changes, and the root has had no other children.
 #[derive(Debug, Default)]
 struct Beginning {
     children_of_root: i64,

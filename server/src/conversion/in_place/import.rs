@@ -1,7 +1,8 @@
 //! Imports ZooKeeper's data into the directories that hold it.
 //!
 //! 1. The data is converted into `corral-import-N` in each directory. ZooKeeper could still start.
-//! 2. The fence replaces `version-2` in `dataDir`. This is the commit point: `version-2.imported-N` is a directory from now on.
+//! 2. The fence replaces `version-2` in `dataDir`. This is the commit point: `version-2.imported-N` is a directory from
+//!    now on.
 //! 3. The same happens in `dataLogDir`, and the staged files move to their places, those in `dataDir` last.
 //!
 //! **Invariant**: staged data is deleted only while `version-2` still has the original.
@@ -117,7 +118,8 @@ impl Staged {
         }
     }
 
-    /// Returns true if ZooKeeper's files have changed. A process in another container cannot be seen, but its writes can.
+    /// Returns true if ZooKeeper's files have changed. A process in another container cannot be seen, but its writes
+    /// can.
     pub(crate) fn is_outdated(&self) -> Result<bool, StorageError> {
         Ok(listing(self.volumes())? != self.listing)
     }

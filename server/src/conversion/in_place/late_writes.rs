@@ -1,8 +1,8 @@
 //! Detects writes of a ZooKeeper server that was still running during the import.
 //!
-//! ZooKeeper does not lock its directories, and a process in another container is invisible. It keeps its log open, so it can
-//! acknowledge writes even after the fence is up. The file `corral-imported` records the last imported transaction, and every
-//! start looks for later ones in the logs that were modified after that file.
+//! ZooKeeper does not lock its directories, and a process in another container is invisible. It keeps its log open, so
+//! it can acknowledge writes even after the fence is up. The file `corral-imported` records the last imported
+//! transaction, and every start looks for later ones in the logs that were modified after that file.
 
 use super::volumes::{IMPORTED, Volumes, is_dir, metadata, path_of};
 use crate::conversion::apache::directory::logs_in;

@@ -1,8 +1,9 @@
 //! Converts the directories of a server in place: from ZooKeeper's format at startup, and back on request.
 //!
-//! The directories belong to one of the two servers at a time. While they are Corral's, `version-2` is a regular file, the
-//! *fence*, so ZooKeeper cannot start with stale data or with none. Each direction writes the new data under a staging name, and
-//! has one rename as its commit point. After a crash, the staged data is discarded before that point and published after it.
+//! The directories belong to one of the two servers at a time. While they are Corral's, `version-2` is a regular file,
+//! the *fence*, so ZooKeeper cannot start with stale data or with none. Each direction writes the new data under a
+//! staging name, and has one rename as its commit point. After a crash, the staged data is discarded before that point
+//! and published after it.
 //!
 //! | direction | staged as | commit point | the old data is quarantined as |
 //! |---|---|---|---|
@@ -10,8 +11,8 @@
 //! | revert | `version-2.export` | it is renamed to `version-2.export-N` | `corral.reverted-N` |
 //!
 //! **Invariants**: no file of the old data is changed or deleted. ZooKeeper can start only when `version-2` has every
-//! acknowledged write. Corral does not start while `version-2` has data beside its own, because each may have writes that the
-//! other lacks.
+//! acknowledged write. Corral does not start while `version-2` has data beside its own, because each may have writes
+//! that the other lacks.
 //!
 //! **Not here**: the locks on the directories, which the caller holds; whether to convert ([`crate::storage::policy`]).
 

@@ -1,13 +1,14 @@
 //! Converts Corral's data back into ZooKeeper's format, in the directories that hold it.
 //!
-//! 1. The data is exported into `version-2.export` in each directory. The renames of steps 3 and 4 are tested. Corral could
-//!    still start.
+//! 1. The data is exported into `version-2.export` in each directory. The renames of steps 3 and 4 are tested. Corral
+//!    could still start.
 //! 2. The one in `dataDir` is renamed to `version-2.export-N`. This is the commit point.
 //! 3. Corral's files move into `corral.reverted-N` in each directory.
 //! 4. The fences come down, the one in `dataDir` last: the exported directories take their places.
 //!
-//! ZooKeeper's files from before the import stay in `version-2.imported-N`. Beside the new snapshot, their logs would end before a
-//! gap that ZooKeeper does not detect. It could replay an uncommitted tail from them, or send them to a follower.
+//! ZooKeeper's files from before the import stay in `version-2.imported-N`. Beside the new snapshot, their logs would
+//! end before a gap that ZooKeeper does not detect. It could replay an uncommitted tail from them, or send them to a
+//! follower.
 
 use super::volumes::{
     IMPORTED, Volumes, check_rename, is_dir, metadata, move_entries, names, numbered, path_of, remove, rename, unfence,
@@ -99,7 +100,8 @@ pub(super) fn publish(volumes: Volumes<'_>, number: u32) -> Result<(), StorageEr
     unfence(volumes.data, &path_of(volumes.data, COMMITTED, number))
 }
 
-/// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the result.
+/// Makes sure that no step after the commit point can fail for good in this directory, and that ZooKeeper can use the
+/// result.
 fn prepare(home: &Path) -> Result<(), StorageError> {
     for name in catalog::history_names().chain([LEVEL]) {
         check_rename(&home.join(name), &home.join(STAGED))?;
@@ -120,8 +122,8 @@ pub(super) fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of Corral's. The
-/// conversion may run as root, while ZooKeeper runs as another user.
+/// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of
+/// Corral's. The conversion may run as root, while ZooKeeper runs as another user.
 fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     let imported = numbered(home, IMPORTED)?.map(|number| path_of(home, IMPORTED, number));
     let mut models = imported.into_iter().chain([SNAPSHOT_DIR, LOG_DIR].map(|name| home.join(name)));

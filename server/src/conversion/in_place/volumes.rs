@@ -1,4 +1,5 @@
-//! The directories of a server during a conversion: which server has data in them, and the steps that both directions share.
+//! The directories of a server during a conversion: which server has data in them, and the steps that both directions
+//! share.
 //!
 //! **Invariant**: each step is durable when it returns, and can be repeated after a crash.
 
@@ -109,7 +110,8 @@ pub(super) fn has_apache_data(dir: &Path) -> Result<bool, StorageError> {
     Ok(names(&dir.join(LEVEL))?.iter().any(|name| is_data(name)))
 }
 
-/// Makes `version-2` in `dir` a fence. If it is a directory, that becomes `version-2.imported-N`, which must be no directory yet.
+/// Makes `version-2` in `dir` a fence. If it is a directory, that becomes `version-2.imported-N`, which must be no
+/// directory yet.
 pub(super) fn fence(dir: &Path, number: u32) -> Result<(), StorageError> {
     let theirs = dir.join(LEVEL);
     let quarantined = format!("{IMPORTED}{number}");
@@ -167,8 +169,8 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     RealFiles.rename(from, to).map_err(StorageError::io("rename", from))
 }
 
-/// Checks that `path` can be renamed, if it exists, without changing anything. `occupied` is a directory beside it that has entries.
-/// Nothing can replace such a directory, but the kernel reports all other obstacles of a rename first.
+/// Checks that `path` can be renamed, if it exists, without changing anything. `occupied` is a directory beside it that
+/// has entries. Nothing can replace such a directory, but the kernel reports all other obstacles of a rename first.
 pub(super) fn check_rename(path: &Path, occupied: &Path) -> Result<(), StorageError> {
     assert!(!names(occupied)?.is_empty(), "a rename would replace the empty {}", occupied.display());
     let tried = if is_mount_point(path) { Err(Errno::BUSY.into()) } else { RealFiles.rename(path, occupied) };

@@ -1,10 +1,11 @@
 //! Produces the snapshots that operators request over HTTP, one at a time, on a separate thread.
 //!
-//! A downloaded snapshot is exact (not fuzzy) and in Apache's format ([`crate::admin::exact_snapshot`]). It is built in unlinked
-//! temporary files, so nothing is left behind when the server stops. One that stays on the server is an ordinary snapshot.
+//! A downloaded snapshot is exact (not fuzzy) and in Apache's format ([`crate::admin::exact_snapshot`]). It is built in
+//! unlinked temporary files, so nothing is left behind when the server stops. One that stays on the server is an
+//! ordinary snapshot.
 //!
-//! **Invariants**: memory is bounded by [`CHANGES_MAX`] and the nodes changed meanwhile; the tree's lock is held for a few nodes
-//! at a time; disk writes are throttled like those of ordinary snapshots.
+//! **Invariants**: memory is bounded by [`CHANGES_MAX`] and the nodes changed meanwhile; the tree's lock is held for a
+//! few nodes at a time; disk writes are throttled like those of ordinary snapshots.
 
 #![expect(clippy::disallowed_methods, reason = "this is where the thread waits")]
 
@@ -137,8 +138,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so far,
-    /// and the mode: a read-only server may find a leader without another election.
+    /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so
+    /// far, and the mode: a read-only server may find a leader without another election.
     fn serves(&self) -> Result<(u64, &'static str), DownloadError> {
         let request = self.shared.want_reports(&[]);
         self.wait(|| self.shared.reported(&request))?;

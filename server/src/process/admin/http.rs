@@ -1,12 +1,12 @@
 //! The `admin` thread, which serves HTTP and HTTPS connections from operators and monitoring systems.
 //!
-//! One thread serves all connections with non-blocking I/O. Each connection carries one request. After every event, each
-//! connection is advanced as far as possible; each port has at most [`CONNS_MAX`] of them. HTTP libraries without an async
-//! runtime use a thread per connection and have no timeouts, so idle clients could block monitoring.
+//! One thread serves all connections with non-blocking I/O. Each connection carries one request. After every event,
+//! each connection is advanced as far as possible; each port has at most [`CONNS_MAX`] of them. HTTP libraries without
+//! an async runtime use a thread per connection and have no timeouts, so idle clients could block monitoring.
 //!
-//! **Invariants**: a slow or hostile client cannot block the others. When a new connection or response would exceed a limit, the
-//! oldest one is closed, but the metrics port never evicts a connection of the admin port. The rest of the server never waits for
-//! this thread.
+//! **Invariants**: a slow or hostile client cannot block the others. When a new connection or response would exceed a
+//! limit, the oldest one is closed, but the metrics port never evicts a connection of the admin port. The rest of the
+//! server never waits for this thread.
 //!
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
@@ -213,8 +213,8 @@ impl Http {
         Some(deadline.saturating_sub(shared.uptime()))
     }
 
-    /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what happened
-    /// until then.
+    /// Takes the next sample for the status page, if it is time. If a core is stuck, the sample is late, and has what
+    /// happened until then.
     fn sample(&mut self, now: Duration, shared: &Arc<ServerState>) {
         match &self.sampling {
             Sampling::Due(at) if now >= *at => self.sampling = Sampling::Wanted(shared.want_reports(&[])),
@@ -263,7 +263,8 @@ impl Http {
         }
     }
 
-    /// Closes the oldest connections with a response until the rest is small enough. Those of the metrics port go first.
+    /// Closes the oldest connections with a response until the rest is small enough. Those of the metrics port go
+    /// first.
     fn limit_memory(&mut self) {
         while self.conns.iter().map(Conn::unsent).sum::<usize>() > UNSENT_MAX {
             let mut sending = (0..self.conns.len()).filter(|nth| self.conns[*nth].unsent() > 0);

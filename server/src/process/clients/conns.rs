@@ -1,11 +1,11 @@
-//! The client connections of one core. This module passes their frames to the worker, sends replies, closes connections,
-//! and answers four-letter words.
+//! The client connections of one core. This module passes their frames to the worker, sends replies, closes
+//! connections, and answers four-letter words.
 //!
 //! **Invariants**: a socket has the same slot number here and in the worker; a socket that the worker does
 //! not want to read for now is put on a list and read again without an event.
 //!
-//! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what frames
-//! mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
+//! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what
+//! frames mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
 use super::sockets::{ReadOutcome, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
@@ -149,8 +149,8 @@ impl Conns {
         }
     }
 
-    /// Sees to it that all sockets are watched while the core sleeps. A member that takes over another history opens its log
-    /// anew, with another ring.
+    /// Sees to it that all sockets are watched while the core sleeps. A member that takes over another history opens
+    /// its log anew, with another ring.
     pub(crate) fn register_sockets(&mut self, machine: &mut ProductionMachine) {
         let ended = std::mem::take(&mut self.unwatched);
         let mut id = None;
@@ -314,7 +314,8 @@ impl Conns {
 
         let worker = &mut machine.clients.worker;
         if let Some(error) = fed.err().or(too_long) {
-            // The client only sees that its connection is closed. Without a session it may be anything, such as a scanner.
+            // The client only sees that its connection is closed. Without a session it may be anything, such as a
+            // scanner.
             if worker.has_session(slot) {
                 tracing::warn!("the client {} is disconnected: {error}", socket.remote);
             }
@@ -474,8 +475,8 @@ impl Conns {
         self.slowest.read(self.shared.uptime()).to_vec()
     }
 
-    /// Closes connections that have timed out ([`Worker::timeout_at`]), did not read their last bytes in time, or have been
-    /// drained long enough.
+    /// Closes connections that have timed out ([`Worker::timeout_at`]), did not read their last bytes in time, or have
+    /// been drained long enough.
     pub(crate) fn close_late(&mut self, worker: &mut Worker, now: Now) {
         // After a pause of the whole server, what clients sent meanwhile is still to be read.
         let before = std::mem::replace(&mut self.last_check, now.uptime);

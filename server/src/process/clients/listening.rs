@@ -1,6 +1,7 @@
 //! The sockets on which clients are accepted, with TLS and without.
 //!
-//! **Not here**: accepting ([`crate::process::core::event_loop`], [`super::tls_acceptor`]), the ports for other members ([`crate::process::peers::ports`]).
+//! **Not here**: accepting ([`crate::process::core::event_loop`], [`super::tls_acceptor`]), the ports for other members
+//! ([`crate::process::peers::ports`]).
 
 use crate::config::{Config, TlsConfig};
 use corral_net::listener::Listener;
@@ -11,8 +12,8 @@ use std::net::{SocketAddr, ToSocketAddrs};
 const PORT_TRIES: usize = 10;
 /// Threads that serve clients for each one that carries out handshakes. Clients connect rarely.
 const CORES_PER_ACCEPTOR: usize = 4;
-/// The least number of threads for handshakes, if there are as many cores: after a failure of the network, all clients come at
-/// once.
+/// The least number of threads for handshakes, if there are as many cores: after a failure of the network, all clients
+/// come at once.
 const ACCEPTORS_MIN: usize = 2;
 
 /// All sockets for clients.

@@ -1,6 +1,7 @@
 //! Moves the ports for clients when a reconfiguration changes this server's line. Connected clients stay.
 //!
-//! **Not here**: opening sockets ([`super::listening`]), the ports for other members ([`crate::process::peers::ports`]).
+//! **Not here**: opening sockets ([`super::listening`]), the ports for other members
+//! ([`crate::process::peers::ports`]).
 
 use super::listening::listen;
 use crate::process::moving_port::MovingPort;

@@ -175,8 +175,8 @@ impl Socket {
         false
     }
 
-    /// Writes as much of `bytes` as the socket takes, or one [`WRITE_CHUNK`]. Returns how much that was, and whether the socket may
-    /// take more of them: no event says that.
+    /// Writes as much of `bytes` as the socket takes, or one [`WRITE_CHUNK`]. Returns how much that was, and whether
+    /// the socket may take more of them: no event says that.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
         let total = bytes.len();
         let end = if total > WRITE_AT_ONCE_MAX { WRITE_CHUNK } else { total };

@@ -1,12 +1,12 @@
 //! The threads that accept TLS clients and perform their handshakes.
 //!
-//! A handshake takes about a millisecond of CPU time. On a core thread it would delay the requests of all that core's clients, so
-//! it runs here. The connection is then handed to a core, which serves it like any other. On a port that accepts both TLS and
-//! plaintext, the first bytes tell them apart.
+//! A handshake takes about a millisecond of CPU time. On a core thread it would delay the requests of all that core's
+//! clients, so it runs here. The connection is then handed to a core, which serves it like any other. On a port that
+//! accepts both TLS and plaintext, the first bytes tell them apart.
 //!
-//! **Invariants**: a misbehaving or silent client costs the others no more than one handshake slot for a short time. The number
-//! of pending handshakes is bounded; when all slots are taken, the oldest handshake is aborted and new clients wait. Each
-//! handshake has a deadline. A client's certificate is verified before its first request.
+//! **Invariants**: a misbehaving or silent client costs the others no more than one handshake slot for a short time.
+//! The number of pending handshakes is bounded; when all slots are taken, the oldest handshake is aborted and new
+//! clients wait. Each handshake has a deadline. A client's certificate is verified before its first request.
 //!
 //! **Not here**: whose certificates are accepted ([`corral_net::tls`]), limits on connections
 //! ([`crate::process::state::arrivals`]).
@@ -92,7 +92,8 @@ impl PendingConn {
     /// Carries the handshake on. After success the client can be served.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if the client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left without a word.
+    /// [`ErrorKind::WouldBlock`] if the client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left
+    /// without a word.
     fn proceed(&mut self, certificates: &Certificates<ServerOptions>) -> io::Result<()> {
         if let State::Silent { may_be_plain } = self.state
             && let Some(Stream::Plain(socket)) = &self.stream

@@ -1,8 +1,9 @@
 //! Decides how long an idle core busy-polls before it sleeps (`cpu.busyPollUs`).
 //!
-//! A sleeping core needs a few microseconds to wake up. A polling core keeps other threads off its CPU, and it may be waiting for
-//! one of them: a client on the same host, or the kernel thread that completes a disk write. It therefore yields the CPU between
-//! polls. If a yield takes long, the CPU is shared, and the core sleeps as it would without this setting.
+//! A sleeping core needs a few microseconds to wake up. A polling core keeps other threads off its CPU, and it may be
+//! waiting for one of them: a client on the same host, or the kernel thread that completes a disk write. It therefore
+//! yields the CPU between polls. If a yield takes long, the CPU is shared, and the core sleeps as it would without this
+//! setting.
 //!
 //! **Not here**: the polling itself ([`super::event_loop`]).
 

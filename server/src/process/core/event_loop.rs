@@ -1,10 +1,10 @@
-//! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`CoreMachine`]), and runs one
-//! iteration of that machine, which is called a *turn*.
+//! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`CoreMachine`]),
+//! and runs one iteration of that machine, which is called a *turn*.
 //!
-//! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all other
-//! cores, the thread blocks in epoll.
-//! Only `core-0` has a [`ReplicaDriver`], which drives the local replica and its log, and a [`CoreZeroIo`], which holds the I/O resources
-//! for that: the directory monitor, the peer sockets and the background jobs.
+//! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all
+//! other cores, the thread blocks in epoll. Only `core-0` has a [`ReplicaDriver`], which drives the local replica and
+//! its log, and a [`CoreZeroIo`], which holds the I/O resources for that: the directory monitor, the peer sockets and
+//! the background jobs.
 //!
 //! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
 //! ([`corral_net::WakeUp`]).
@@ -49,8 +49,9 @@ pub(crate) struct Core {
     listener: Option<Listener>,
     machine: ProductionMachine,
     environment: ThreadEnvironment,
-    /// The sequence number of the last request for a statistics report that was answered, or `None` before the first report.
-    /// That one is published unrequested, so that a cached report always exists if the core does not answer in time.
+    /// The sequence number of the last request for a statistics report that was answered, or `None` before the first
+    /// report. That one is published unrequested, so that a cached report always exists if the core does not answer in
+    /// time.
     reported: Option<u64>,
     /// Incrementally builds the session, connection and watch listings for commands such as `dump`, `cons` and `wchs`.
     lists: ListingBuilder,
@@ -328,8 +329,8 @@ impl Core {
                 }
             }
         } else if !timeout.is_zero() && timeout < POLL_STEP {
-            // The deadline, for example that of a delayed group commit, is less than 1 ms away. epoll would round the timeout up to a
-            // whole millisecond, so wait in poll(2) with a precise timeout instead.
+            // The deadline, for example that of a delayed group commit, is less than 1 ms away. epoll would round the
+            // timeout up to a whole millisecond, so wait in poll(2) with a precise timeout instead.
             has_events(&self.poll, timeout);
             timeout = Duration::ZERO;
         }
@@ -403,8 +404,8 @@ impl Core {
         }
     }
 
-    /// Publishes this core's statistics if a new report was requested, and first runs the commands attached to the request
-    /// ([`Extra`]). Returns the sequence number of the last request that has been answered.
+    /// Publishes this core's statistics if a new report was requested, and first runs the commands attached to the
+    /// request ([`Extra`]). Returns the sequence number of the last request that has been answered.
     fn report(&mut self) -> u64 {
         let wanted = self.shared.reports.wanted();
         if Some(wanted) == self.reported {
@@ -460,7 +461,8 @@ impl Core {
             watches: clients.worker.watches().len(),
             lists: CoreLists::default(),
             conn_count,
-            // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest user.
+            // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest
+            // user.
             held: largest(self.machine.held()).collect(),
             refused: self.refused + self.environment.conns.refused(),
             dropped: self.environment.conns.dropped(),
@@ -470,9 +472,9 @@ impl Core {
         }
     }
 
-    /// Runs the periodic work: samples the CPU utilization, starts a background health check of the data directories, closes
-    /// connections that have missed a deadline, frees spare buffers, and retries accepting clients and learners for whom there was
-    /// no free descriptor.
+    /// Runs the periodic work: samples the CPU utilization, starts a background health check of the data directories,
+    /// closes connections that have missed a deadline, frees spare buffers, and retries accepting clients and learners
+    /// for whom there was no free descriptor.
     fn housekeeping_step(&mut self, now: Now) {
         self.next_housekeeping = now.uptime + self.housekeeping;
 

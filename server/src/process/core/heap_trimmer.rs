@@ -1,7 +1,7 @@
 //! Evicts unused cached names, and returns free heap memory to the kernel after that cache or the tree has shrunk.
 //!
-//! The tree unmaps its own chunks, but its index and its long values come from the allocator, which keeps what is freed. Trimming
-//! can take tens of milliseconds, so another thread does it.
+//! The tree unmaps its own chunks, but its index and its long values come from the allocator, which keeps what is
+//! freed. Trimming can take tens of milliseconds, so another thread does it.
 
 use crate::process::state::ServerState;
 use crate::process::state::background::Background;

@@ -1,12 +1,13 @@
-//! Builds the listings that operators request from a core: its connections, their watches, the sessions and their nodes.
+//! Builds the listings that operators request from a core: its connections, their watches, the sessions and their
+//! nodes.
 //!
 //! A listing is built incrementally, one step after each turn, so that no write waits for a million lines.
 //!
-//! **Invariant**: an item that exists from the first step to the last is listed exactly once. An item that is added or removed in
-//! the meantime may or may not be listed.
+//! **Invariant**: an item that exists from the first step to the last is listed exactly once. An item that is added or
+//! removed in the meantime may or may not be listed.
 //!
-//! **Not here**: who gets the lists ([`crate::process::state::reports`]), their text ([`crate::admin`]), lists for clients
-//! ([`crate::clients::worker`]).
+//! **Not here**: who gets the lists ([`crate::process::state::reports`]), their text ([`crate::admin`]), lists for
+//! clients ([`crate::clients::worker`]).
 
 use crate::admin::report::{CoreLists, Extra};
 use crate::process::clients::conns::Conns;
@@ -44,7 +45,8 @@ pub(crate) struct ListingBuilder {
 }
 
 impl ListingBuilder {
-    /// Returns true if [`ListingBuilder::advance`] has work. `reported` is the number of the last request that has a report.
+    /// Returns true if [`ListingBuilder::advance`] has work. `reported` is the number of the last request that has a
+    /// report.
     pub(crate) fn has_work(&self, reported: u64) -> bool {
         self.is_begun() || reported > self.requests_upto
     }

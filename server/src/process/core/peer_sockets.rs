@@ -1,5 +1,5 @@
-//! What `core-0` has for the other members: the election thread, the listener for learners, and everything that must follow the
-//! membership.
+//! What `core-0` has for the other members: the election thread, the listener for learners, and everything that must
+//! follow the membership.
 //!
 //! **Invariant**: a membership is durable before any address, allow-list or admin view follows it.
 //!
@@ -80,7 +80,8 @@ impl PeerSockets {
         self.election.set_credentials(credentials);
     }
 
-    /// Stores a membership, and makes this server act on it. The error for a membership that replaces this server ends the process.
+    /// Stores a membership, and makes this server act on it. The error for a membership that replaces this server ends
+    /// the process.
     pub(super) fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError> {
         let on_all = self.shared.config.quorum_listen_on_all;
         if self.members.is_replaced_in(membership, is_local, on_all, self.is_displaced) {

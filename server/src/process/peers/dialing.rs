@@ -1,6 +1,8 @@
-//! Finds a way to a member that has a name, several addresses, or needs a handshake. This blocks, so it runs on a thread of its own.
+//! Finds a way to a member that has a name, several addresses, or needs a handshake. This blocks, so it runs on a
+//! thread of its own.
 //!
-//! **Not here**: which member is dialled when ([`crate::machine::VoteConns`]), and the handshake ([`super::handshake`]).
+//! **Not here**: which member is dialled when ([`crate::machine::VoteConns`]), and the handshake
+//! ([`super::handshake`]).
 
 use super::socket::PeerSocket;
 use crate::os::spawn;
@@ -15,7 +17,8 @@ use std::time::Duration;
 /// [`crate::machine::VoteOptions::retry`]. Also the first pause between two attempts to open a connection.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
 
-/// The first and the longest pause before an address that has refused is dialled again, while another one has yet to answer.
+/// The first and the longest pause before an address that has refused is dialled again, while another one has yet to
+/// answer.
 const REDIAL_MIN: Duration = Duration::from_millis(2);
 const REDIAL_MAX: Duration = Duration::from_millis(100);
 
@@ -38,11 +41,11 @@ enum DialOutcome {
     NoAddress,
 }
 
-/// Dials all `endpoints` at once, and uses the first connection. A name may have several addresses itself. Those are tried one after
-/// the other: the member may listen on one of them only, as Apache's do.
+/// Dials all `endpoints` at once, and uses the first connection. A name may have several addresses itself. Those are
+/// tried one after the other: the member may listen on one of them only, as Apache's do.
 ///
-/// A new leader refuses connections for a moment. So an endpoint that refuses is dialled again until all have failed once. Otherwise the
-/// next attempt would have to wait for the timeout in a network that drops packets.
+/// A new leader refuses connections for a moment. So an endpoint that refuses is dialled again until all have failed
+/// once. Otherwise the next attempt would have to wait for the timeout in a network that drops packets.
 ///
 /// # Errors
 /// No name can be looked up.
@@ -145,7 +148,8 @@ mod tests {
     use super::*;
     use socket2::{Domain, Socket, Type};
 
-    /// Regression: the attempt failed after the whole timeout of the silent address, and so did the failover that waited for it.
+    /// Regression: the attempt failed after the whole timeout of the silent address, and so did the failover that
+    /// waited for it.
     #[test]
     fn a_refusing_address_is_dialled_again_while_another_is_silent() {
         let bound = || {

@@ -1,6 +1,6 @@
-//! The election thread, which provides sockets, name resolution and a clock to [`crate::machine::VoteConns`]. Host names are
-//! resolved on other threads ([`crate::process::resolver`]), so a hung lookup delays no vote. TLS and SASL handshakes
-//! ([`super::handshake`]) also run on other threads, if a connection needs one.
+//! The election thread, which provides sockets, name resolution and a clock to [`crate::machine::VoteConns`]. Host
+//! names are resolved on other threads ([`crate::process::resolver`]), so a hung lookup delays no vote. TLS and SASL
+//! handshakes ([`super::handshake`]) also run on other threads, if a connection needs one.
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
 
@@ -49,7 +49,8 @@ enum ElectionCommand {
 /// A member that has connected.
 type Caller = (PeerSocket, SocketAddr);
 
-/// What `core-0` has changed, until the thread takes it. It must not be lost like a command, and only the newest counts.
+/// What `core-0` has changed, until the thread takes it. It must not be lost like a command, and only the newest
+/// counts.
 #[derive(Default)]
 struct Changes {
     members: Option<Members>,

@@ -1,8 +1,8 @@
 //! The handshake on a new connection between members: TLS, then SASL authentication.
 //!
-//! Each handshake runs on its own thread, so it may block. It takes milliseconds of CPU time and as much wall time as the peer
-//! needs, up to a timeout. With Kerberos it may also read files and request a ticket. Afterwards, the connection carries election
-//! notifications or leader-learner traffic, like one that needed no handshake.
+//! Each handshake runs on its own thread, so it may block. It takes milliseconds of CPU time and as much wall time as
+//! the peer needs, up to a timeout. With Kerberos it may also read files and request a ticket. Afterwards, the
+//! connection carries election notifications or leader-learner traffic, like one that needed no handshake.
 //!
 //! | port | order |
 //! |---|---|
@@ -10,7 +10,8 @@
 //! | quorum | TLS, the connecting member's authentication, packets |
 //!
 //! **Not here**: who dials and who accepts ([`super::election`]), the threads for inbound connections
-//! ([`super::pending_handshakes`]), certificate verification ([`corral_net::tls`]), limits ([`super::handshake_stream`]).
+//! ([`super::pending_handshakes`]), certificate verification ([`corral_net::tls`]), limits
+//! ([`super::handshake_stream`]).
 
 use super::handshake_stream::{HandshakeStream, invalid};
 use super::sasl::PeerSasl;
@@ -30,8 +31,8 @@ use std::time::Duration;
 
 /// This member's settings for inbound and outbound handshakes.
 pub(crate) struct PeerHandshake {
-    /// The TLS mode and the certificates. The mode's `dials` enables TLS on outbound connections (`sslQuorum`), and `takes_plain`
-    /// also admits plaintext on inbound ones (`portUnification`).
+    /// The TLS mode and the certificates. The mode's `dials` enables TLS on outbound connections (`sslQuorum`), and
+    /// `takes_plain` also admits plaintext on inbound ones (`portUnification`).
     tls: Option<(MemberTls, Arc<Certificates<PeerOptions>>)>,
     sasl: Option<PeerSasl>,
     /// The first message that this member sends on an election connection.
@@ -87,7 +88,8 @@ impl PeerHandshake {
         self.tls.is_some() || self.sasl.is_some()
     }
 
-    /// Runs the outbound handshake with a member. The connection was opened to a `port` of it at `remote`, an address of `host`.
+    /// Runs the outbound handshake with a member. The connection was opened to a `port` of it at `remote`, an address
+    /// of `host`.
     ///
     /// # Errors
     /// Why the connection cannot be used. A warning has been logged if the operator can fix the cause.
@@ -104,8 +106,8 @@ impl PeerHandshake {
         self.finish(stream, remote, result.map(|is_hello_sent| Completed { unread: Vec::new(), is_hello_sent }))
     }
 
-    /// Runs the client side of TLS and SASL, each only if it is enabled for outbound connections, which `mode.dials` and
-    /// `sasl.dials()` report. Returns true if this member's [`Hello`] has been sent.
+    /// Runs the client side of TLS and SASL, each only if it is enabled for outbound connections, which `mode.dials`
+    /// and `sasl.dials()` report. Returns true if this member's [`Hello`] has been sent.
     fn initiate(&self, stream: &mut HandshakeStream<'_>, host: &str, port: PeerPort) -> io::Result<bool> {
         if let Some((mode, certificates)) = &self.tls
             && mode.dials
@@ -127,7 +129,8 @@ impl PeerHandshake {
         Ok(is_hello_sent)
     }
 
-    /// Runs the handshake with a member that has connected to this `port`. It is cancelled when `is_wanted` returns false.
+    /// Runs the handshake with a member that has connected to this `port`. It is cancelled when `is_wanted` returns
+    /// false.
     ///
     /// # Errors
     /// As for [`PeerHandshake::dialed`].
@@ -144,11 +147,12 @@ impl PeerHandshake {
         self.finish(stream, remote, result.map(|hello| Completed { unread: hello, is_hello_sent: false }))
     }
 
-    /// Runs the server side of TLS and SASL. The `accepts` field of the TLS configuration is its server half. Returns the
-    /// [`Hello`] that the member sent before it authenticated, if any.
+    /// Runs the server side of TLS and SASL. The `accepts` field of the TLS configuration is its server half. Returns
+    /// the [`Hello`] that the member sent before it authenticated, if any.
     fn answer(&self, stream: &mut HandshakeStream<'_>, port: PeerPort) -> io::Result<Vec<u8>> {
         if let Some((mode, certificates)) = &self.tls {
-            // The first bytes show whether the peer uses TLS. They must arrive within `handshakeDetectionTimeoutMillis`.
+            // The first bytes show whether the peer uses TLS. They must arrive within
+            // `handshakeDetectionTimeoutMillis`.
             stream.reset_deadline(mode.detection);
             let is_tls = stream.begins_tls()?;
             stream.reset_deadline(self.timeout);

@@ -36,8 +36,8 @@ pub(crate) struct HandshakeStream<'a> {
 }
 
 impl<'a> HandshakeStream<'a> {
-    /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to cancel the
-    /// handshake.
+    /// `timeout` applies to all operations until [`HandshakeStream::reset_deadline`]. `is_wanted` returns false to
+    /// cancel the handshake.
     pub(crate) fn new(socket: TcpStream, timeout: Duration, is_wanted: &'a dyn Fn() -> bool) -> HandshakeStream<'a> {
         let stream = Some(Stream::Plain(socket));
         HandshakeStream { stream, received: Vec::new(), deadline: Instant::now() + timeout, is_wanted }

@@ -1,4 +1,5 @@
-//! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and transfers to learners.
+//! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and transfers to
+//! learners.
 
 mod dialing;
 pub(super) mod election;

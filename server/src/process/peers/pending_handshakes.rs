@@ -1,10 +1,11 @@
 //! Inbound connections from members whose handshake is in progress. Each has its own thread.
 //!
-//! **Invariants**: the number of threads is bounded per address, and also in total for addresses that belong to no member, so
-//! unknown hosts never displace a member. At a limit, the oldest handshake under that limit is cancelled, so idle connections
-//! cannot lock anyone out for long.
+//! **Invariants**: the number of threads is bounded per address, and also in total for addresses that belong to no
+//! member, so unknown hosts never displace a member. At a limit, the oldest handshake under that limit is cancelled, so
+//! idle connections cannot lock anyone out for long.
 //!
-//! **Not here**: the handshake protocol ([`super::handshake`]), how the connection is used afterwards ([`super::election`]).
+//! **Not here**: the handshake protocol ([`super::handshake`]), how the connection is used afterwards
+//! ([`super::election`]).
 
 use super::handshake::PeerHandshake;
 use super::socket::PeerSocket;
@@ -67,7 +68,8 @@ impl Pending {
         Some(flag)
     }
 
-    /// Returns true if fewer than `max` matching handshakes are running, after the oldest one was cancelled if necessary.
+    /// Returns true if fewer than `max` matching handshakes are running, after the oldest one was cancelled if
+    /// necessary.
     fn try_free_slot(&self, now: Duration, max: usize, is_match: impl Fn(&Handshake) -> bool) -> bool {
         let matching = || self.0.iter().filter(|handshake| is_match(handshake));
         let flags = matching().filter_map(|handshake| Some((handshake.since, handshake.is_cancelled.upgrade()?)));
@@ -140,8 +142,8 @@ impl PendingHandshakes {
         is_known
     }
 
-    /// Starts the handshake with a member that has connected to this `port`. `on_success` is called in another thread, if the connection can
-    /// be used.
+    /// Starts the handshake with a member that has connected to this `port`. `on_success` is called in another thread,
+    /// if the connection can be used.
     pub(crate) fn start(
         &mut self,
         now: Duration,

@@ -50,8 +50,8 @@ impl Ports {
     }
 }
 
-/// Warns if this member listens only on loopback although another one is not known to be on this host. Debian's installer maps
-/// the host name to 127.0.1.1.
+/// Warns if this member listens only on loopback although another one is not known to be on this host. Debian's
+/// installer maps the host name to 127.0.1.1.
 fn warn_of_loopback(members: &Members, own: &[SocketAddr]) {
     if !own.iter().all(|address| address.ip().is_loopback()) {
         return;
@@ -80,8 +80,8 @@ pub(crate) fn listen(addresses: &[SocketAddr], me: ServerId, what: &str) -> Resu
     })
 }
 
-/// The addresses on which this server listens for these endpoints of its line. There is at least one: of several names, some may be
-/// unknown.
+/// The addresses on which this server listens for these endpoints of its line. There is at least one: of several names,
+/// some may be unknown.
 pub(crate) fn resolve(endpoints: &[Endpoint], on_all: bool) -> Result<Vec<SocketAddr>, String> {
     let mut all = Vec::new();
     let mut why = String::new();

@@ -1,10 +1,10 @@
 //! SASL authentication between members: the member that connects logs in to the one that accepts.
 //!
-//! The first SASL packet is unambiguous, so a member that does not require authentication accepts peers both with and without it.
-//! This allows SASL to be enabled with rolling restarts.
+//! The first SASL packet is unambiguous, so a member that does not require authentication accepts peers both with and
+//! without it. This allows SASL to be enabled with rolling restarts.
 //!
-//! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a rejected member is told that it was rejected, but
-//! not why; tokens and passwords are never logged.
+//! **Invariants**: with Kerberos, only hosts of the ensemble are accepted; a rejected member is told that it was
+//! rejected, but not why; tokens and passwords are never logged.
 //!
 //! **Not here**: the mechanisms ([`corral_net::sasl`]), when authentication takes place (`super::handshake`).
 
@@ -168,8 +168,8 @@ impl PeerSasl {
         reject(stream, "its login takes too many steps")
     }
 
-    /// Returns true if somebody with this name may be a member. Users with a password are listed in the JAAS file, but everybody
-    /// in a realm may have a Kerberos ticket.
+    /// Returns true if somebody with this name may be a member. Users with a password are listed in the JAAS file, but
+    /// everybody in a realm may have a Kerberos ticket.
     fn is_member(&self, name: &str) -> bool {
         // The names are looked up at each login, because a member's host may not have existed at the start.
         let canonical = || Hosts::new(self.hosts.all().iter().map(|host| canonical_name(host)));

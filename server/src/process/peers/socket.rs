@@ -1,7 +1,8 @@
-//! A connection to another member as votes and links see it: a byte stream that hides both the encryption and the preceding
-//! handshake ([`super::handshake`]).
+//! A connection to another member as votes and links see it: a byte stream that hides both the encryption and the
+//! preceding handshake ([`super::handshake`]).
 //!
-//! **Invariant**: as with a plain socket, a short read means that it is drained, and any later data raises a readiness event.
+//! **Invariant**: as with a plain socket, a short read means that it is drained, and any later data raises a readiness
+//! event.
 //!
 //! **Not here**: encryption ([`corral_net::tls`]).
 
@@ -30,8 +31,8 @@ impl PeerSocket {
         PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_hello_sent: false, warnings: None }
     }
 
-    /// Wraps a connection whose TLS and SASL handshake is complete: `unread` are the bytes that came too early, and `is_hello_sent`
-    /// says that the other side has heard who this member is.
+    /// Wraps a connection whose TLS and SASL handshake is complete: `unread` are the bytes that came too early, and
+    /// `is_hello_sent` says that the other side has heard who this member is.
     pub(crate) fn after_handshake(
         stream: Stream<TcpStream>,
         unread: Vec<u8>,
@@ -55,15 +56,15 @@ impl PeerSocket {
     fn read_on(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.stream.read(buffer);
         if self.stream.has_more() {
-            // Behind these bytes, an encrypted stream has ended or failed, and no event says so. Nothing good can follow, and
-            // this makes an event.
+            // Behind these bytes, an encrypted stream has ended or failed, and no event says so. Nothing good can
+            // follow, and this makes an event.
             let _ = self.stream.socket().shutdown(Shutdown::Read);
         }
         self.reported(read)
     }
 
-    /// Tells the operator of an error of TLS. With TLS 1.3, a member that connects learns only at a read that its certificate is
-    /// refused.
+    /// Tells the operator of an error of TLS. With TLS 1.3, a member that connects learns only at a read that its
+    /// certificate is refused.
     fn reported(&self, result: io::Result<usize>) -> io::Result<usize> {
         if let Err(error) = &result
             && let Some((warnings, remote)) = &self.warnings
@@ -159,8 +160,8 @@ mod tests {
         assert_eq!(ours.read(&mut buffer).unwrap_err().kind(), ErrorKind::WouldBlock);
     }
 
-    /// The last bytes of an encrypted stream come with its end, and nothing else follows. `PeerSocket::read_on` counts on
-    /// this to hear of it.
+    /// The last bytes of an encrypted stream come with its end, and nothing else follows. `PeerSocket::read_on` counts
+    /// on this to hear of it.
     #[test]
     fn shutting_a_socket_for_reading_makes_an_event() {
         let (_theirs, mut ours) = pair();

@@ -1,5 +1,5 @@
-//! Rate-limits warnings about failed connections with members. Members retry twice a second, so identical warnings are logged
-//! once a minute.
+//! Rate-limits warnings about failed connections with members. Members retry twice a second, so identical warnings are
+//! logged once a minute.
 //!
 //! **Invariant**: memory use is bounded, whoever connects.
 

@@ -83,8 +83,8 @@ impl CoreHandle {
     }
 }
 
-/// File descriptors that are opened after startup: for segments, snapshots, epochs, HTTP connections and handshakes. Without a
-/// descriptor for its next segment, the log makes every write wait.
+/// File descriptors that are opened after startup: for segments, snapshots, epochs, HTTP connections and handshakes.
+/// Without a descriptor for its next segment, the log makes every write wait.
 const RESERVED: u64 = 128;
 /// And for each core thread, which may accept a connection that it refuses, or move its listeners.
 const RESERVED_PER_CORE: u64 = 3;
@@ -92,7 +92,8 @@ const RESERVED_PER_CORE: u64 = 3;
 const RESERVED_PER_MEMBER: u64 = 24;
 
 impl ServerState {
-    /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the unused ones.
+    /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the
+    /// unused ones.
     fn conns_max(&self) -> (u64, &'static str) {
         let members = self.info().members.as_ref().map_or(0, |members| members.all.len());
         let reserved = RESERVED + RESERVED_PER_CORE * self.cores.len() as u64 + RESERVED_PER_MEMBER * members as u64;

@@ -1,10 +1,10 @@
-//! A thread to which `core-0` gives jobs that take long, one at a time. `core-0` does not wait for it: results come back
-//! through a queue.
+//! A thread to which `core-0` gives jobs that take long, one at a time. `core-0` does not wait for it: results come
+//! back through a queue.
 //!
 //! **Invariant**: at most one job runs at a time, and none after [`Background::interrupt`] until the next one begins.
 //!
-//! **Not here**: the jobs ([`crate::process::storage_jobs`], [`crate::process::directory_monitor`]), and when they are due
-//! ([`crate::machine`]).
+//! **Not here**: the jobs ([`crate::process::storage_jobs`], [`crate::process::directory_monitor`]), and when they are
+//! due ([`crate::machine`]).
 
 use super::ServerState;
 use crate::os::spawn;

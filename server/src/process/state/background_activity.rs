@@ -1,5 +1,5 @@
-//! Records the server's background work that runs concurrently with log writes, so that the list of slowest writes can name it
-//! ([`SideWorks`]).
+//! Records the server's background work that runs concurrently with log writes, so that the list of slowest writes can
+//! name it ([`SideWorks`]).
 //!
 //! The log and the snapshots modify files through [`Files`]. The implementation here records each call and forwards it.
 //!

@@ -19,7 +19,8 @@ impl ServerState {
         }
     }
 
-    /// Gives each of these threads one of `listeners` in place of the one that it has. If there are none, the port is closed.
+    /// Gives each of these threads one of `listeners` in place of the one that it has. If there are none, the port is
+    /// closed.
     pub(crate) fn replace_listeners(&self, is_secure: bool, mut listeners: Vec<Listener>) {
         match &self.tls {
             Some(tls) if self.has_tls(is_secure) => {

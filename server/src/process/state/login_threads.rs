@@ -1,8 +1,8 @@
-//! The threads that run the steps of Kerberos logins. Such a step reads the keytab and writes the replay cache, so it must not run
-//! on a core's thread.
+//! The threads that run the steps of Kerberos logins. Such a step reads the keytab and writes the replay cache, so it
+//! must not run on a core's thread.
 //!
-//! **Invariants**: a connection has at most one step here, so the queues are bounded by the connections; a result goes to the
-//! core that has sent the step.
+//! **Invariants**: a connection has at most one step here, so the queues are bounded by the connections; a result goes
+//! to the core that has sent the step.
 
 use super::ServerState;
 use crate::clients::worker::{LoginOptions, LoginStep};

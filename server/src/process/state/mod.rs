@@ -1,4 +1,5 @@
-//! The state that all threads of a server share. Each submodule is one kind of work that threads hand to each other through it.
+//! The state that all threads of a server share. Each submodule is one kind of work that threads hand to each other
+//! through it.
 //!
 //! **Invariant**: the first failure of any thread stops the server, and is the one that is reported.
 

@@ -1,23 +1,26 @@
 //! Chooses the core for a new connection, which stays there until it closes.
 //!
-//! A write on `core-0` needs no hand-over between threads, and a hand-over costs as much as all other work that the server does for a
-//! write. So the first connections go to that core. The others are placed by weighted least connections, where a core's weight grows
-//! with its recent CPU utilization.
+//! A write on `core-0` needs no hand-over between threads, and a hand-over costs as much as all other work that the
+//! server does for a write. So the first connections go to that core. The others are placed by weighted least
+//! connections, where a core's weight grows with its recent CPU utilization.
 //!
-//! **Invariant**: beyond its first connections, `core-0` gets no more than an equal share, because it limits the write throughput.
+//! **Invariant**: beyond its first connections, `core-0` gets no more than an equal share, because it limits the write
+//! throughput.
 //!
 //! **Not here**: accepting and counting connections ([`super::arrivals`]).
 
 use std::time::Duration;
 
-/// With at least this many cores, the gain from parallel reads outweighs the cost of hand-overs even for a few connections.
+/// With at least this many cores, the gain from parallel reads outweighs the cost of hand-overs even for a few
+/// connections.
 const MANY_CORES: usize = 4;
 /// The connections that `core-0` gets first, with fewer than [`MANY_CORES`].
 const FIRST_CONNECTIONS_FEW_CORES: usize = 32;
 /// The connections that it gets first otherwise.
 const FIRST_CONNECTIONS_MANY_CORES: usize = 3;
-/// The weight of an idle core, to which its utilization in percent is added. A saturated core thus gets a fifth as many connections
-/// as an idle one. That bounds the imbalance if many clients connect before the utilization is sampled again.
+/// The weight of an idle core, to which its utilization in percent is added. A saturated core thus gets a fifth as many
+/// connections as an idle one. That bounds the imbalance if many clients connect before the utilization is sampled
+/// again.
 const IDLE_WEIGHT: usize = 25;
 
 /// The load of one core.

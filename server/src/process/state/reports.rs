@@ -1,10 +1,11 @@
-//! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two turns.
-//! Listings take several turns and are published later.
+//! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two
+//! turns. Listings take several turns and are published later.
 //!
-//! **Invariants**: one report answers all earlier requests. Listings belong to the request that asked for them, and are kept only
-//! until it has read them. Only the core that answers a request last wakes the requesters.
+//! **Invariants**: one report answers all earlier requests. Listings belong to the request that asked for them, and are
+//! kept only until it has read them. Only the core that answers a request last wakes the requesters.
 //!
-//! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
+//! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it
+//! ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
 
 use super::ServerState;
 use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
@@ -117,8 +118,8 @@ impl Reports {
         self.requests.lock().answer(core, upto)
     }
 
-    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet. Returns true if one of
-    /// these requests has the lists of all cores now.
+    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet. Returns true
+    /// if one of these requests has the lists of all cores now.
     fn publish_lists(&self, core: usize, before: u64, upto: u64, made: &CoreLists) -> bool {
         let requests = self.requests.lock();
         let mut is_last = false;

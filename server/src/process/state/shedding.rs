@@ -1,13 +1,14 @@
-//! Closes a percentage of the client connections to rebalance clients onto other members (`shed_connections`). Their sessions
-//! stay alive.
+//! Closes a percentage of the client connections to rebalance clients onto other members (`shed_connections`). Their
+//! sessions stay alive.
 //!
-//! The `admin` thread issues an [`Order`], and each core carries out its share: one connection at a time, each between two
-//! requests, and at most [`PER_SECOND`] across all cores.
+//! The `admin` thread issues an [`Order`], and each core carries out its share: one connection at a time, each between
+//! two requests, and at most [`PER_SECOND`] across all cores.
 //!
-//! **Invariants**: at most one order is active. A connection opened after the order is not closed, so no client is disconnected
-//! twice.
+//! **Invariants**: at most one order is active. A connection opened after the order is not closed, so no client is
+//! disconnected twice.
 //!
-//! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed ([`crate::process::clients::conns`]).
+//! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed
+//! ([`crate::process::clients::conns`]).
 
 use super::ServerState;
 use super::reports::Wanted;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Upper bound for the connections that all cores together close in a second. Each client opens a new one, and some may do more
-/// then, such as reading all their nodes again.
+/// Upper bound for the connections that all cores together close in a second. Each client opens a new one, and some may
+/// do more then, such as reading all their nodes again.
 const PER_SECOND: u32 = 500;
 /// A client that got a reply within this time may be about to send the next request.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -15,8 +15,8 @@ pub(crate) struct TlsState {
     pub(crate) stats: HandshakeCounters,
     /// Wake the threads.
     pub(crate) wake_ups: Vec<Arc<WakeUp>>,
-    /// For each thread, the sockets that replace its listeners after a reconfiguration. The flag says which one: that on which clients
-    /// without TLS may come, too, or the other.
+    /// For each thread, the sockets that replace its listeners after a reconfiguration. The flag says which one: that
+    /// on which clients without TLS may come, too, or the other.
     pub(crate) new_listeners: Vec<SegQueue<(Option<Listener>, bool)>>,
 }
 

@@ -1,9 +1,9 @@
-//! The threads that build the replies to four-letter words. A line for each of 100,000 connections, or a sum over a million
-//! watches, would take too long on a core thread.
+//! The threads that build the replies to four-letter words. A line for each of 100,000 connections, or a sum over a
+//! million watches, would take too long on a core thread.
 //!
-//! **Invariants**: a connection has at most one command queued here, and that of a closed connection is skipped. A command
-//! queries the cores only when it reaches the front of the queue, so one listing is built at a time. Health checks and metrics do
-//! not wait behind listings.
+//! **Invariants**: a connection has at most one command queued here, and that of a closed connection is skipped. A
+//! command queries the cores only when it reaches the front of the queue, so one listing is built at a time. Health
+//! checks and metrics do not wait behind listings.
 //!
 //! **Not here**: the text ([`crate::admin::words`]), and collecting metrics from the cores ([`super::reports`]).
 

@@ -25,7 +25,8 @@ fn only_a_recent_change_in_the_log_becomes_pending_at_startup() {
     assert_eq!(pending(first, (change, Zxid::new(2, 9)), 2), None, "a client has written the text");
 }
 
-/// Regression: the snapshot of such a member hid the change, and a learner that had stored it later led without the change.
+/// Regression: the snapshot of such a member hid the change, and a learner that had stored it later led without the
+/// change.
 #[test]
 fn a_restart_keeps_a_pending_change_in_the_config_node() {
     let (first, change) = (Zxid::new(1, 0), START);

@@ -1,5 +1,5 @@
-//! A session that moves from one member to another while its requests are on their way. Its client begins its request numbers
-//! anew on each connection, as kazoo does.
+//! A session that moves from one member to another while its requests are on their way. Its client begins its request
+//! numbers anew on each connection, as kazoo does.
 
 use super::one_of_three::{START, TestMember};
 use super::*;
@@ -67,8 +67,8 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
     }
 }
 
-/// Apache's learners know a request by the client's own number. They must have heard of all earlier ones before the client
-/// sends the next.
+/// Apache's learners know a request by the client's own number. They must have heard of all earlier ones before the
+/// client sends the next.
 #[test]
 fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     let (mut member, link) = hostile::leads(4);

@@ -227,7 +227,8 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
     assert_eq!((member.replica.epochs().last, member.log.last()), (START, START));
 }
 
-/// The leader may need this member for its quorum, so the member must come back, and must not get the same `TRUNC` again.
+/// The leader may need this member for its quorum, so the member must come back, and must not get the same `TRUNC`
+/// again.
 #[test]
 fn a_member_that_cannot_truncate_asks_that_leader_for_a_snapshot() {
     let mut member = TestMember::new();
@@ -471,7 +472,8 @@ fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
     }
 }
 
-/// Regression: stamps were made only in reply to pings, so a long queue towards the learner counted twice against its lease.
+/// Regression: stamps were made only in reply to pings, so a long queue towards the learner counted twice against its
+/// lease.
 #[test]
 fn a_learner_sends_stamps_while_no_ping_arrives() {
     let (mut member, link) = hostile::follows(9);
@@ -484,7 +486,8 @@ fn a_learner_sends_stamps_while_no_ping_arrives() {
     }
 }
 
-/// Regression: after an interrupted transfer, a member whose newest snapshot was taken at the beginning of an epoch exited.
+/// Regression: after an interrupted transfer, a member whose newest snapshot was taken at the beginning of an epoch
+/// exited.
 #[test]
 fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
     let (mut member, next_epoch) = (TestMember::new(), Zxid::new(2, 0));
@@ -531,7 +534,8 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     assert_eq!(after(&mut leader, 3), (true, vec![SessionId(7)]));
 }
 
-/// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its acknowledgements.
+/// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its
+/// acknowledgements.
 #[test]
 fn a_large_write_that_is_shed_fails_in_its_place() {
     let (mut leader, link) = hostile::leads(4);
@@ -548,7 +552,8 @@ fn a_large_write_that_is_shed_fails_in_its_place() {
     );
 }
 
-/// Regression: a leader that woke up after it was replaced synchronized a new observer, which then served the stale tree.
+/// Regression: a leader that woke up after it was replaced synchronized a new observer, which then served the stale
+/// tree.
 #[test]
 fn a_leader_that_was_paused_until_its_followers_left_gives_up_at_once() {
     for (ticks, leads) in [(4, true), (7, false)] {
@@ -630,8 +635,9 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     }
 }
 
-/// Regression: one server grew into three, and its first transfer to a new member broke off. It had adopted the new epoch, so
-/// it no longer looked like a server that had always been alone, and the new member did not count for it ever after.
+/// Regression: one server grew into three, and its first transfer to a new member broke off. It had adopted the new
+/// epoch, so it no longer looked like a server that had always been alone, and the new member did not count for it ever
+/// after.
 #[test]
 fn a_leader_adopts_its_epoch_only_when_a_quorum_has_its_history() {
     let (mut member, link) = hostile::leads(2);

@@ -422,7 +422,8 @@ fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
     }
 }
 
-/// Regression: the predicted digest had the deletion's zxid as the parent's pzxid, so the leader aborted when it applied it.
+/// Regression: the predicted digest had the deletion's zxid as the parent's pzxid, so the leader aborted when it
+/// applied it.
 #[test]
 fn a_deletion_below_a_pzxid_from_the_future_has_the_predicted_digest() {
     let (mut rig, mut builder) = (Rig::new(), corral_engine::tree::image::Builder::new(1));

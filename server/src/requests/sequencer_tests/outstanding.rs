@@ -259,8 +259,8 @@ fn zookeeper_2052_a_failed_multi_changes_nothing() {
     }
 }
 
-/// Regression: the sequencer predicted another digest than the tree, which ends a leader. A fuzzy snapshot that was imported without
-/// its log can have such a pzxid.
+/// Regression: the sequencer predicted another digest than the tree, which ends a leader. A fuzzy snapshot that was
+/// imported without its log can have such a pzxid.
 #[test]
 fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
     let mut rig = Rig::new();

@@ -111,7 +111,8 @@ fn health_checks_use_tls_if_there_is_no_other_port() {
     container.stop();
 }
 
-/// Regression: there was no user `zookeeper`, no `wget`, no `ZOO_PORT`, no exported variable, and no admin server in Bitnami's layout.
+/// Regression: there was no user `zookeeper`, no `wget`, no `ZOO_PORT`, no exported variable, and no admin server in
+/// Bitnami's layout.
 #[test]
 fn the_scripts_and_health_checks_of_the_original_images_work() {
     let script = "chown -R zookeeper $ZOO_DATA_DIR && printf '%s\\n' clientPort=2181 dataDir=$ZOO_DATA_DIR tickTime=$ZOO_TICK_TIME \

@@ -1,4 +1,5 @@
-//! Runs the commands of `docs/containers.md` with podman and Docker Compose, and starts ZooKeeper on the volumes that they leave.
+//! Runs the commands of `docs/containers.md` with podman and Docker Compose, and starts ZooKeeper on the volumes that
+//! they leave.
 
 use super::runtime::{Runtime, image};
 use super::volumes::connect;

@@ -1,6 +1,7 @@
 //! A small container runtime: the image's file tree as a read-only root, in new mount, PID, UTS and network namespaces.
 //!
-//! The files, the variables, the anonymous volumes and the entry point are those of the image that `.ci/image` has built.
+//! The files, the variables, the anonymous volumes and the entry point are those of the image that `.ci/image` has
+//! built.
 //!
 //! **Invariant**: no process outlives its test, even if the test panics.
 
@@ -14,7 +15,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Takes the image's files, a directory for the container, the host name, pairs of a source and a mount point, `--`, and the command.
+/// Takes the image's files, a directory for the container, the host name, pairs of a source and a mount point, `--`,
+/// and the command.
 const ENTER: &str = r#"set -e
 root=$2/root; echo "$3" >/proc/sys/kernel/hostname
 mount -t tmpfs layer "$2"; mkdir "$root" "$2/upper" "$2/work"

@@ -1,16 +1,17 @@
-//! Checks whole peers in every order of events. Messages and disks may be arbitrarily slow, members may crash, links may break, and
-//! a leader may propose a reconfiguration. The properties are those of the harness.
+//! Checks whole peers in every order of events. Messages and disks may be arbitrarily slow, members may crash, links
+//! may break, and a leader may propose a reconfiguration. The properties are those of the harness.
 //!
 //! There are two kinds of scopes:
 //!
 //! - With [`Real`], the peers exchange votes, so election, synchronization and broadcast are checked together. The
-//!   ensemble must also recover from every state in which nothing is in flight. Until then a member starts only while fewer than two
-//!   are up, because an election of three alone has a hundred thousand states.
+//!   ensemble must also recover from every state in which nothing is in flight. Until then a member starts only while
+//!   fewer than two are up, because an election of three alone has a hundred thousand states.
 //! - With [`Forged`], any member may be told at any time that it was elected, or that any leader was. ZAB must be safe
-//!   whatever an election returns. A member without a role equals one that is down, so it starts only when it gets a role.
+//!   whatever an election returns. A member without a role equals one that is down, so it starts only when it gets a
+//!   role.
 //!
-//! Time stands still. The election's timeouts are zero, and [`Step::GiveUp`] stands for all others. A link breaks when one of its ends
-//! closes it without a reason. Of members that are still interchangeable, only the first one is tried.
+//! Time stands still. The election's timeouts are zero, and [`Step::GiveUp`] stands for all others. A link breaks when
+//! one of its ends closes it without a reason. Of members that are still interchangeable, only the first one is tried.
 //!
 //! **Not here**: faults of the election port in detail ([`crate::election`]).
 
@@ -38,7 +39,8 @@ enum Elections {
 enum Twist {
     /// Server 1 has a second host, [`TWIN`]. Either may take the id from the other, and return later with its old disk.
     Duplicate,
-    /// The servers that the change adds are observers before. A quorum must elect a leader without any one other server.
+    /// The servers that the change adds are observers before. A quorum must elect a leader without any one other
+    /// server.
     Promotion,
     /// A quorum must elect a leader while any one other server is down, or votes and cannot be dialled.
     Outage,
@@ -290,12 +292,14 @@ fn concerned(cluster: &Cluster, event: Event) -> ServerId {
     }
 }
 
-/// Returns true if the members soon serve together, once all are up and timeouts are longer than the delivery of messages.
+/// Returns true if the members soon serve together, once all are up and timeouts are longer than the delivery of
+/// messages.
 fn recovers(cluster: Cluster) -> bool {
     reaches(cluster, Some, Cluster::has_converged)
 }
 
-/// Returns true if there is soon a new leader although server `lost` is down, or else cannot be dialled. Also true if a quorum needs it.
+/// Returns true if there is soon a new leader although server `lost` is down, or else cannot be dialled. Also true if a
+/// quorum needs it.
 fn elects_without(mut cluster: Cluster, lost: ServerId, is_down: bool) -> bool {
     if !cluster.members.values().all(|member| member.disk.membership.is_quorum(|voter| voter != lost)) {
         return true;
@@ -309,7 +313,8 @@ fn elects_without(mut cluster: Cluster, lost: ServerId, is_down: bool) -> bool {
     reaches(cluster, fault, |cluster| cluster.peers().any(|(_, peer)| peer.accepts_proposals()))
 }
 
-/// Returns true if `goal` holds within five `initLimit`s, in which the members that `allowed` lets start run without a fault.
+/// Returns true if `goal` holds within five `initLimit`s, in which the members that `allowed` lets start run without a
+/// fault.
 fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> Option<Step>, goal: impl Fn(&Cluster) -> bool) -> bool {
     let run = &mut Run::default();
     for _ in 0..100 {
@@ -388,7 +393,8 @@ impl Model for Scope {
             Property::always("the ensemble recovers", |scope: &Scope, State { cluster, .. }: &State| {
                 scope.elections == Forged || !cluster.pending().is_empty() || recovers(cluster.clone())
             }),
-            // The following states must be reached. This shows that the properties above were not checked on trivial states only.
+            // The following states must be reached. This shows that the properties above were not checked on trivial
+            // states only.
             Property::sometimes(COMMITTED, |scope: &Scope, state: &State| {
                 state.cluster.committed.len() == usize::from(scope.budget.proposals) + usize::from(scope.has_request())
             }),

@@ -15,8 +15,8 @@
 //! States are identified by 64-bit hashes. Among many millions of states, a few may collide. The hash
 //! function is the same in every run.
 //!
-//! **Invariants**: a check that passes has visited all states of its scope, unless the test's name states a bound. It has also
-//! reached the states that prove that the scope is not trivial.
+//! **Invariants**: a check that passes has visited all states of its scope, unless the test's name states a bound. It
+//! has also reached the states that prove that the scope is not trivial.
 //!
 //! **Not here**: time.
 
@@ -37,8 +37,8 @@ pub(super) enum Search {
     BreadthFirst,
     /// Visits all states, and needs less memory.
     DepthFirst,
-    /// Searches depth first, and stops after this many transitions. It uses one thread, so every run visits the same states.
-    /// It need not reach the `sometimes` properties in `may_miss`.
+    /// Searches depth first, and stops after this many transitions. It uses one thread, so every run visits the same
+    /// states. It need not reach the `sometimes` properties in `may_miss`.
     Bounded { transitions: usize, may_miss: &'static [&'static str] },
 }
 

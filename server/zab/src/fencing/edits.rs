@@ -1,4 +1,5 @@
-//! What a leader needs if its voters come from an edited configuration file, and are not those of the [last leader](crate::last_voters).
+//! What a leader needs if its voters come from an edited configuration file, and are not those of the [last
+//! leader](crate::last_voters).
 //!
 //! It needs one voter from every quorum of the former voters. These prove that the leader has every committed write.
 //! The leader then announces its own voters, and waits until they have stored them, so that the former voters cannot
@@ -45,8 +46,8 @@ impl Fencing {
         }
     }
 
-    /// Returns false if the quorum needs empty servers, which count only when all voters take part. An announcement would then only
-    /// keep the operator from undoing the edit.
+    /// Returns false if the quorum needs empty servers, which count only when all voters take part. An announcement
+    /// would then only keep the operator from undoing the edit.
     fn can_establish(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
         let are_all_connected = context.membership.voters().all(|id| id == context.me || incumbents.contains_key(&id));
         let counts = |claim: &Claim| claim.history.0 > 0 || claim.is_declared_new;

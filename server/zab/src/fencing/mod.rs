@@ -2,14 +2,16 @@
 //! first packet until then, so [`Leadership`] never sees two servers with one id. [`crate::roster`] explains why the
 //! transfer of an id is safe.
 //!
-//! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its link ends. So a
-//! duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link is noticed.
+//! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its
+//! link ends. So a duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link
+//! is noticed.
 //!
-//! A voter's id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the operator has declared the
-//! server new. An observer master keeps the links stable, and reports its observers to the leader, because they may be promoted.
+//! A voter's id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the
+//! operator has declared the server new. An observer master keeps the links stable, and reports its observers to the
+//! leader, because they may be promoted.
 //!
-//! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its id. So a
-//! member that knows of a transfer never completes a quorum with the old server.
+//! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its
+//! id. So a member that knows of a transfer never completes a quorum with the old server.
 //!
 //! **Not here**: the packets (`packets`), edited voters (`edits`), servers with foreign data (`foreign`), and the
 //! learner's side (`crate::peer`).
@@ -52,7 +54,8 @@ pub(crate) enum Decision {
     Close(LinkId, String),
     /// What the previous holder of this id has promised and acknowledged no longer counts.
     Forget(ServerId),
-    /// Report that this process and the one at this address use one id. Without an address, the other one is this server.
+    /// Report that this process and the one at this address use one id. Without an address, the other one is this
+    /// server.
     Duplicate(Sighting, Option<SocketAddr>),
     /// Report that this process is refused.
     Foreign(Sighting, Foreign),
@@ -92,8 +95,8 @@ impl Context<'_> {
         }
     }
 
-    /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that is a quorum by
-    /// itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
+    /// Returns true if every quorum in which `id` may take part has another voter for which `has` is true. An id that
+    /// is a quorum by itself cannot be fenced. An observer may be promoted, so it is fenced in the present quorums.
     fn fences(&self, id: ServerId, has: impl Fn(ServerId) -> bool) -> bool {
         let is_exempt = if self.membership.ensemble().is_quorum_alone(id) {
             // The new server must take part in an election first, in which it checks that it may be that member.
@@ -202,7 +205,8 @@ impl Fencing {
         self.addresses.contains_key(&link)
     }
 
-    /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a leader.
+    /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a
+    /// leader.
     pub(crate) fn lacks_history(&self, link: LinkId) -> bool {
         let Some(applicant) = self.applicants.get(&link) else { return false };
         match &applicant.claim {
@@ -280,7 +284,8 @@ impl Fencing {
         }
     }
 
-    /// Checks the history in the `ACKEPOCH` of a learner without credentials. Returns false if the packet must be ignored.
+    /// Checks the history in the `ACKEPOCH` of a learner without credentials. Returns false if the packet must be
+    /// ignored.
     pub(crate) fn check_history(&mut self, context: &Context<'_>, link: LinkId, ack: &Message) -> bool {
         if !context.is_leader {
             return true;
@@ -339,7 +344,8 @@ impl Fencing {
         }
     }
 
-    /// A `rival` uses the id of the learner on `link`, or else perhaps that of this server. It may also be that server after a restart.
+    /// A `rival` uses the id of the learner on `link`, or else perhaps that of this server. It may also be that server
+    /// after a restart.
     fn contest(&mut self, context: &mut Context<'_>, link: Option<LinkId>, rival: Sighting) {
         let incumbent = link.and_then(|link| self.applicants.get_mut(&link));
         let (incarnation, address, contested_from) = match incumbent {
@@ -439,7 +445,8 @@ impl Fencing {
         }
     }
 
-    /// Tells the leader of the admitted observers that do not hold their ids. A duplicate behind another master may have taken one.
+    /// Tells the leader of the admitted observers that do not hold their ids. A duplicate behind another master may
+    /// have taken one.
     fn report_observers(&mut self, context: &mut Context<'_>) {
         for observer in self.applicants.values_mut() {
             if observer.state == State::Admitted
@@ -519,9 +526,9 @@ impl Fencing {
         }
     }
 
-    /// Returns true if `voter` is connected and may witness a transfer. A server that was replaced itself may not. Nor may one
-    /// that is ahead of a new leader: it and the old holder may be the only ones that have a committed write. Nor may one that has
-    /// lost writes itself, because it proves nothing about that leader's history.
+    /// Returns true if `voter` is connected and may witness a transfer. A server that was replaced itself may not. Nor
+    /// may one that is ahead of a new leader: it and the old holder may be the only ones that have a committed write.
+    /// Nor may one that has lost writes itself, because it proves nothing about that leader's history.
     fn may_witness(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, voter: ServerId) -> bool {
         let roster = context.roster();
         let is_established = context.leadership.is_established();
@@ -548,8 +555,8 @@ impl Fencing {
         *history <= context.own.history && is_sound(claim) || !context.membership.ensemble().may_lead(voter)
     }
 
-    /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write back. A host that
-    /// was replaced does not stand for its voter, because its successor may only be down.
+    /// Returns true if all voters are connected, and none is ahead of this leader. Waiting would then bring no write
+    /// back. A host that was replaced does not stand for its voter, because its successor may only be down.
     fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
         context.membership.ensemble().voters().all(|id| {
             let is_present = |claim: &Claim| {
@@ -571,8 +578,9 @@ impl Fencing {
         context.fences(id, |voter| self.may_witness(context, incumbents, voter))
     }
 
-    /// Returns true if enough voters have stored the appointment for `id`. A voter whose own predecessor is not fenced yet counts only if
-    /// all have stored it, because the two old holders could form a quorum with any voter that has not.
+    /// Returns true if enough voters have stored the appointment for `id`. A voter whose own predecessor is not fenced
+    /// yet counts only if all have stored it, because the two old holders could form a quorum with any voter that has
+    /// not.
     fn is_fenced(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, id: ServerId) -> bool {
         let roster = context.roster();
         let knows = |voter| {
@@ -606,8 +614,9 @@ impl Fencing {
         }
     }
 
-    /// Returns true if the server with this `claim` may count as `id`. Until a new holder has been synchronized, it lacks what its
-    /// predecessor has acknowledged. So it helps to establish an epoch only if the other voters prove that the leader has that.
+    /// Returns true if the server with this `claim` may count as `id`. Until a new holder has been synchronized, it
+    /// lacks what its predecessor has acknowledged. So it helps to establish an epoch only if the other voters prove
+    /// that the leader has that.
     fn may_count(
         &self,
         context: &Context<'_>,
@@ -616,7 +625,8 @@ impl Fencing {
         claim: &Claim,
     ) -> bool {
         let roster = context.roster();
-        // Elections have a rule of their own for a server without a history. It trusts votes, which a replaced host may send.
+        // Elections have a rule of their own for a server without a history. It trusts votes, which a replaced host may
+        // send.
         let is_behind = (claim.history.0 > 0 || roster.has_replacement()) && !claim.has_history_of(id, roster);
         roster.is_holder(id, claim.credentials.incarnation)
             && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))

@@ -1,7 +1,8 @@
-//! How credentials travel over a link. Like an [`Extension`](crate::message::Extension), they are in a packet's list of identities.
+//! How credentials travel over a link. Like an [`Extension`](crate::message::Extension), they are in a packet's list of
+//! identities.
 //!
-//! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would take it for a
-//! heartbeat.
+//! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would
+//! take it for a heartbeat.
 
 use crate::lineage::Lineage;
 use crate::message::Message;

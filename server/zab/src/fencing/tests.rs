@@ -1,5 +1,5 @@
-//! Whom a leader counts for its quorum, after transfers of an id and edits of the voters. In most tests the only server with a committed
-//! write is down, and the harness fails if an epoch begins without that write.
+//! Whom a leader counts for its quorum, after transfers of an id and edits of the voters. In most tests the only server
+//! with a committed write is down, and the harness fails if an epoch begins without that write.
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
@@ -149,8 +149,8 @@ fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_
     assert_eq!(serving(cluster), 0);
 }
 
-/// Stopped voters. `restored` hosts have taken the history of the ids in `originals` and were appointed, but only the highest id has
-/// stored that. The `originals` have then committed a write with `others`.
+/// Stopped voters. `restored` hosts have taken the history of the ids in `originals` and were appointed, but only the
+/// highest id has stored that. The `originals` have then committed a write with `others`.
 fn after_an_interrupted_transfer(voters: i64, originals: &[i64], restored: &[i64], others: &[i64]) -> Cluster {
     let mut cluster = after_a_write(&Vec::from_iter(1..=voters), &[]);
     for (original, host) in originals.iter().zip(restored) {
@@ -316,8 +316,8 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
     }
 }
 
-/// Three voters, of which the leader, server 3, has proposed to make `sole` a quorum by itself, with or without weights. The host
-/// [`RESTORED`] is an earlier clone of `sole`.
+/// Three voters, of which the leader, server 3, has proposed to make `sole` a quorum by itself, with or without
+/// weights. The host [`RESTORED`] is an earlier clone of `sole`.
 fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = Cluster::new(&[1, 2, 3], &[], &[], options);
@@ -567,7 +567,8 @@ fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
     assert!(is_known(cluster, RESTORED));
 }
 
-/// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and synchronizations.
+/// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and
+/// synchronizations.
 #[test]
 fn writes_are_never_lost_while_hosts_take_turns() {
     let seeds = std::env::var("CORRAL_ZAB_SEEDS").map_or(40, |count| count.parse().unwrap());

@@ -1,9 +1,10 @@
-//! An ensemble in memory, which can be copied, compared and hashed. It drives real [`Peer`]s, and simulates their disks, links and
-//! votes. The random test, the model checker and the scenario files differ only in how they choose the next [`Step`].
+//! An ensemble in memory, which can be copied, compared and hashed. It drives real [`Peer`]s, and simulates their
+//! disks, links and votes. The random test, the model checker and the scenario files differ only in how they choose the
+//! next [`Step`].
 //!
-//! A disk has a log, of which a part is durable, the epochs and the membership. A link keeps its order. Each end can be closed, and
-//! the other end may still read any part of what is in flight before it notices. TCP behaves like this when a process dies, a link
-//! is cut, or a timeout expires. Votes may be lost, and may overtake each other.
+//! A disk has a log, of which a part is durable, the epochs and the membership. A link keeps its order. Each end can be
+//! closed, and the other end may still read any part of what is in flight before it notices. TCP behaves like this when
+//! a process dies, a link is cut, or a timeout expires. Votes may be lost, and may overtake each other.
 //!
 //! **Invariants**: equal clusters behave alike. A step that violates a safety property panics ([`safety`]).
 //!
@@ -252,7 +253,8 @@ impl Cluster {
         Arc::make_mut(self.links.get_mut(&link).expect("the link exists"))
     }
 
-    /// The steps that complete what is under way. None of them is a fault, except that an end may notice early that its link is closed.
+    /// The steps that complete what is under way. None of them is a fault, except that an end may notice early that its
+    /// link is closed.
     pub(crate) fn pending(&self) -> Vec<Step> {
         let mut steps: Vec<Step> = (0..self.votes.len()).map(Step::Vote).collect();
         for (id, link) in &self.links {
@@ -545,7 +547,8 @@ impl Cluster {
                 let (log, configuration) = snapshot.expect("a snapshot is in flight");
                 let mut first = vec![];
                 peer.snapshot_arrived(configuration.to_string().as_bytes(), &mut first);
-                // What the peer asks for now must be done before the snapshot is stored, so this action is repeated after it.
+                // What the peer asks for now must be done before the snapshot is stored, so this action is repeated
+                // after it.
                 if !first.is_empty() {
                     self.link(link).snapshot = Some((log, configuration));
                     return out.extend(first.into_iter().chain([action]));

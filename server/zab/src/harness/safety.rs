@@ -1,7 +1,7 @@
 //! The safety properties of ZAB, as assertions about every action and every state of a cluster.
 //!
-//! A transaction counts as committed as soon as one member is told so, and a configuration as soon as one member has activated it.
-//! From then on they must be kept in all states that follow.
+//! A transaction counts as committed as soon as one member is told so, and a configuration as soon as one member has
+//! activated it. From then on they must be kept in all states that follow.
 //!
 //! **Not here**: how a cluster reaches a state ([`super`]).
 
@@ -93,7 +93,8 @@ impl Cluster {
         }
     }
 
-    /// Returns true if all members of the newest configuration serve with it, and have exactly the committed transactions.
+    /// Returns true if all members of the newest configuration serve with it, and have exactly the committed
+    /// transactions.
     pub(crate) fn has_converged(&self) -> bool {
         self.configuration().ensemble().members().all(|id| {
             let disk = &self.members[&id].disk;

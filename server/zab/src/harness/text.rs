@@ -1,6 +1,7 @@
 //! Prints the actions and the members of a cluster, for the scenario files and for a seed that fails.
 //!
-//! A zxid is printed as `epoch.counter`, and a configuration as its voters, its observers after a `+`, and its version: `{1 2 3 +4}@1.0`.
+//! A zxid is printed as `epoch.counter`, and a configuration as its voters, its observers after a `+`, and its version:
+//! `{1 2 3 +4}@1.0`.
 
 use super::{Cluster, proposed_configuration};
 use crate::message::Message;

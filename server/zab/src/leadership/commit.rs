@@ -1,8 +1,8 @@
 //! Commits proposals in order, and activates a reconfiguration when a joint quorum has acknowledged it.
 //!
-//! **Invariants**: a proposal before a reconfiguration needs the old quorum, the reconfiguration itself needs both, and a later
-//! proposal needs the new one. A later proposal is not sent before the activation. So no learner has more than the designated leader,
-//! and no proposal waits for a member that has left.
+//! **Invariants**: a proposal before a reconfiguration needs the old quorum, the reconfiguration itself needs both, and
+//! a later proposal needs the new one. A later proposal is not sent before the activation. So no learner has more than
+//! the designated leader, and no proposal waits for a member that has left.
 //!
 //! **Not here**: counting acknowledgements (`quorum`), and the rules that make a change safe ([`crate::membership`]).
 
@@ -17,8 +17,8 @@ use corral_proto::{ServerId, Zxid};
 use std::sync::Arc;
 
 impl Leadership {
-    /// Lets this leader establish a version for a static configuration, tell learners its configuration, and refuse those with a
-    /// newer one (`reconfigEnabled`).
+    /// Lets this leader establish a version for a static configuration, tell learners its configuration, and refuse
+    /// those with a newer one (`reconfigEnabled`).
     pub(crate) fn enable_reconfiguration(&mut self) {
         self.is_reconfigurable = true;
     }
@@ -43,8 +43,8 @@ impl Leadership {
         out.push(LeaderAction::Membership(membership));
     }
 
-    /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too, unless
-    /// the last change has made it an observer: then it is about to connect again as one.
+    /// Returns true if `id` is this leader, or a synchronized follower. A follower that does not vote yet counts, too,
+    /// unless the last change has made it an observer: then it is about to connect again as one.
     pub(crate) fn can_acknowledge(&self, id: ServerId) -> bool {
         let follows = self
             .learners
@@ -151,8 +151,8 @@ impl Leadership {
         }
     }
 
-    /// A new voter that has acknowledged the reconfiguration, if possible one that is connected. If there is none, this leader is a
-    /// quorum by itself, and continues at its new address.
+    /// A new voter that has acknowledged the reconfiguration, if possible one that is connected. If there is none, this
+    /// leader is a quorum by itself, and continues at its new address.
     fn successor(&self, next: &Configuration) -> ServerId {
         let has_all = |id: &ServerId| self.quorum.acknowledged(*id) >= Some(next.version());
         let candidates =

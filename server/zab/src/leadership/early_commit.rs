@@ -1,18 +1,19 @@
-//! Early commit: the leader sends its own `ACK` to each follower that forms a quorum with it. That follower commits a proposal as soon
-//! as its own disk has it, too, and so saves the round trip of its `ACK` and the `COMMIT`.
+//! Early commit: the leader sends its own `ACK` to each follower that forms a quorum with it. That follower commits a
+//! proposal as soon as its own disk has it, too, and so saves the round trip of its `ACK` and the `COMMIT`.
 //!
-//! This is safe for the same reason as any commit: a quorum has made the proposal durable in this epoch, before either member has
-//! promised a later one. What is new is that the leader does not know of every commit. If the follower's `ACK` is lost and it
-//! reconnects, a synchronization would truncate a write that a client has seen. So the end of its log counts as
-//! its acknowledgement. If it has lost its log, its synchronization is *deferred* until the leader has committed
-//! everything that it may have committed. If no synchronized quorum is left for that, the leader steps down, and the
-//! next epoch begins with those proposals.
+//! This is safe for the same reason as any commit: a quorum has made the proposal durable in this epoch, before either
+//! member has promised a later one. What is new is that the leader does not know of every commit. If the follower's
+//! `ACK` is lost and it reconnects, a synchronization would truncate a write that a client has seen. So the end of its
+//! log counts as its acknowledgement. If it has lost its log, its synchronization is *deferred* until the leader has
+//! committed everything that it may have committed. If no synchronized quorum is left for that, the leader steps down,
+//! and the next epoch begins with those proposals.
 //!
-//! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it, and nothing while a
-//! reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on its link.
+//! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it,
+//! and nothing while a reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on
+//! its link.
 //!
-//! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), the follower's side ([`crate::learner`]), and the
-//! bound on stale reads while the leader cannot commit (`crate::peer`).
+//! **Not here**: `COMMIT`, which is sent as without this extension (`commit`), the follower's side
+//! ([`crate::learner`]), and the bound on stale reads while the leader cannot commit (`crate::peer`).
 
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage, UP_TO_DATE};
 use crate::coverage::Probe;
@@ -60,7 +61,8 @@ impl Leadership {
         }
     }
 
-    /// The newest proposal that this leader has not committed, but a server with this id may have. It may since have lost its disk.
+    /// The newest proposal that this leader has not committed, but a server with this id may have. It may since have
+    /// lost its disk.
     pub(crate) fn possibly_committed_by(&self, id: ServerId) -> Option<Zxid> {
         self.acknowledged_to.get(&id).copied()
     }

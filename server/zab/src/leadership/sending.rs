@@ -4,9 +4,9 @@
 //! learner is behind the oldest transaction in memory, the log on disk may have the rest. Then the learner is
 //! sent a range of the log ([`LogRange`]).
 //!
-//! A snapshot or a range of the log takes time, and the leader goes on meanwhile. What it has committed since is sent from
-//! the log, too, range after range ([`Leadership::streamed`]). So nothing collects in memory for a slow learner. The last
-//! range is short. What follows it comes from memory, and the learner takes part from then on.
+//! A snapshot or a range of the log takes time, and the leader goes on meanwhile. What it has committed since is sent
+//! from the log, too, range after range ([`Leadership::streamed`]). So nothing collects in memory for a slow learner.
+//! The last range is short. What follows it comes from memory, and the learner takes part from then on.
 //!
 //! **Invariants**: in one step, a learner is sent the last of what it lacks and is added to the receivers of
 //! new proposals, so that no proposal is missed in between. Transactions read from the log are committed and
@@ -124,8 +124,8 @@ impl Leadership {
         (mode, log_range)
     }
 
-    /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may have to
-    /// wait instead.
+    /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may
+    /// have to wait instead.
     pub(super) fn send_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
         let LearnerHandler { have, sid, is_observer, .. } = self.learners[&link];
         // The learner may have acknowledged proposals on an earlier link. It now truncates them and is sent
@@ -236,8 +236,8 @@ impl Leadership {
         }
     }
 
-    /// Sends a learner all committed transactions after `from` from memory, then `NEWLEADER`, and adds it to the receivers of
-    /// new proposals. This is one step, so no proposal is missed in between.
+    /// Sends a learner all committed transactions after `from` from memory, then `NEWLEADER`, and adds it to the
+    /// receivers of new proposals. This is one step, so no proposal is missed in between.
     fn send_rest(&mut self, link: LinkId, from: Zxid, out: &mut Vec<LeaderAction>) {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         learner.stage = Stage::Sent;
@@ -254,8 +254,8 @@ impl Leadership {
 
         let proposed = self.proposed();
         let outstanding = self.outstanding.iter().filter(|(zxid, _)| !is_observer && *zxid <= proposed);
-        // A learner activates the configuration in `NEWLEADER`, and Apache's learners forget a newer one when they read it. So a change
-        // that is only proposed is not in that packet, and follows it.
+        // A learner activates the configuration in `NEWLEADER`, and Apache's learners forget a newer one when they read
+        // it. So a change that is only proposed is not in that packet, and follows it.
         let change = self.membership.pending().map(|next| next.version());
         for (zxid, record) in outstanding.clone().filter(|(zxid, _)| Some(*zxid) != change) {
             send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
@@ -294,7 +294,8 @@ impl Leadership {
         have >= *oldest || have.next() == Some(*oldest) || (is_first_of_epoch && have >= self.epochs.last)
     }
 
-    /// The log must keep what follows this transaction, because a learner will be sent it. `None` if no learner needs it.
+    /// The log must keep what follows this transaction, because a learner will be sent it. `None` if no learner needs
+    /// it.
     pub fn needed_from(&self) -> Option<Zxid> {
         self.log_readers().map(|(_, have)| have).min()
     }

@@ -1,4 +1,5 @@
-//! A peer that is connected to a leader: it logs what the leader sends, answers pings, and leaves when the leader is silent.
+//! A peer that is connected to a leader: it logs what the leader sends, answers pings, and leaves when the leader is
+//! silent.
 //!
 //! **Invariant**: only valid transactions are appended to the log.
 //!
@@ -42,7 +43,8 @@ pub(super) struct Following {
     pub(super) exchange: Exchange,
     /// The newest configuration that has come over this link.
     pub(super) received: Option<Arc<Configuration>>,
-    /// The handover that a relayed change may need, until that change is applied. It takes place if the observer master leaves.
+    /// The handover that a relayed change may need, until that change is applied. It takes place if the observer master
+    /// leaves.
     pub(super) possible_handover: Option<Handover>,
     /// The leader has sent a configuration, and this peer is not allowed to use it.
     pub(super) ignores_configuration: bool,
@@ -58,8 +60,8 @@ pub(super) struct Following {
     lease: Lease,
     /// The lease has ended, and the clients were disconnected.
     is_stale: bool,
-    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its stamp fresh while
-    /// its pings wait in a long queue, or are rarer than this member's ticks.
+    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its
+    /// stamp fresh while its pings wait in a long queue, or are rarer than this member's ticks.
     next_heartbeat: Option<Duration>,
 }
 
@@ -93,8 +95,8 @@ impl Following {
     }
 
     pub(super) fn deadline(&self, serving: bool, lease_end: Option<Duration>) -> Option<Duration> {
-        // Once the lease has expired, the next deadline is the stall timeout: a learner that cannot apply the commits it has received
-        // for a whole lease term disconnects from the leader and returns to `LOOKING`.
+        // Once the lease has expired, the next deadline is the stall timeout: a learner that cannot apply the commits
+        // it has received for a whole lease term disconnects from the leader and returns to `LOOKING`.
         let lease = lease_end.map(|end| if self.is_stale { self.lease.stalled_from() } else { end });
         let observers = self.observers.as_ref().map(|observers| observers.deadline());
         let heartbeat = if serving { self.next_heartbeat } else { None };
@@ -156,7 +158,8 @@ impl Peer {
         let link = following.link;
 
         match action {
-            // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the lease.
+            // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the
+            // lease.
             LearnerAction::Send(message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
                 let message = if following.ignores_configuration {
                     message.with_extension(Extension::StaticMembers, 1)
@@ -249,8 +252,8 @@ impl Peer {
         }
     }
 
-    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading from its
-    /// leader, because the leader's silence is then no sign of a failure.
+    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading
+    /// from its leader, because the leader's silence is then no sign of a failure.
     pub fn reset_leader_timeout(&mut self, now: Duration) {
         if let Role::Following(following) = &mut self.role {
             let timeout =
@@ -288,8 +291,9 @@ impl Peer {
         }
     }
 
-    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or the start of a
-    /// later epoch if a snapshot was taken there; then the member votes again. Returns false if it is neither.
+    /// The tree was restored from the unchanged history, which ends with `end`. That must be where it ended before, or
+    /// the start of a later epoch if a snapshot was taken there; then the member votes again. Returns false if it is
+    /// neither.
     pub fn reloaded(&mut self, now: Duration, end: Zxid, out: &mut Vec<Action>) -> bool {
         let last = self.epochs.last;
         if end < last || end > last && end.counter() > 0 {
@@ -303,8 +307,8 @@ impl Peer {
         true
     }
 
-    /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and the tree was
-    /// restored from it.
+    /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and
+    /// the tree was restored from it.
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str, out: &mut Vec<Action>) {
         self.truncated(end);
         self.needs_snapshot_from = Some(self.election.vote().leader);
@@ -323,8 +327,8 @@ impl Peer {
         self.catch_up_limit = end;
     }
 
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of pings. One that is
-    /// a quorum by itself needs none, because nobody can replace it.
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of
+    /// pings. One that is a quorum by itself needs none, because nobody can replace it.
     pub fn lease_end(&self) -> Option<Duration> {
         if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) {
             return None;
@@ -348,7 +352,8 @@ impl Peer {
         }
     }
 
-    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then returns false.
+    /// Serves no clients while the tree may be too stale. Leaves the leader if this learner is stalled, and then
+    /// returns false.
     fn check_lease(&mut self, now: Duration, out: &mut Vec<Action>) -> bool {
         let Role::Following(following) = &mut self.role else { return false };
         following.lease.advance(following.learner.applicable());

@@ -1,6 +1,8 @@
-//! A peer's credentials: it shows them to its leader or checks those of its learners, and spreads every change of its roster.
+//! A peer's credentials: it shows them to its leader or checks those of its learners, and spreads every change of its
+//! roster.
 //!
-//! **Invariant**: the driver stores changed credentials before it carries out any further action ([`Peer::take_credentials`]).
+//! **Invariant**: the driver stores changed credentials before it carries out any further action
+//! ([`Peer::take_credentials`]).
 //!
 //! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::fencing`).
 
@@ -60,8 +62,8 @@ impl Peer {
         self.credentials.as_ref()
     }
 
-    /// The credentials, if they have changed since the last call. The driver must make them durable before it carries out the
-    /// actions that it has been given, and append them to its votes ([`crate::VoteAnnex`]).
+    /// The credentials, if they have changed since the last call. The driver must make them durable before it carries
+    /// out the actions that it has been given, and append them to its votes ([`crate::VoteAnnex`]).
     pub fn take_credentials(&mut self) -> Option<Credentials> {
         if !self.has_new_credentials {
             return None;
@@ -99,7 +101,8 @@ impl Peer {
         own.loss(committed, self.epochs.last, leaders, end)
     }
 
-    /// The election port has found that the process at `rival` uses the id of the one at `incumbent`. It may be a clone.
+    /// The election port has found that the process at `rival` uses the id of the one at `incumbent`. It may be a
+    /// clone.
     pub fn found_duplicate(
         &mut self,
         now: Duration,
@@ -345,7 +348,8 @@ impl Peer {
         fencing.review(&mut context);
 
         let mut decisions = context.decisions;
-        // The leadership must see a learner's new link before it loses the old one, or it may give up for lack of a quorum.
+        // The leadership must see a learner's new link before it loses the old one, or it may give up for lack of a
+        // quorum.
         decisions.sort_by_key(|decision| matches!(decision, Decision::Close(..)));
         self.change_credentials(out, |credentials| *credentials = own.credentials);
         self.act_on_decisions(now, decisions, out);

@@ -1,7 +1,8 @@
 //! A peer that serves learners: as their leader, or as a follower that is an observer master.
 //!
-//! An observer master plays the leader's part for observers, so that they cost the leader nothing. It relays each transaction when it
-//! has applied it. So its snapshots, its log and its stream have no gap between them, whenever it was synchronized itself.
+//! An observer master plays the leader's part for observers, so that they cost the leader nothing. It relays each
+//! transaction when it has applied it. So its snapshots, its log and its stream have no gap between them, whenever it
+//! was synchronized itself.
 //!
 //! **Not here**: the protocol on the links ([`Leadership`]), and its timeouts ([`super::timeouts`]).
 

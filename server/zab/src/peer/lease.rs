@@ -1,14 +1,16 @@
 //! Bounds how stale a learner's tree may be while it serves: a follower or an observer serves only on a lease.
 //!
-//! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has applied all
-//! that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time twice a tick, and a Corral
-//! leader returns the newest stamp with each ping. An Apache leader returns none, and then the ping counts as sent when it
-//! arrived. That still covers the learner's own disk, but not a slow link.
+//! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has
+//! applied all that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time twice
+//! a tick, and a Corral leader returns the newest stamp with each ping. An Apache leader returns none, and then the
+//! ping counts as sent when it arrived. That still covers the learner's own disk, but not a slow link.
 //!
-//! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization would need the
-//! same bandwidth, and serves again when it has caught up. One that cannot even apply what has arrived is *stalled*, and leaves.
+//! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization
+//! would need the same bandwidth, and serves again when it has caught up. One that cannot even apply what has arrived
+//! is *stalled*, and leaves.
 //!
-//! **Invariant**: while the lease holds, the tree has every transaction that any member of this epoch had committed one term ago.
+//! **Invariant**: while the lease holds, the tree has every transaction that any member of this epoch had committed one
+//! term ago.
 //!
 //! **Not here**: what a member does after it has left its leader ([`super::transitions`]).
 
@@ -39,7 +41,8 @@ struct PendingRenewal {
 }
 
 impl Lease {
-    /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the leader and back.
+    /// A lease that lasts for `term` after each renewal. That is `syncLimit`, and a tick for a stamp's way to the
+    /// leader and back.
     pub(super) fn new(term: Duration) -> Lease {
         Lease {
             term,
@@ -55,8 +58,8 @@ impl Lease {
         self.fresh_as_of = now;
     }
 
-    /// The learner has applied everything up to the leader's reply. Nobody knows how long that reply was on its way, so it does
-    /// not renew the lease.
+    /// The learner has applied everything up to the leader's reply. Nobody knows how long that reply was on its way, so
+    /// it does not renew the lease.
     pub(super) fn begin(&mut self, now: Duration) {
         self.applied_as_of = now;
     }
@@ -66,8 +69,8 @@ impl Lease {
         self.renewals.push_back(PendingRenewal { committed, sent, arrived: now });
     }
 
-    /// At the time `sent`, no member had committed anything after `proposal`. The leader may never commit that, so waiting for it
-    /// does not make this learner stalled.
+    /// At the time `sent`, no member had committed anything after `proposal`. The leader may never commit that, so
+    /// waiting for it does not make this learner stalled.
     pub(super) fn renew_after(&mut self, proposal: Zxid, sent: Duration) {
         self.conditional.insert(proposal, sent);
     }

@@ -1,5 +1,5 @@
-//! What happens on a peer's links: packets, progress, transfers and closed connections. Each event goes to the role that owns the
-//! link.
+//! What happens on a peer's links: packets, progress, transfers and closed connections. Each event goes to the role
+//! that owns the link.
 //!
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
@@ -64,8 +64,8 @@ impl Peer {
             self.review_applicants(now, out);
         }
 
-        // All voters are connected, but too few count towards the quorum, because a member without data counts only after an
-        // election in which all voters took part. Hold such an election now.
+        // All voters are connected, but too few count towards the quorum, because a member without data counts only
+        // after an election in which all voters took part. Hold such an election now.
         if self.leadership().is_some_and(|leadership| leadership.needs_full_election()) && !self.election.was_complete()
         {
             self.start_election(now, "all voters are now present, so a new election can count every vote", out);
@@ -81,8 +81,8 @@ impl Peer {
         }
     }
 
-    /// The other side of a link has read some of the data that was waiting for it. If it has read all of it, `total` has the bytes
-    /// that it has read since the link was opened.
+    /// The other side of a link has read some of the data that was waiting for it. If it has read all of it, `total`
+    /// has the bytes that it has read since the link was opened.
     pub fn sent(&mut self, now: Duration, link: LinkId, total: Option<u64>) {
         if let Some(leading) = self.leading() {
             leading.timeouts.sent(&leading.leadership, link, now, total);
@@ -127,15 +127,15 @@ impl Peer {
         });
     }
 
-    /// Answers a learner's `sync` request when everything that was ordered before is committed. An observer master calls this when
-    /// its own leader has answered.
+    /// Answers a learner's `sync` request when everything that was ordered before is committed. An observer master
+    /// calls this when its own leader has answered.
     pub fn sync(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
         let known = self.learner().map(|(_, learner)| learner.committed());
         self.lead(now, out, |leading, actions| leading.leadership.sync(link, known, actions));
     }
 
-    /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. Call this before an `ACKEPOCH` is
-    /// handled.
+    /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. Call this before an
+    /// `ACKEPOCH` is handled.
     pub fn set_log_reach(&mut self, reach: Option<Zxid>) {
         if let Some(leading) = self.leading() {
             leading.leadership.set_log_reach(reach);
@@ -147,8 +147,8 @@ impl Peer {
         self.lead(now, out, |leading, actions| leading.leadership.streamed(link, actions));
     }
 
-    /// The log does not have the range that was to be sent on `link`. Nothing was sent yet, neither from the range nor what was to
-    /// follow it. The learner gets a snapshot instead.
+    /// The log does not have the range that was to be sent on `link`. Nothing was sent yet, neither from the range nor
+    /// what was to follow it. The learner gets a snapshot instead.
     pub fn log_lacks(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
         self.lead(now, out, |leading, actions| {
             leading.fencing.resend(link);

@@ -1,11 +1,12 @@
 //! One member of an ensemble, as a state machine: its roles, their timeouts, and the transitions between them.
 //!
-//! A peer looks for a leader, then leads (`leading`) or follows (`following`), and looks again when that ends (`transitions`). It owns
-//! the [`Membership`], which only `reconfiguration` changes. A *link* is a connection between a leader and a learner.
+//! A peer looks for a leader, then leads (`leading`) or follows (`following`), and looks again when that ends
+//! (`transitions`). It owns the [`Membership`], which only `reconfiguration` changes. A *link* is a connection between
+//! a leader and a learner.
 //!
-//! **Invariants**: a peer votes only when everything in its log is durable, because its vote states the end of its log. It serves
-//! clients only as a leader whose epoch is established, or as a learner that has caught up with it. What is committed is durable on
-//! a quorum and, unless this peer leads, also here.
+//! **Invariants**: a peer votes only when everything in its log is durable, because its vote states the end of its log.
+//! It serves clients only as a leader whose epoch is established, or as a learner that has caught up with it. What is
+//! committed is durable on a quorum and, unless this peer leads, also here.
 //!
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
@@ -70,7 +71,8 @@ pub struct PeerOptions {
     pub is_lost: bool,
     /// What the operator has said about this member, in case that it never had a leader's history.
     pub newcomer: BootstrapPolicy,
-    /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter, except in simulations.
+    /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter, except in
+    /// simulations.
     pub epoch_max: u32,
     /// Which reconfigurations are allowed. With `None`, the membership never changes (`reconfigEnabled=false`).
     pub reconfig: Option<ReconfigRules>,
@@ -126,8 +128,9 @@ pub enum Phase {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Role {
-    /// It does not vote or lead yet. Either a part of its log is not durable, and it must not claim more than the disk has. Or its
-    /// disk is full, and a member that cannot log must not lead. Afterwards it goes to the designated leader, if there is one.
+    /// It does not vote or lead yet. Either a part of its log is not durable, and it must not claim more than the disk
+    /// has. Or its disk is full, and a member that cannot log must not lead. Afterwards it goes to the designated
+    /// leader, if there is one.
     AwaitingLog(Option<ServerId>),
     Looking,
     Connecting(Connecting),
@@ -160,8 +163,8 @@ pub struct Peer {
     is_lost: bool,
     /// Its tree differs from the leader's. It is no candidate, and asks its next leader for a snapshot.
     is_diverged: bool,
-    /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the request
-    /// hides the end of the log, and any other leader has yet to compare that with its own.
+    /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the
+    /// request hides the end of the log, and any other leader has yet to compare that with its own.
     needs_snapshot_from: Option<ServerId>,
     log_state: LogState,
     commits_early: bool,
@@ -175,8 +178,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Starts a member whose whole log is durable and applied. `history` has the newest transactions of the log. A standalone server
-    /// leads and serves at once, without any action.
+    /// Starts a member whose whole log is durable and applied. `history` has the newest transactions of the log. A
+    /// standalone server leads and serves at once, without any action.
     pub fn new(
         options: PeerOptions,
         membership: Membership,
@@ -227,8 +230,9 @@ impl Peer {
         peer
     }
 
-    /// Lets a follower that forms a quorum with its leader commit without waiting for `COMMIT`, if both have enabled this. It takes effect
-    /// with the next link. The driver must expect that a client has seen a transaction which the leader has logged but not committed.
+    /// Lets a follower that forms a quorum with its leader commit without waiting for `COMMIT`, if both have enabled
+    /// this. It takes effect with the next link. The driver must expect that a client has seen a transaction which the
+    /// leader has logged but not committed.
     pub fn enable_early_commit(&mut self) {
         self.commits_early = true;
         if let Role::Leading(leading) = &mut self.role {
@@ -236,8 +240,8 @@ impl Peer {
         }
     }
 
-    /// Assigns the zxid of the next transaction, which the driver must append to the log. Returns `None` when the epoch has used all
-    /// its zxids, and then starts an election.
+    /// Assigns the zxid of the next transaction, which the driver must append to the log. Returns `None` when the epoch
+    /// has used all its zxids, and then starts an election.
     ///
     /// # Panics
     /// Unless [`Peer::accepts_proposals`].
@@ -399,7 +403,8 @@ impl Peer {
         self.is_lost
     }
 
-    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces acknowledged transactions.
+    /// Returns true if the tree differs from the leader's, so that the next snapshot also replaces acknowledged
+    /// transactions.
     pub fn has_diverged(&self) -> bool {
         self.is_diverged
     }

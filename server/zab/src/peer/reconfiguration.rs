@@ -1,10 +1,10 @@
 //! Every way in which a peer's membership changes, and the handover that follows if the change ends its role.
 //!
-//! A leader proposes a change ([`Peer::reconfigure`]). A learner hears of one in a proposal, in `NEWLEADER`, in a snapshot, or in a
-//! vote. [`crate::membership`] has the rules that these must follow.
+//! A leader proposes a change ([`Peer::reconfigure`]). A learner hears of one in a proposal, in `NEWLEADER`, in a
+//! snapshot, or in a vote. [`crate::membership`] has the rules that these must follow.
 //!
-//! **Invariants**: a change is stored before any action that depends on it. Without [`PeerOptions::reconfig`](super::PeerOptions),
-//! nothing changes.
+//! **Invariants**: a change is stored before any action that depends on it. Without
+//! [`PeerOptions::reconfig`](super::PeerOptions), nothing changes.
 //!
 //! **Not here**: committing a change, and choosing the next leader ([`crate::leadership`]).
 
@@ -24,14 +24,16 @@ use corral_proto::{ErrorCode, ServerId, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A committed reconfiguration has changed the leader or this peer's role. The peer goes to the designated leader without an
-/// election, but only after it has applied the change, so that the client which has asked for it gets its reply.
+/// A committed reconfiguration has changed the leader or this peer's role. The peer goes to the designated leader
+/// without an election, but only after it has applied the change, so that the client which has asked for it gets its
+/// reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Handover {
     designated: ServerId,
     /// The transaction of the change, until it is applied.
     unapplied: Option<Zxid>,
-    /// What the peer acknowledges before it leaves. Apache's leaders need the old quorum for all proposals that they have sent.
+    /// What the peer acknowledges before it leaves. Apache's leaders need the old quorum for all proposals that they
+    /// have sent.
     proposed: Zxid,
 }
 
@@ -74,8 +76,8 @@ impl Peer {
         Ok(next)
     }
 
-    /// Begins a change that [`Peer::check_reconfig`] has returned. Its version is the zxid that was assigned last. The driver must
-    /// not write that transaction to the disk before it has stored the membership.
+    /// Begins a change that [`Peer::check_reconfig`] has returned. Its version is the zxid that was assigned last. The
+    /// driver must not write that transaction to the disk before it has stored the membership.
     pub fn reconfigure(&mut self, next: Configuration, out: &mut Vec<Action>) {
         assert!(
             self.membership.pending().is_none() && next.version() == self.epochs.last,
@@ -107,8 +109,8 @@ impl Peer {
         out.push(Action::StoreMembership(membership));
     }
 
-    /// Activates the configuration in a vote if it is newer, unless this peer has a leader that will tell it. An election starts
-    /// again if the members are others. Returns false if the vote must be ignored.
+    /// Activates the configuration in a vote if it is newer, unless this peer has a leader that will tell it. An
+    /// election starts again if the members are others. Returns false if the vote must be ignored.
     pub(super) fn learn_configuration(
         &mut self,
         now: Duration,
@@ -161,8 +163,9 @@ impl Peer {
         true
     }
 
-    /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server cannot be that
-    /// member, because it has lost data, or is a clone or a predecessor. The configuration has come in a vote with this `epoch`.
+    /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server
+    /// cannot be that member, because it has lost data, or is a clone or a predecessor. The configuration has come in a
+    /// vote with this `epoch`.
     fn may_have_activated(&self, next: &Configuration, epoch: i64, theirs: Option<&Credentials>) -> bool {
         let me = self.options.me;
         let epochs = self.epochs;
@@ -179,8 +182,8 @@ impl Peer {
         epochs.current > 0 && (has_change && !is_displaced || self.membership.ensemble().is_quorum_alone(me))
     }
 
-    /// Adopts what a voter with the same edited members knows of the list that they replace. This member may have stored an older one
-    /// or none, and that voter could not follow it otherwise.
+    /// Adopts what a voter with the same edited members knows of the list that they replace. This member may have
+    /// stored an older one or none, and that voter could not follow it otherwise.
     pub(super) fn learn_edit(&mut self, now: Duration, text: Option<&str>, edit: Edit, out: &mut Vec<Action>) {
         let own = &self.membership;
         let is_open =
@@ -200,8 +203,8 @@ impl Peer {
         self.start_election(now, "the members are an edit of a newer list", out);
     }
 
-    /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member is elected, its
-    /// lines become the first version, and nobody can dial a wildcard.
+    /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member
+    /// is elected, its lines become the first version, and nobody can dial a wildcard.
     pub(super) fn learn_own_host(&mut self, text: Option<&str>, out: &mut Vec<Action>) {
         let me = self.options.me;
         let is_wanted = self.options.reconfig.is_some()
@@ -220,8 +223,8 @@ impl Peer {
         }
     }
 
-    /// The committed configuration as clients see it. A learner has its leader's text, because each member stores its own hosts in place
-    /// of the wildcards that ZooKeeper and earlier releases publish.
+    /// The committed configuration as clients see it. A learner has its leader's text, because each member stores its
+    /// own hosts in place of the wildcards that ZooKeeper and earlier releases publish.
     pub fn published_configuration(&self) -> &Arc<Configuration> {
         if let Role::Following(following) = &self.role
             && let Some(received) = &following.received
@@ -250,8 +253,8 @@ impl Peer {
         Ok(())
     }
 
-    /// The snapshot of [`Action::Load`] has arrived, with this text in `/zookeeper/config`. It may hold changes that this peer will
-    /// never be proposed.
+    /// The snapshot of [`Action::Load`] has arrived, with this text in `/zookeeper/config`. It may hold changes that
+    /// this peer will never be proposed.
     pub fn snapshot_arrived(&mut self, config: &[u8], out: &mut Vec<Action>) {
         if let Ok(configuration) = parse(config) {
             Probe::ConfigurationFromSnapshot.hit_if(configuration.version() > self.membership.latest().version());
@@ -263,8 +266,8 @@ impl Peer {
     fn receive_change(&mut self, next: Arc<Configuration>, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
         let is_newest = following.received.as_ref().is_none_or(|received| received.version() <= next.version());
-        // A leader establishes a version before the first change. So the changes from before that version belong to another
-        // ensemble, whose backup was restored.
+        // A leader establishes a version before the first change. So the changes from before that version belong to
+        // another ensemble, whose backup was restored.
         let first = self.membership.pending().map_or(Zxid::new(following.learner.epoch(), 0), |first| first.version());
         let is_of_another_ensemble = self.membership.version() == Zxid::ZERO && next.version() < first;
         if self.options.reconfig.is_none()
@@ -286,7 +289,8 @@ impl Peer {
         self.set_membership(membership.with_pending(Some(next)), out);
     }
 
-    /// `NEWLEADER` has come with this configuration. It supersedes what the history has said, but not a proposal of this leader.
+    /// `NEWLEADER` has come with this configuration. It supersedes what the history has said, but not a proposal of
+    /// this leader.
     pub(super) fn leaders_configuration(&mut self, text: &[u8], out: &mut Vec<Action>) -> Result<(), String> {
         let Role::Following(following) = &mut self.role else { return Ok(()) };
         if self.options.reconfig.is_none() {
@@ -303,7 +307,8 @@ impl Peer {
 
         let leaders = Arc::new(parse(text)?);
         let epoch = Zxid::new(following.learner.epoch(), 0);
-        // A change of this epoch proves that the leader's history is committed, so an earlier change in it must be activated first.
+        // A change of this epoch proves that the leader's history is committed, so an earlier change in it must be
+        // activated first.
         if leaders.version() > epoch
             && following.received.as_ref().is_some_and(|received| received.version() < leaders.version())
         {
@@ -327,8 +332,8 @@ impl Peer {
         self.set_membership(adopted, out);
     }
 
-    /// `UPTODATE` has come, so the leader's history is committed, and its configuration with it. Apache's leaders also put a change
-    /// into `NEWLEADER` that they have only proposed. That one stays pending.
+    /// `UPTODATE` has come, so the leader's history is committed, and its configuration with it. Apache's leaders also
+    /// put a change into `NEWLEADER` that they have only proposed. That one stays pending.
     pub(super) fn activate_leaders_configuration(&mut self, now: Duration, out: &mut Vec<Action>) {
         let Role::Following(following) = &self.role else { return };
         let committed = following.learner.committed().max(Zxid::new(following.learner.epoch(), 0));
@@ -359,7 +364,8 @@ impl Peer {
 
         let proposed = following.learner.logged();
         let leader = self.election.vote().leader;
-        // An observer that learns from a master may be wrong about the leader. The master closes the link if there is a handover.
+        // An observer that learns from a master may be wrong about the leader. The master closes the link if there is a
+        // handover.
         let is_relayed = following.port == PeerPort::Observer;
         following.possible_handover = is_relayed.then_some(Handover { designated, unapplied: Some(zxid), proposed });
         let keeps_link = is_relayed || designated == leader && self.membership.keeps_leader(leader);
@@ -403,7 +409,8 @@ impl Peer {
         }
     }
 
-    /// The link to the leader has ended. Returns true if that belongs to a handover, for which this peer has all that it needs.
+    /// The link to the leader has ended. Returns true if that belongs to a handover, for which this peer has all that
+    /// it needs.
     pub(super) fn awaits_handover(&mut self) -> bool {
         if let Role::Following(following) = &mut self.role {
             let possible = following.possible_handover.take();

@@ -1,14 +1,14 @@
 //! The timeouts of a leader and its links.
 //!
-//! The leader pings each learner every half tick. It disconnects a learner that is silent for `syncLimit` ticks, or that leaves a proposal
-//! unacknowledged for that long. It gives up if no quorum is left (Apache's `Leader.lead` and
-//! `LearnerHandler`). It also gives up if its own disk has not completed a write for `syncLimit` ticks,
-//! because a quorum of the others may have working disks, or if its disk was much slower than theirs for that long.
+//! The leader pings each learner every half tick. It disconnects a learner that is silent for `syncLimit` ticks, or
+//! that leaves a proposal unacknowledged for that long. It gives up if no quorum is left (Apache's `Leader.lead` and
+//! `LearnerHandler`). It also gives up if its own disk has not completed a write for `syncLimit` ticks, because a
+//! quorum of the others may have working disks, or if its disk was much slower than theirs for that long.
 //!
 //! A learner that is being synchronized is not late as long as it reads what it is sent. When everything is
-//! sent, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles after each
-//! attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so until then it is never late.
-//! The leader waits for its first quorum as long as a voter makes progress.
+//! sent, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles
+//! after each attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so
+//! until then it is never late. The leader waits for its first quorum as long as a voter makes progress.
 //!
 //! **Not here**: when transactions are committed ([`Leadership`]).
 
@@ -27,7 +27,8 @@ use std::time::Duration;
 const LATE_MAX: usize = 64;
 /// The time for a slow learner is doubled at most this many times.
 const TRIES_MAX: u32 = 6;
-/// A learner reads nothing while it writes a received snapshot, so it gets one more second for this many bytes that it was sent.
+/// A learner reads nothing while it writes a received snapshot, so it gets one more second for this many bytes that it
+/// was sent.
 const WRITTEN_BYTES_PER_S: u64 = 32 << 20;
 
 /// The inputs to a leader's decision to give up.
@@ -52,16 +53,18 @@ pub(super) struct LearnerTimeouts {
     established_by: Duration,
     /// How long the leader waits for such progress.
     first_quorum: Duration,
-    /// Until this time, the leader waits for voters that look for a leader again, even if it has no quorum without them.
+    /// Until this time, the leader waits for voters that look for a leader again, even if it has no quorum without
+    /// them.
     waits_until: Duration,
     next_ping_at: Duration,
     ping_rounds: u64,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
-    /// The proposals that a follower may have committed early and the leader has not, each with the first ping at which that was so.
+    /// The proposals that a follower may have committed early and the leader has not, each with the first ping at which
+    /// that was so.
     unconfirmed: VecDeque<(Zxid, Duration)>,
-    /// The leader serves no clients, because its tree may be more than `syncLimit` behind: one of those proposals is that old, or its
-    /// quorum depends on a silent replacement, so that it may have been deposed.
+    /// The leader serves no clients, because its tree may be more than `syncLimit` behind: one of those proposals is
+    /// that old, or its quorum depends on a silent replacement, so that it may have been deposed.
     pub(super) is_stale: bool,
     /// A stale leader goes on renewing leases only then, because an observer master without one would leave it.
     has_observer_masters: bool,
@@ -82,8 +85,8 @@ struct LinkTimeouts {
     has_taken_all: bool,
     /// The newest stamp of its clock, which pings return to it ([`super::lease`]).
     stamp: Option<u64>,
-    /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed that, a ping returns
-    /// the stamp only with that condition, in fields that earlier releases ignore.
+    /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed
+    /// that, a ping returns the stamp only with that condition, in fields that earlier releases ignore.
     held_stamps: BTreeMap<Zxid, u64>,
 }
 
@@ -110,8 +113,8 @@ impl LearnerTimeouts {
             sync_timeout,
             catch_up_timeout: init_timeout + sync_timeout,
             late: BTreeMap::new(),
-            // A follower that cannot connect in this time looks for a leader again. One that follows another leader never
-            // connects, and says nothing.
+            // A follower that cannot connect in this time looks for a leader again. One that follows another leader
+            // never connects, and says nothing.
             established_by: now + tick * options.connect_limit,
             // Discovery, promises and synchronization may each take `initLimit`.
             first_quorum: 3 * init_timeout,
@@ -154,8 +157,8 @@ impl LearnerTimeouts {
         }
     }
 
-    /// A learner has read or said something. That is progress only if it takes the leader's history: a voter with a newer one
-    /// connects again and again, and would keep this leader for ever.
+    /// A learner has read or said something. That is progress only if it takes the leader's history: a voter with a
+    /// newer one connects again and again, and would keep this leader for ever.
     fn progress(&mut self, leadership: &Leadership, link: LinkId, now: Duration) {
         if leadership.may_acknowledge(link) {
             self.established_by = now + self.first_quorum;
@@ -211,8 +214,8 @@ impl LearnerTimeouts {
         }
     }
 
-    /// Handles expired timers: sends pings and disconnects late learners. A `leader` also gives up without a quorum or a working
-    /// disk. An observer master passes `None`.
+    /// Handles expired timers: sends pings and disconnects late learners. A `leader` also gives up without a quorum or
+    /// a working disk. An observer master passes `None`.
     pub(super) fn tick(
         &mut self,
         leadership: &Leadership,
@@ -239,7 +242,8 @@ impl LearnerTimeouts {
             out.push(LeaderAction::GiveUp(why));
             return;
         }
-        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale tree.
+        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale
+        // tree.
         if is_deserted {
             out.push(LeaderAction::GiveUp(
                 "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused"
@@ -351,7 +355,8 @@ impl LearnerTimeouts {
         }
     }
 
-    /// A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by now.
+    /// A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by
+    /// now.
     fn check_quorum(&mut self, leadership: &Leadership, fencing: &Fencing, now: Duration, out: &mut Vec<LeaderAction>) {
         let is_recent = |timeouts: &LinkTimeouts| now < timeouts.last_seen.max(timeouts.last_read) + self.sync_timeout;
         let is_alive = |link| leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent);

@@ -21,9 +21,9 @@ use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How often a member tries to connect to the leader that it has elected, and the unit of the pauses in between. The pauses double
-/// each time. They start short, because the leader usually learns of its election only a moment later. (Apache tries five times,
-/// 100 ms apart.)
+/// How often a member tries to connect to the leader that it has elected, and the unit of the pauses in between. The
+/// pauses double each time. They start short, because the leader usually learns of its election only a moment later.
+/// (Apache tries five times, 100 ms apart.)
 const TRIES: u32 = 11;
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -163,7 +163,8 @@ impl Peer {
         }
     }
 
-    /// Reports the state of the log's disk. A leader whose disk completes no writes gives up. A member that cannot log does not vote.
+    /// Reports the state of the log's disk. A leader whose disk completes no writes gives up. A member that cannot log
+    /// does not vote.
     pub fn log_is(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
         if std::mem::replace(&mut self.log_state, state) == state {
             return;
@@ -190,8 +191,8 @@ impl Peer {
 
     /// Handles a notification that arrived on the election port.
     ///
-    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round or has
-    /// restarted, and the grace period for followers to connect (half a tick by default) is over.
+    /// A prospective leader gives up if a voter without which it has no quorum has started a later election round or
+    /// has restarted, and the grace period for followers to connect (half a tick by default) is over.
     pub fn notified_from(
         &mut self,
         now: Duration,
@@ -221,7 +222,8 @@ impl Peer {
         }
 
         if let Some(credentials) = &annex.credentials {
-            // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs its roster.
+            // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs
+            // its roster.
             let is_trusted = is_voter && !self.may_be_refused(notification) || self.membership.version() > version;
             if is_trusted && !self.credentials.as_ref().is_some_and(|own| own.contradicts(credentials)) {
                 self.learn_roster(now, credentials, out);
@@ -376,8 +378,9 @@ impl Peer {
         self.lead(now, out, |leading, actions| leading.leadership.discover(actions));
     }
 
-    /// Where a learner connects after this many failed attempts. An observer tries the observer masters in turn, starting with one
-    /// that its id and the round select, so that the observers spread. It goes to the leader only if that is the only voter.
+    /// Where a learner connects after this many failed attempts. An observer tries the observer masters in turn,
+    /// starting with one that its id and the round select, so that the observers spread. It goes to the leader only if
+    /// that is the only voter.
     fn target(&self, tries: u32) -> (ServerId, PeerPort) {
         let leader = self.election.vote().leader;
         let uses_masters = self.options.has_observer_masters && self.election.state() == PeerState::Observing;
@@ -426,8 +429,8 @@ impl Peer {
             learner.enable_early_commit();
         }
 
-        // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or if it has
-        // never had any data and a voter missed the election (`may_count` is false).
+        // A member does not count towards the quorum that establishes the epoch if it has lost its data (`is_lost`), or
+        // if it has never had any data and a voter missed the election (`may_count` is false).
         let is_excluded_from_quorum = self.is_lost || !self.election.may_count();
         if is_excluded_from_quorum {
             learner = learner.with_lost_history();
@@ -438,7 +441,8 @@ impl Peer {
             && let Some((zxid, record)) = self.history.iter().next_back()
             && *zxid == self.epochs.last
         {
-            // The checksum is sent in `ACKEPOCH`, so that the leader can detect a different transaction with the same zxid.
+            // The checksum is sent in `ACKEPOCH`, so that the leader can detect a different transaction with the same
+            // zxid.
             learner = learner.with_last_txn_checksum(record);
         }
 
@@ -455,7 +459,8 @@ impl Peer {
         self.role = Role::Following(Box::new(following));
     }
 
-    /// The tree differs from the leader's. The peer leaves its role, and stays out of the lead until a leader has replaced the tree.
+    /// The tree differs from the leader's. The peer leaves its role, and stays out of the lead until a leader has
+    /// replaced the tree.
     pub fn diverged(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.is_diverged = true;
         self.start_election(now, "it needs a snapshot, because its tree differs from the leader's", out);

@@ -1,8 +1,8 @@
 //! The requests of a client that use the extensions of ClickHouse Keeper, and the checks of their replies.
 //!
 //! All clients work on one subtree. Its three persistent nodes, [`SUBTREE`], are only created and removed together, and
-//! [`BRANCH`] also has ephemeral children. So every reply and every tree must show all three or none (R4), and a multi that begins
-//! with a recursive removal must succeed whatever is outstanding.
+//! [`BRANCH`] also has ephemeral children. So every reply and every tree must show all three or none (R4), and a multi
+//! that begins with a recursive removal must succeed whatever is outstanding.
 //!
 //! **Not here**: when a client sends them (`requests`).
 

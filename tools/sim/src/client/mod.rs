@@ -14,12 +14,12 @@
 //!
 //! Its ephemeral nodes are there as long as its session ([`super::world`] checks that they are not there longer).
 //!
-//! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one ephemeral
-//! node and then only send pings. In some runs, clients repeat the writes that a lost connection has left unanswered, or use
-//! the extensions of ClickHouse Keeper (`keeper`).
+//! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one
+//! ephemeral node and then only send pings. In some runs, clients repeat the writes that a lost connection has left
+//! unanswered, or use the extensions of ClickHouse Keeper (`keeper`).
 //!
-//! The operator's client also changes the members. It must get the configuration that it has asked for, read no older one
-//! afterwards, and be refused an invalid request.
+//! The operator's client also changes the members. It must get the configuration that it has asked for, read no older
+//! one afterwards, and be refused an invalid request.
 //!
 //! **Invariant**: the client's behaviour depends only on its random source and on what it receives.
 //!

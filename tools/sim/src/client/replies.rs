@@ -276,7 +276,8 @@ impl Client {
     }
 }
 
-/// Checks why a change of the members was refused. A request that depends on the changes before it may have become invalid.
+/// Checks why a change of the members was refused. A request that depends on the changes before it may have become
+/// invalid.
 fn check_refusal(request: &ChangeRequest, error: Option<ErrorCode>) {
     use ErrorCode::*;
     Probe::ChangeRefusedAsConcurrent.hit_if(error == Some(ReconfigInProgress));
@@ -300,8 +301,8 @@ fn check_twins(results: &[MultiResult<'_>]) {
     assert!(data[0] == data[1], "R4: two nodes that are written together are read as {data:?}");
 }
 
-/// Checks the results of [`Purpose::FailingMulti`]. Its second operation fails if the twins do not exist, and its first if the
-/// session has expired or moved.
+/// Checks the results of [`Purpose::FailingMulti`]. Its second operation fails if the twins do not exist, and its first
+/// if the session has expired or moved.
 fn check_failed_multi(results: &[MultiResult<'_>]) {
     use ErrorCode::{BadVersion, NoNode, RuntimeInconsistency, SessionExpired, SessionMoved};
     let error = |result: &MultiResult<'_>| match result {

@@ -1,8 +1,9 @@
-//! The configuration files of a member in a run with reconfiguration. The simulated operator writes them once. From then on the
-//! production code rewrites them on the simulated disk, and reads them at each start.
+//! The configuration files of a member in a run with reconfiguration. The simulated operator writes them once. From
+//! then on the production code rewrites them on the simulated disk, and reads them at each start.
 //!
-//! **Invariants**: a start finds the membership that was stored last, or parts of the one whose storing a crash has interrupted.
-//! The directory of the run appears only in files of less than one sector, so that its name does not change what a power loss tears.
+//! **Invariants**: a start finds the membership that was stored last, or parts of the one whose storing a crash has
+//! interrupted. The directory of the run appears only in files of less than one sector, so that its name does not
+//! change what a power loss tears.
 //!
 //! **Not here**: what may be stored ([`super::super::configurations`]).
 
@@ -108,8 +109,8 @@ impl ConfigFiles {
     }
 }
 
-/// Returns true if `found` is the edit in `known` with the pending list that it has discarded after a vote. The server leaves that file in
-/// place, because nothing else on its disk keeps it from going back behind that list.
+/// Returns true if `found` is the edit in `known` with the pending list that it has discarded after a vote. The server
+/// leaves that file in place, because nothing else on its disk keeps it from going back behind that list.
 fn has_discarded_list_again(known: &Membership, found: &Membership) -> bool {
     known.committed() == found.committed()
         && known.latest().version() == Zxid::ZERO
@@ -121,7 +122,8 @@ impl SimulatedMember {
         self.data_dir.with_file_name("conf").join("zoo.cfg")
     }
 
-    /// Writes new configuration files with these members. A server that is not among them gets a line of its own, as a joiner.
+    /// Writes new configuration files with these members. A server that is not among them gets a line of its own, as a
+    /// joiner.
     pub(in super::super) fn install(&mut self, rules: Reconfig, members: &Configuration) {
         use Layout::*;
 
@@ -161,9 +163,9 @@ impl SimulatedMember {
         self.sim_disk.settle();
     }
 
-    /// Reads the configuration as a starting server does. The operator sets a new or wiped server up first, with the `current`
-    /// members, unless it keeps the files that have survived the wipe. It does not keep files with which the server
-    /// cannot start, or would elect itself.
+    /// Reads the configuration as a starting server does. The operator sets a new or wiped server up first, with the
+    /// `current` members, unless it keeps the files that have survived the wipe. It does not keep files with which the
+    /// server cannot start, or would elect itself.
     pub(super) fn load_config(&mut self, rules: Reconfig, current: &Configuration) -> Config {
         if self.config.stored.is_none() {
             let keeps_files = self.try_old_files();
@@ -200,7 +202,8 @@ impl SimulatedMember {
         members.is_some_and(|members| is_first_start || !members.ensemble.is_quorum_alone(self.id))
     }
 
-    /// Starts a server without data as far as its member list is concerned. If it refuses, the operator deletes the list.
+    /// Starts a server without data as far as its member list is concerned. If it refuses, the operator deletes the
+    /// list.
     fn quarantine_old_list(&self) {
         let list = self.data_dir.join(MEMBERSHIP_DIR);
         if self.read_config().is_ok_and(|config| config::retire_foreign_members(&self.sim_disk, &config).is_err()) {

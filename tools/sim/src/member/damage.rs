@@ -1,6 +1,7 @@
 //! Injects data loss and corruption into a member's log and snapshots.
 //!
-//! **Not here**: when this happens ([`super::super::plan`]); disks that are merely not mounted ([`super::super::start`]).
+//! **Not here**: when this happens ([`super::super::plan`]); disks that are merely not mounted
+//! ([`super::super::start`]).
 
 use super::super::plan::Loss;
 use super::super::start::FINE;

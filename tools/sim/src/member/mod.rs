@@ -4,8 +4,8 @@
 //! A [`Life`] lasts from the start of a process to its death. The next life restores what is on the disk. The
 //! simulator compares that with what must be there ([`SimulatedMember::begin`]).
 //!
-//! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted (`damage`);
-//! what a restart must find (`model`); its configuration files (`config_files`).
+//! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted
+//! (`damage`); what a restart must find (`model`); its configuration files (`config_files`).
 
 mod config_files;
 mod damage;
@@ -107,7 +107,8 @@ pub(super) struct SimulatedMember {
     /// Its next start restores a tree with one wrong value.
     pub(super) wrong_tree: Option<WrongTree>,
     settings: Settings,
-    /// The longest interval after which it repeats its vote. The longer one is 300 times the first interval, as in production.
+    /// The longest interval after which it repeats its vote. The longer one is 300 times the first interval, as in
+    /// production.
     repeat_max: Duration,
     /// How long it must be without a quorum until it serves read-only clients, if it ever does.
     read_only_after: Option<Duration>,
@@ -119,8 +120,8 @@ pub(super) struct SimulatedMember {
     pub(super) repaired_before: Option<u64>,
     /// What the operator says about it while it has no leader's history.
     pub(super) newcomer: Option<BootstrapPolicy>,
-    /// An older copy of its log has at least this segment. Older ones may end with transactions that it has truncated since. That
-    /// does no harm, but here they are forgotten.
+    /// An older copy of its log has at least this segment. Older ones may end with transactions that it has truncated
+    /// since. That does no harm, but here they are forgotten.
     oldest_copy: u32,
     /// The history that may lose its log (`log.acceptLoss`).
     accept_loss: Option<Identity>,
@@ -246,11 +247,12 @@ impl SimulatedMember {
         }
     }
 
-    /// Starts a process, which restores what the previous one has left on the disk. `current`: the members that the operator
-    /// gives a server that has stored none. `other`: the places of another member.
+    /// Starts a process, which restores what the previous one has left on the disk. `current`: the members that the
+    /// operator gives a server that has stored none. `other`: the places of another member.
     ///
     /// # Errors
-    /// The server refuses to start because of its disks, as it should. The operator mends them, so the next start is fine.
+    /// The server refuses to start because of its disks, as it should. The operator mends them, so the next start is
+    /// fine.
     pub(super) fn begin(
         &mut self,
         now: Duration,
@@ -486,8 +488,8 @@ impl SimulatedMember {
         machines
     }
 
-    /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never gone
-    /// back: nothing else makes them unique.
+    /// The settings of the replica. The session ids differ from those of earlier lives, as if the wall clock had never
+    /// gone back: nothing else makes them unique.
     fn replica_options(
         &self,
         membership: Membership,

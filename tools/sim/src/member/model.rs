@@ -1,8 +1,8 @@
 //! The simulator's model of a member's disk, and its comparison with what a restart finds.
 //!
-//! A restart must find a prefix of what was logged, with everything that was durable, and the epochs that the member has
-//! acted on. If a crash has interrupted a truncation or the installation of a snapshot, it must find the old history or the
-//! new one, and nothing in between.
+//! A restart must find a prefix of what was logged, with everything that was durable, and the epochs that the member
+//! has acted on. If a crash has interrupted a truncation or the installation of a snapshot, it must find the old
+//! history or the new one, and nothing in between.
 //!
 //! **Not here**: the events that keep the model up to date (`world/environment.rs`).
 

@@ -23,7 +23,8 @@ impl SimulatedMember {
         self.config.own = other.config.own.clone();
     }
 
-    /// This new host replaces `old`, with empty disks. The two exchange their places, so afterwards `self` is the old host.
+    /// This new host replaces `old`, with empty disks. The two exchange their places, so afterwards `self` is the old
+    /// host.
     pub(in super::super) fn take_place_of(&mut self, old: &mut SimulatedMember) {
         self.take_id_of(old);
         self.newcomer = Some(BootstrapPolicy::Unknown);

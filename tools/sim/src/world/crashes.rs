@@ -1,9 +1,9 @@
 //! Detects the triggers of aimed crashes ([`super::super::aim`]), and applies the crashes.
 //!
 //! A crash in the middle of a turn uses the fuse of the simulated disk: from the chosen file operation on, every
-//! operation fails, and the process is killed when the turn returns. The disk then holds exactly what a crash before that
-//! operation leaves. If the server ignores the error and sends something, that is checked like any other message, because
-//! a real disk may fail in the same way.
+//! operation fails, and the process is killed when the turn returns. The disk then holds exactly what a crash before
+//! that operation leaves. If the server ignores the error and sends something, that is checked like any other message,
+//! because a real disk may fail in the same way.
 //!
 //! **Invariant**: a fuse is lit only during one turn or one job of one member.
 //!

@@ -1,4 +1,5 @@
-//! The drill of a run ([`Drill`]): what operators do to whole hosts and files, and outages that last. It follows the plan's faults.
+//! The drill of a run ([`Drill`]): what operators do to whole hosts and files, and outages that last. It follows the
+//! plan's faults.
 //!
 //! **Invariant**: a drill begins when all members serve, so each check knows which servers can be relied on.
 //!
@@ -129,7 +130,8 @@ impl World {
         self.inject(kind, lasts);
     }
 
-    /// True if the servers outside `cut_off` are a quorum of every configuration that may be active, as far as they can tell.
+    /// True if the servers outside `cut_off` are a quorum of every configuration that may be active, as far as they can
+    /// tell.
     fn has_healthy_quorum(&self, cut_off: &BTreeSet<usize>) -> bool {
         let current = self.configurations.current();
         let is_healthy = |id: ServerId| {
@@ -195,7 +197,8 @@ impl World {
         self.run_for_ticks(&[1, 4, 10]);
     }
 
-    /// Starts a clone beside its original, which must keep its role. Returns false if the ensemble was not stable enough to tell.
+    /// Starts a clone beside its original, which must keep its role. Returns false if the ensemble was not stable
+    /// enough to tell.
     fn await_detection(&mut self, index: usize, twin: usize) -> bool {
         let limit = self.plan.settings.init_time() * DETECTION;
         let all_serve = |world: &World| world.current_members().all(|member| member.serves() || member.index == twin);

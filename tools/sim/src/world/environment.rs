@@ -1,5 +1,5 @@
-//! The simulator's side of a turn ([`SimulatedEnvironment`]): it turns the effects of the turn into events, and keeps the
-//! models of the member's log and of the ensemble's history up to date.
+//! The simulator's side of a turn ([`SimulatedEnvironment`]): it turns the effects of the turn into events, and keeps
+//! the models of the member's log and of the ensemble's history up to date.
 //!
 //! **Not here**: when a turn runs (`steps`); the checks on the models (`history`, `member`).
 
@@ -440,7 +440,8 @@ impl Jobs for SimulatedEnvironment<'_> {
 
     fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         self.changes_history = true;
-        // Without a replacement, this is the snapshot of a member that does not serve. It may contain uncommitted transactions.
+        // Without a replacement, this is the snapshot of a member that does not serve. It may contain uncommitted
+        // transactions.
         let member = &mut self.world.members[self.process.id.member];
         member.is_incomplete |= member.replacement.is_none();
 

@@ -150,9 +150,9 @@ impl World {
     }
 
     /// True if the ensemble can do without the history of this running member, and no operator is needed
-    /// (docs/troubleshooting.md). A member that never had a leader's history votes only if it was declared new. But then a
-    /// second one must not come with an empty disk. A server that was a quorum by itself must not either, as long as a voter may still need
-    /// it for a joint quorum ([`corral_zab::membership`]).
+    /// (docs/troubleshooting.md). A member that never had a leader's history votes only if it was declared new. But
+    /// then a second one must not come with an empty disk. A server that was a quorum by itself must not either, as
+    /// long as a voter may still need it for a joint quorum ([`corral_zab::membership`]).
     fn can_lose_history(&self, member: usize, is_empty: bool) -> bool {
         let mut newcomers = self.members.iter().filter_map(|member| member.newcomer);
         let current = self.configurations.current();
@@ -171,8 +171,9 @@ impl World {
             && self.members[member].life.is_some()
     }
 
-    /// True if the other voters are a quorum of the newest configuration that one of them has stored as active. That may be older
-    /// than the current one: after a change from two voters to three, both old voters are needed until the activation is stored.
+    /// True if the other voters are a quorum of the newest configuration that one of them has stored as active. That
+    /// may be older than the current one: after a change from two voters to three, both old voters are needed until the
+    /// activation is stored.
     fn has_quorum_without(&self, id: ServerId) -> bool {
         let voters = self.configurations.current().ensemble();
         let others = self.members.iter().filter(|other| other.id != id && voters.is_voter(other.id));

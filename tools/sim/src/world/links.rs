@@ -10,8 +10,8 @@ use super::*;
 use corral_server::machine::PeerPort;
 use std::io::ErrorKind;
 
-/// The pause after which TCP repeats an attempt to open a connection that nobody has answered. It doubles each time. (In
-/// production it is 1 s, and all limits are 40 times as long.)
+/// The pause after which TCP repeats an attempt to open a connection that nobody has answered. It doubles each time.
+/// (In production it is 1 s, and all limits are 40 times as long.)
 const CALL_AGAIN: Duration = Duration::from_millis(25);
 
 impl World {
@@ -28,8 +28,9 @@ impl World {
         }
     }
 
-    /// Ends all network faults, and delivers the delayed messages at once, so that the liveness deadlines can count from now.
-    /// Each connection keeps its order, because its bytes wait in a queue and an arrival takes them from the front.
+    /// Ends all network faults, and delivers the delayed messages at once, so that the liveness deadlines can count
+    /// from now. Each connection keeps its order, because its bytes wait in a queue and an arrival takes them from the
+    /// front.
     pub(super) fn heal_network(&mut self) {
         self.network.heal();
         for key in std::mem::take(&mut self.delayed) {
@@ -39,7 +40,8 @@ impl World {
         }
     }
 
-    /// A call from one member to another arrives, for the `tries`th time. It is answered on any of the ports with these `numbers`.
+    /// A call from one member to another arrives, for the `tries`th time. It is answered on any of the ports with these
+    /// `numbers`.
     pub(super) fn call(&mut self, wire: WireId, numbers: Vec<u16>, tries: u32) {
         let (from, to, port) = match self.network.wires.borrow().get(wire) {
             Some(wire) => (wire.end(Side::Dialer).member, wire.end(Side::Called).member, wire.port),

@@ -1,4 +1,5 @@
-//! Follows the membership that each server stores, and checks the rules of [`corral_zab::membership`] against the transactions.
+//! Follows the membership that each server stores, and checks the rules of [`corral_zab::membership`] against the
+//! transactions.
 //!
 //! **Not here**: the chain of configurations ([`super::super::configurations`]), and who asks for changes (`operator`).
 
@@ -126,8 +127,8 @@ impl World {
         self.configurations.check_node(tree);
     }
 
-    /// Checks that no leader of an earlier epoch can commit any more, now that `epoch` is established: the running members that have
-    /// not promised a later epoch must be no quorum in that leader's own view.
+    /// Checks that no leader of an earlier epoch can commit any more, now that `epoch` is established: the running
+    /// members that have not promised a later epoch must be no quorum in that leader's own view.
     pub(super) fn check_deposed(&self, epoch: u32) {
         let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().peer())));
         // A member that has stored the transfer of an id completes no quorum with the old holder.

@@ -67,14 +67,15 @@ use std::path::Path;
 use std::time::Duration;
 use steps::Cause;
 
-/// The longest times after the last fault until there is a leader, until every member serves all that was committed, and
-/// until no client waits. Three times the time comes on top that it takes to send a tree and to take it over: the first leader may
-/// give up meanwhile.
+/// The longest times after the last fault until there is a leader, until every member serves all that was committed,
+/// and until no client waits. Three times the time comes on top that it takes to send a tree and to take it over: the
+/// first leader may give up meanwhile.
 const LEADER: Duration = Duration::from_secs(2);
 const MEMBERS: Duration = Duration::from_secs(3);
 const CLIENTS: Duration = Duration::from_secs(8);
 
-/// The time that it takes to send a node to another member and to store it there, with a weight of 1 (`Settings::weight`).
+/// The time that it takes to send a node to another member and to store it there, with a weight of 1
+/// (`Settings::weight`).
 const NODE_SENT: Duration = Duration::from_micros(225);
 
 /// The longest time in which a running server finds and replaces a damaged file. It checks its files every second at
@@ -384,7 +385,8 @@ impl World {
         self.settle();
         self.check_end();
 
-        // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs do it.
+        // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs
+        // do it.
         if self.plan.seed.is_multiple_of(4) && self.plan.size.steps > 0 {
             self.run_idle();
         }
@@ -418,8 +420,8 @@ impl World {
         let timeout = self.plan.settings.scaled(TIMEOUT);
         let until = self.now + 3 * timeout;
         while self.now < until {
-            // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s, because a
-            // log tries again only a second after its disk was full.
+            // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s,
+            // because a log tries again only a second after its disk was full.
             self.is_undisturbed |= self.now + timeout / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
@@ -478,8 +480,8 @@ impl World {
         self.members[life.member].life.as_ref().is_some_and(|own| own.process.id == life)
     }
 
-    /// Returns true if a core's timer is due. An event whose timer was set to an earlier time is not: it would set another one, and
-    /// there would be more and more of them.
+    /// Returns true if a core's timer is due. An event whose timer was set to an earlier time is not: it would set
+    /// another one, and there would be more and more of them.
     fn is_time(&self, life: LifeId, core: usize) -> bool {
         self.members[life.member].life.as_ref().is_some_and(|own| own.process.wakes_at[core] <= self.now)
     }
@@ -495,8 +497,8 @@ impl World {
         }
     }
 
-    /// Returns an event if the thread that it is for can take it now. Else its process is paused, its disk hangs, or a core has
-    /// long work to do, and the event waits.
+    /// Returns an event if the thread that it is for can take it now. Else its process is paused, its disk hangs, or a
+    /// core has long work to do, and the event waits.
     fn defer_if_blocked(&mut self, event: Event) -> Option<Event> {
         let Some((member, core)) = self.thread_of(&event) else { return Some(event) };
         let SimulatedMember { paused_until, hung_until, life, .. } = &self.members[member];

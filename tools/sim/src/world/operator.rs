@@ -1,5 +1,5 @@
-//! The operator of a run with reconfiguration: it sends the requests for the planned changes through a client of its own, and after
-//! the faults it helps servers that can find no member any more.
+//! The operator of a run with reconfiguration: it sends the requests for the planned changes through a client of its
+//! own, and after the faults it helps servers that can find no member any more.
 //!
 //! **Not here**: what a request asks for ([`super::super::change`]), and the checks of its effect (`membership`).
 
@@ -42,7 +42,8 @@ impl World {
         }
     }
 
-    /// If this client is the operator's, checks its replies and gives it the next request. It does not wait for the last one.
+    /// If this client is the operator's, checks its replies and gives it the next request. It does not wait for the
+    /// last one.
     pub(super) fn instruct(&mut self, index: usize) {
         let Some(rules) = self.plan.settings.reconfig else { return };
         if index != self.plan.size.clients {
@@ -75,8 +76,9 @@ impl World {
         }
     }
 
-    /// Restarts each stranded server with the current configuration. A server is stranded if it has missed a change, and no voter
-    /// that it knows can tell it, because they have moved or are stranded, too. Members that have a leader do not call it.
+    /// Restarts each stranded server with the current configuration. A server is stranded if it has missed a change,
+    /// and no voter that it knows can tell it, because they have moved or are stranded, too. Members that have a leader
+    /// do not call it.
     pub(super) fn help_stranded_servers(&mut self) {
         self.at(self.now + self.plan.settings.scaled(INSPECTION), Event::Inspection);
 

@@ -1,7 +1,7 @@
 //! Compares the memory and the disk space that members really take with the formulas of `docs/reference/limits.md`.
 //!
-//! Memory is what the allocator has handed out on a member's account ([`corral_engine::disk::metered`]), so a queue that the
-//! server's own accounting misses is still seen. Disk space is the size of the files in the log's directory.
+//! Memory is what the allocator has handed out on a member's account ([`corral_engine::disk::metered`]), so a queue
+//! that the server's own accounting misses is still seen. Disk space is the size of the files in the log's directory.
 //!
 //! **Not here**: the single bounds that the server accounts for (`properties`), and the formulas ([`Bounds`]).
 
@@ -21,7 +21,8 @@ const NODE_BYTES: usize = 256;
 /// The largest demands of a run so far.
 #[derive(Default)]
 pub(super) struct Peaks {
-    /// The memory of a tree. A member keeps memory that its tree no longer needs, and may be loading the tree of another.
+    /// The memory of a tree. A member keeps memory that its tree no longer needs, and may be loading the tree of
+    /// another.
     tree: usize,
     /// The size of a file of the log, and of a snapshot.
     segment: u64,

@@ -1,7 +1,7 @@
 //! The script that leads three members to a given kind of synchronization, for [`super::super::enumeration`].
 //!
-//! The first leader is killed and misses an epoch. It returns as the learner. If the new leader is not to be established,
-//! its follower is killed too, and it restarts with a transaction that no other member has.
+//! The first leader is killed and misses an epoch. It returns as the learner. If the new leader is not to be
+//! established, its follower is killed too, and it restarts with a transaction that no other member has.
 //!
 //! **Not here**: which crashes are tried, and how they are applied (`crashes`).
 
@@ -64,8 +64,8 @@ impl Setup {
 }
 
 impl World {
-    /// Runs the script without a crash. Returns the crash points of the synchronization; a file operation has its member.
-    /// `None` if this seed leads elsewhere.
+    /// Runs the script without a crash. Returns the crash points of the synchronization; a file operation has its
+    /// member. `None` if this seed leads elsewhere.
     pub(in super::super) fn crash_points(&mut self, setup: Setup) -> Option<Vec<Option<usize>>> {
         let learner = self.prepare(setup)?;
         coverage::collect();
@@ -98,8 +98,8 @@ impl World {
         self.finish()
     }
 
-    /// Lets all members commit a few transactions, and then cuts their power. What a killed process has left unsynced must
-    /// have been synced by its successor.
+    /// Lets all members commit a few transactions, and then cuts their power. What a killed process has left unsynced
+    /// must have been synced by its successor.
     fn lose_power_after_recovery(&mut self) {
         self.network.heal();
         for member in 0..3 {

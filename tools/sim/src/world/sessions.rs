@@ -1,7 +1,7 @@
 //! Checks that a session does not expire while its client's requests or pings reach a server.
 //!
-//! A leader learns about the activity of a learner's clients only through that learner. So the check always applies to the
-//! leader's own clients, but to the others only if there was no fault during the last session timeout.
+//! A leader learns about the activity of a learner's clients only through that learner. So the check always applies to
+//! the leader's own clients, but to the others only if there was no fault during the last session timeout.
 //!
 //! **Not here**: ephemeral nodes (`client`, `faults`).
 
@@ -83,7 +83,8 @@ impl LiveSessions {
     /// Checks the sessions that are gone from the tree of a leader. `follows` says whether a server knows this leader.
     pub(super) fn check(&mut self, now: Duration, leader: LifeId, tree: &Tree, follows: impl Fn(&LifeId) -> bool) {
         let calm_since = self.calm_since;
-        // A client that was heard in the last three ticks may have been too late, and the clocks run at different speeds.
+        // A client that was heard in the last three ticks may have been too late, and the clocks run at different
+        // speeds.
         let timely = 3 * self.tick..self.timeout * 9 / 10;
 
         self.activity.retain(|session, activity| {

@@ -1,7 +1,7 @@
 //! Shuts a member down gracefully, as SIGTERM does, while one of its clients does not read.
 //!
-//! **Invariants** that are checked: a member that is shutting down expires no session, because it no longer receives its
-//! clients' pings; it leaves no gap among the segments of its log.
+//! **Invariants** that are checked: a member that is shutting down expires no session, because it no longer receives
+//! its clients' pings; it leaves no gap among the segments of its log.
 //!
 //! **Not here**: the shutdown itself (`corral_server::machine`), and crashes (`faults`).
 
@@ -85,7 +85,8 @@ fn written_segments(log_dir: &Path) -> Vec<u32> {
     segments.into_iter().filter(is_written).map(|(number, _)| number).collect()
 }
 
-/// Checks a transaction that a leader proposes during its shutdown. Only the leader itself closes a session with the cxid 0.
+/// Checks a transaction that a leader proposes during its shutdown. Only the leader itself closes a session with the
+/// cxid 0.
 pub(super) fn check_proposal(record: &[u8]) {
     let TxnEntry { header, txn, .. } = TxnEntry::decode(record).expect("a leader encodes valid transactions");
     assert!(

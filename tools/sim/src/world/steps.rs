@@ -158,8 +158,8 @@ impl World {
         let is_restless = cause == Cause::WakeUp || cause == Cause::Timer && follows_at_once;
 
         let turns = &mut process.turns_without_input[core];
-        // A burst of input queues one wake-up for each turn. An eventfd would coalesce them, so those that an earlier turn has
-        // served do not count.
+        // A burst of input queues one wake-up for each turn. An eventfd would coalesce them, so those that an earlier
+        // turn has served do not count.
         let was_served = cause == Cause::WakeUp && !is_due;
         if !is_restless {
             *turns = 0;

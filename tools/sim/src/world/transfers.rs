@@ -34,8 +34,8 @@ impl World {
         }
     }
 
-    /// Sometimes runs a step of a transfer after a turn of `core-0`, without a wake-up. Returns true if that has queued a
-    /// chunk which the link could send at once.
+    /// Sometimes runs a step of a transfer after a turn of `core-0`, without a wake-up. Returns true if that has queued
+    /// a chunk which the link could send at once.
     pub(super) fn queue_late_chunk(&mut self, process: &mut ProcessState) -> bool {
         let Some((&number, transfer)) = process.transfers.first_key_value() else { return false };
         if !self.random.random_ratio(1, 4 * self.plan.settings.weight as u32) {

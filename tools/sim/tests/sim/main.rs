@@ -1,8 +1,8 @@
 //! Runs the simulator: seeds pass, a seed gives the same run each time, every coverage probe is reached, and deliberate
 //! protocol bugs (mutations) are detected.
 //!
-//! `CORRAL_SIM_SEEDS` sets the number of seeds, and `CORRAL_SIM_CASES` the number of enumerated crashes. `CORRAL_SIM_MUTANT`
-//! selects mutations by their names, separated by commas.
+//! `CORRAL_SIM_SEEDS` sets the number of seeds, and `CORRAL_SIM_CASES` the number of enumerated crashes.
+//! `CORRAL_SIM_MUTANT` selects mutations by their names, separated by commas.
 //!
 //! **Invariants**: all durations are simulated time. Only the ignored `repin_*` tests search for seeds ([`pins`]).
 
@@ -76,8 +76,8 @@ fn writes_never_block_for_good_on_the_smallest_volume() {
     assert!(counts.commits > 300 * seeds, "{counts:?}");
 }
 
-/// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log, which
-/// the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
+/// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log,
+/// which the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
 #[test]
 fn seed_1000001448_recovers_from_an_interrupted_reconfiguration() {
     run_seed(1_000_001_448, scratch().path());

@@ -1,7 +1,7 @@
 //! Mutation testing: the simulator must detect each deliberate bug with the seed that `mutations.txt` pins for it.
 //!
-//! **Invariant**: a seed is pinned only if its plan passes without the mutation. These control runs take most of the time, so
-//! only the ignored test repeats them.
+//! **Invariant**: a seed is pinned only if its plan passes without the mutation. These control runs take most of the
+//! time, so only the ignored test repeats them.
 
 use crate::pins::{self, SEARCH_MAX};
 use crate::plans::{AT_ONCE, HAND_OVER, plan_for};

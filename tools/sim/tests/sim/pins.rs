@@ -1,7 +1,8 @@
 //! The files of pinned seeds, `mutations.txt` and `probes.txt`. Each line has a name and a seed.
 //!
-//! A change to the server or the simulator changes the events of a seed, which may then no longer detect its mutation or reach
-//! its probe. The test fails with the command that replaces the stale seeds. If that search finds none, coverage was lost.
+//! A change to the server or the simulator changes the events of a seed, which may then no longer detect its mutation
+//! or reach its probe. The test fails with the command that replaces the stale seeds. If that search finds none,
+//! coverage was lost.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -55,8 +55,8 @@ fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<
     Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: faults.collect() }
 }
 
-/// Each server has a volume of the least size that the manual states, and no snapshot is due by itself. Servers crash, lag, and are
-/// cut off.
+/// Each server has a volume of the least size that the manual states, and no snapshot is due by itself. Servers crash,
+/// lag, and are cut off.
 pub(crate) fn with_small_volumes(seed: u64) -> Plan {
     let servers = if seed.is_multiple_of(4) { 1 } else { 3 };
     let round = |count: usize| {
@@ -91,8 +91,8 @@ pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
     }
 }
 
-/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would make
-/// this test slow, so these get only the kinds of faults that they need.
+/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would
+/// make this test slow, so these get only the kinds of faults that they need.
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
@@ -184,7 +184,8 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 6 => vec![(Kind::Death(3), 100), (Kind::SlowLink(3, 100_000), 60_000)],
                 _ => vec![(Kind::Burst(16), 0)],
             };
-            // The simulated segment maker takes a step per millisecond. With smaller segments it would have none left for deletions.
+            // The simulated segment maker takes a step per millisecond. With smaller segments it would have none left
+            // for deletions.
             let settings = Settings { snapshot_after: 20, segment_bytes: 64 << 10, ..small(6 << 10) };
             Plan { settings, ..in_rounds(seed, Size { steps: 60_000, ..observed }, 40, round) }
         }
@@ -249,7 +250,8 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
             Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
         }
-        // An observer misses that the only voter has got others. That voter loses its disk, and then reaches only the observer.
+        // An observer misses that the only voter has got others. That voter loses its disk, and then reaches only the
+        // observer.
         Mutation::WipedServersBecomeTheOnlyVoter => {
             let round = |count| match count {
                 2 => vec![(Kind::Death(1), 2500), (Kind::Reconfigure(Change::AddAll, None), 0)],

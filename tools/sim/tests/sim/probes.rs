@@ -1,4 +1,5 @@
-//! Random faults on ensembles of any size. The first seeds and those in `probes.txt` together must reach every coverage probe.
+//! Random faults on ensembles of any size. The first seeds and those in `probes.txt` together must reach every coverage
+//! probe.
 
 use crate::pins::{self, SEARCH_MAX};
 use crate::plans::targeted_plan;

@@ -1,11 +1,12 @@
-//! Pins the names that users and their programs depend on: options, shell commands, `zoo.cfg` keys, metrics, admin routes and
-//! JSON fields. The lists are in `tests/released`, with one name per line.
+//! Pins the names that users and their programs depend on: options, shell commands, `zoo.cfg` keys, metrics, admin
+//! routes and JSON fields. The lists are in `tests/released`, with one name per line.
 //!
-//! A test fails if a pinned name is gone, and also if the product has a name that is not pinned. With `CORRAL_PIN_NAMES=1`, the
-//! tests add new names to the lists instead. In the lists of JSON fields, `[]` stands for each item of an array, and `*` for keys
-//! that are data.
+//! A test fails if a pinned name is gone, and also if the product has a name that is not pinned. With
+//! `CORRAL_PIN_NAMES=1`, the tests add new names to the lists instead. In the lists of JSON fields, `[]` stands for
+//! each item of an array, and `*` for keys that are data.
 //!
-//! **Invariants**: no test removes a name from a list. The names do not depend on the host's hardware, user, load or speed.
+//! **Invariants**: no test removes a name from a list. The names do not depend on the host's hardware, user, load or
+//! speed.
 //!
 //! **Not here**: what a name means.
 

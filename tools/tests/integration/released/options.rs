@@ -1,6 +1,7 @@
 //! Pins the subcommands and options of all programs, and the commands of the shell with their flags.
 //!
-//! The help texts supply the current names. A pinned option that they lack is passed to the real parser, so a hidden alias counts.
+//! The help texts supply the current names. A pinned option that they lack is passed to the real parser, so a hidden
+//! alias counts.
 
 use super::{Names, assert_pinned, assert_pinned_with};
 use corral_testkit::built;

@@ -1,7 +1,8 @@
-//! Pins the fields of the JSON reports. `corral-bench compare` reads those of `disks` and `load`, and writes no JSON itself.
+//! Pins the fields of the JSON reports. `corral-bench compare` reads those of `disks` and `load`, and writes no JSON
+//! itself.
 //!
-//! The names come from the declared types ([`super::schema`]), so they include the fields that this host never produces. A real
-//! run of each command then confirms that its output matches the declaration.
+//! The names come from the declared types ([`super::schema`]), so they include the fields that this host never
+//! produces. A real run of each command then confirms that its output matches the declaration.
 
 use super::schema::Sources;
 use super::server::names_in;

@@ -1,7 +1,7 @@
 //! Derives the JSON fields of a report from the declarations of its `Serialize` types.
 //!
-//! No run can produce all fields: some need a RAID or a PCIe controller, and others a stall or an overloaded load generator. The
-//! types are private to their programs, so this module reads their source, as rustfmt formats it.
+//! No run can produce all fields: some need a RAID or a PCIe controller, and others a stall or an overloaded load
+//! generator. The types are private to their programs, so this module reads their source, as rustfmt formats it.
 //!
 //! **Invariant**: a type or a `serde` attribute that this module does not understand fails the test.
 
@@ -133,8 +133,8 @@ impl Sources {
         found.remove(0)
     }
 
-    /// The paths of all fields that a value at `path` can have, if `file` declares it with the type `of_type`. `keys` returns the
-    /// keys of the map with string keys at a path.
+    /// The paths of all fields that a value at `path` can have, if `file` declares it with the type `of_type`. `keys`
+    /// returns the keys of the map with string keys at a path.
     pub(super) fn fields(&self, file: &Path, of_type: &str, path: &str, keys: &dyn Fn(&str) -> Names) -> Names {
         let field = |file: &Path, of_type: &str, name: &str| {
             let path = join(path, name);

@@ -109,8 +109,8 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
 /// The line width of rustfmt, which does not wrap comments.
 const COLUMNS_MAX: usize = 120;
 
-/// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, the Kerberos library, and tests that need what
-/// the standard library lacks.
+/// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, the Kerberos library, and
+/// tests that need what the standard library lacks.
 const UNSAFE: [&str; 7] = [
     "engine/src/disk/",
     "engine/src/chunk.rs",
@@ -193,8 +193,8 @@ fn wide_comments(text: &str) -> Vec<usize> {
     numbers
 }
 
-/// Finds names in backticks in comments that no code has, so that a renamed item takes its comments along. `files` has the
-/// paths and texts of all Rust files.
+/// Finds names in backticks in comments that no code has, so that a renamed item takes its comments along. `files` has
+/// the paths and texts of all Rust files.
 pub(crate) fn unknown_names(files: &[(String, String)]) -> Vec<String> {
     let mut known: BTreeSet<&str> = words(FOREIGN).collect();
     // For each of our types, the words of the files that define or implement it.
@@ -262,8 +262,8 @@ pub(crate) fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Finds uses of modules in higher layers, and files without a layer. `name` is the path of a file from the `src` directory of
-/// `krate`. Crates without [`LAYERS`] may do as they like.
+/// Finds uses of modules in higher layers, and files without a layer. `name` is the path of a file from the `src`
+/// directory of `krate`. Crates without [`LAYERS`] may do as they like.
 pub(crate) fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
     let within = |(layered, parent, layers): &(&str, &'static str, &'static [&'static str])| {
         Some((*parent, *layers, name.strip_prefix(parent).filter(|_| *layered == krate)?))

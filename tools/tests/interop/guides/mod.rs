@@ -1,7 +1,7 @@
 //! Runs the commands of the guides as they are written, on four hosts in namespaces.
 //!
-//! Each guide has a scenario beside this file, which says on which host a block of commands runs, and checks its effect. `hosts.sh`
-//! creates the hosts. A test fails if its scenario leaves a block out.
+//! Each guide has a scenario beside this file, which says on which host a block of commands runs, and checks its
+//! effect. `hosts.sh` creates the hosts. A test fails if its scenario leaves a block out.
 //!
 //! **Not here**: the pages that need only one terminal (`system`), and the guide to Kubernetes (`server/tests/chart`).
 

@@ -1,4 +1,5 @@
-//! Runs `config` and `reconfig` in ZooKeeper's own shell and in `corral-cli`, on the same ensemble, and compares what they print.
+//! Runs `config` and `reconfig` in ZooKeeper's own shell and in `corral-cli`, on the same ensemble, and compares what
+//! they print.
 
 use super::transcript::{apaches_shell, normalize};
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
@@ -6,8 +7,8 @@ use corral_testkit::shell::Shell;
 use corral_testkit::zookeeper::Release;
 use std::process::Command;
 
-/// Hides zxids and versions, which grow from one run of the script to the next. Also hides the order of client addresses, which is
-/// that of a hash table in theirs, and their empty entry for a member without one.
+/// Hides zxids and versions, which grow from one run of the script to the next. Also hides the order of client
+/// addresses, which is that of a hash table in theirs, and their empty entry for a member without one.
 fn without_history(line: &str) -> String {
     let mut words: Vec<&str> = line.split([' ', ',', '=']).collect();
     words.retain(|word| word.len() < 9 || !word.trim_start_matches("0x").chars().all(|c| c.is_ascii_hexdigit()));

@@ -1,8 +1,8 @@
-//! Samples the kernel's counters that tell why a write waited, for each server: those of its log disk, of its threads, and of the
-//! hypervisor.
+//! Samples the kernel's counters that tell why a write waited, for each server: those of its log disk, of its threads,
+//! and of the hypervisor.
 //!
-//! **Invariants**: sampling never fails. What cannot be read stays as it was. A server's bytes are only credited to the disk that
-//! they go to.
+//! **Invariants**: sampling never fails. What cannot be read stays as it was. A server's bytes are only credited to the
+//! disk that they go to.
 //!
 //! **Not here**: what the counts mean ([`super::origin`]), and when to read them ([`super::watch`]).
 
@@ -181,7 +181,8 @@ fn counted_disk(dir: &Path) -> Option<(String, Vec<PathBuf>)> {
     Some((disk.name.clone(), stack.state(disk).counter_files.clone()))
 }
 
-/// The disk below volumes and partitions, where all programs meet. Of several disks, none stands for all, so it is the array.
+/// The disk below volumes and partitions, where all programs meet. Of several disks, none stands for all, so it is the
+/// array.
 fn lowest(device: &BlockDevice) -> &BlockDevice {
     match device.below.as_slice() {
         [below] => lowest(below),

@@ -1,13 +1,14 @@
 //! Splits the bytes that a disk has completed into those of the servers and those of other programs.
 //!
-//! The kernel counts a process's bytes when it submits them or dirties the page cache, and a disk's bytes when they complete. Bytes
-//! that a server has submitted are therefore a credit, which later completions use up. Credit expires, because some of it never
-//! reaches the disk: a file is deleted first, or a whole large folio was counted for a small write.
+//! The kernel counts a process's bytes when it submits them or dirties the page cache, and a disk's bytes when they
+//! complete. Bytes that a server has submitted are therefore a credit, which later completions use up. Credit expires,
+//! because some of it never reaches the disk: a file is deleted first, or a whole large folio was counted for a small
+//! write.
 //!
 //! **Invariants**: no I/O. Bytes count as those of others only if no credit is left that could explain them.
 
-/// Credit for writeback lasts between one and two times this number of samples. They are at least 10 ms apart, and by default the
-/// kernel writes dirty pages back within 35 s.
+/// Credit for writeback lasts between one and two times this number of samples. They are at least 10 ms apart, and by
+/// default the kernel writes dirty pages back within 35 s.
 const WRITEBACK_SAMPLES: u32 = 4_000;
 
 /// What the servers submitted between two samples, in KiB.

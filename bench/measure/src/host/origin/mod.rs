@@ -1,15 +1,16 @@
-//! Attributes a stall to its origin, as far as the kernel's counters allow: the disk, the server's own I/O, the I/O of other
-//! programs, discards, CPU contention or CPU steal.
+//! Attributes a stall to its origin, as far as the kernel's counters allow: the disk, the server's own I/O, the I/O of
+//! other programs, discards, CPU contention or CPU steal.
 //!
 //! ```text
 //! process, ledger ─ counters ─ watch ─ record ─ origin
 //! ```
 //!
-//! While a load runs, a [`watch::Watch`] samples the counters of each [`Watched`] server every few milliseconds. Afterwards, its
-//! [`Record`] explains a wait by what they counted meanwhile. A record can be sent to another machine as JSON.
+//! While a load runs, a [`watch::Watch`] samples the counters of each [`Watched`] server every few milliseconds.
+//! Afterwards, its [`Record`] explains a wait by what they counted meanwhile. A record can be sent to another machine
+//! as JSON.
 //!
-//! **Invariants**: no I/O and no randomness in this file. The origin of a wait is unknown without a reading before and after it, and
-//! whenever the counters fit several origins.
+//! **Invariants**: no I/O and no randomness in this file. The origin of a wait is unknown without a reading before and
+//! after it, and whenever the counters fit several origins.
 //!
 //! **Not here**: which waits are stalls, and the stages of a write in the server (`load` in the program).
 
@@ -164,7 +165,8 @@ impl Counts {
 
 /// A cause explains a wait if it lasted for this share of it.
 const ENOUGH: f64 = 0.5;
-/// The kernel reports steal in ticks of this length, so a reading can show up to one tick more than was stolen since the last.
+/// The kernel reports steal in ticks of this length, so a reading can show up to one tick more than was stolen since
+/// the last.
 const TICK_MS: f64 = 10.0;
 /// Steal, or a burst of the servers' writes, stands out if it is this many times the mean.
 const UNUSUAL: f64 = 5.0;
@@ -178,7 +180,8 @@ const OTHERS_SHARE: f64 = 0.1;
 const QUEUED: f64 = 4.0;
 /// A smaller burst of the servers' own writes does not explain a stall.
 const BURST_KIB: f64 = 4096.0;
-/// Readings are too far apart to explain a wait if they also cover more than this, and more than twice the wait, outside it.
+/// Readings are too far apart to explain a wait if they also cover more than this, and more than twice the wait,
+/// outside it.
 const MARGIN_MAX_S: f64 = 0.03;
 
 /// Where a wait of `ms` came from, if the machine counted `found` meanwhile, and usually counts `usual` in such a time.
@@ -236,8 +239,8 @@ fn busy_disk_origin(found: &Counts, usual: &Counts) -> Origin {
 
 /// The origin of a wait for an ensemble, from what each member saw. The leader is the first.
 ///
-/// Every write needs the leader's CPU, but only a quorum of the logs. Any other origin therefore has to affect so many members that
-/// the rest is no quorum.
+/// Every write needs the leader's CPU, but only a quorum of the logs. Any other origin therefore has to affect so many
+/// members that the rest is no quorum.
 fn common_origin(members: &[(Origin, Counts)]) -> (Origin, Counts) {
     let Some(leader) = members.first() else { return (Origin::Unknown, Counts::default()) };
     if matches!(leader.0, Origin::Scheduler | Origin::Stolen) {
@@ -276,8 +279,9 @@ impl Readings {
         Readings { all, median }
     }
 
-    /// What is usually counted in a second. That is the mean, because the median is 0 for counters that grow in rare steps, as steal
-    /// does. The writes of others are the exception: their steady part may be the journal, and their bursts are not.
+    /// What is usually counted in a second. That is the mean, because the median is 0 for counters that grow in rare
+    /// steps, as steal does. The writes of others are the exception: their steady part may be the journal, and their
+    /// bursts are not.
     fn usual(&self) -> Counts {
         let mean = self.all.first().zip(self.all.last()).and_then(|(first, last)| rate(first, last));
         Counts { others_kib: self.median.others_kib, ..mean.unwrap_or_default() }
@@ -359,8 +363,8 @@ impl Record {
         self.servers.iter().all(|readings| readings.all.is_empty())
     }
 
-    /// What was counted for the first server between two moments; `None` if there is no reading before and after them. For the time
-    /// between a reading and its moment, the median is subtracted.
+    /// What was counted for the first server between two moments; `None` if there is no reading before and after them.
+    /// For the time between a reading and its moment, the median is subtracted.
     pub fn between(&self, from_s: f64, until_s: f64) -> Option<Counts> {
         self.servers.first()?.between(from_s, until_s)
     }
@@ -383,8 +387,8 @@ mod tests {
 
     const MS: f64 = 1e-3;
 
-    /// A second of a server whose log keeps the disk busy for 80 % of the time, read every 10 ms. From 503 to 543 ms, the
-    /// machine counts `instead` in each ms.
+    /// A second of a server whose log keeps the disk busy for 80 % of the time, read every 10 ms. From 503 to 543 ms,
+    /// the machine counts `instead` in each ms.
     fn record(instead: Counts) -> Record {
         let usual = Counts {
             disk_busy_ms: 0.8,

@@ -1,7 +1,7 @@
 //! Samples the kernel's counters of one server process: its I/O by purpose, and how long its threads waited for a CPU.
 //!
-//! `/proc/PID/io` adds up the I/O to all disks. The threads that write the log are known by their names and have counters of their
-//! own, so the remainder went to the snapshot directory.
+//! `/proc/PID/io` adds up the I/O to all disks. The threads that write the log are known by their names and have
+//! counters of their own, so the remainder went to the snapshot directory.
 //!
 //! **Invariants**: sampling never fails. The files stay open, and their number has a bound.
 

@@ -1,7 +1,7 @@
 //! Reads the kernel's counters again and again while a load runs.
 //!
-//! **Invariants**: the readings take at most a hundredth of a core, and their memory has a bound: in a long run they are farther
-//! apart. The thread ends with its [`Watch`].
+//! **Invariants**: the readings take at most a hundredth of a core, and their memory has a bound: in a long run they
+//! are farther apart. The thread ends with its [`Watch`].
 //!
 //! **Not here**: which counters there are ([`super::counters`]).
 
@@ -29,8 +29,8 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Begins to read the counters of `servers`, whose leader is the first. `now` is the time in seconds. If no thread can be
-    /// started, the record is empty.
+    /// Begins to read the counters of `servers`, whose leader is the first. `now` is the time in seconds. If no thread
+    /// can be started, the record is empty.
     pub fn start(servers: &[Watched], now: impl Fn() -> f64 + Send + 'static) -> Watch {
         let counters = Counters::open(servers);
         let count = servers.len();

@@ -1,7 +1,7 @@
 //! A captured file as the source of a load: what each connection asks for, and when.
 //!
-//! Each session has its own connection for its recorded lifetime. A later session can then reuse that connection's slot, so the
-//! number of connections equals the peak number of concurrent sessions.
+//! Each session has its own connection for its recorded lifetime. A later session can then reuse that connection's
+//! slot, so the number of connections equals the peak number of concurrent sessions.
 //!
 //! **Invariants**: the requests of a session keep their order. Nothing is sent that could lock out clients or
 //! change an ensemble.

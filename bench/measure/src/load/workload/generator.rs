@@ -3,9 +3,9 @@
 //! Each connection has its own random generator. So the seed decides its requests, whichever thread it
 //! belongs to and however fast it gets replies.
 //!
-//! **Invariants**: [`RequestGenerator::next`] allocates only while its buffers grow. No two generators of a run create nodes
-//! with the same name. No request depends on what other connections do: versions are not compared, and a multi that deletes a
-//! key creates it again, so every key exists at all times.
+//! **Invariants**: [`RequestGenerator::next`] allocates only while its buffers grow. No two generators of a run create
+//! nodes with the same name. No request depends on what other connections do: versions are not compared, and a multi
+//! that deletes a key creates it again, so every key exists at all times.
 
 use super::layout::TABLE_KEYS;
 use super::model::{Action, OperationSpec};
@@ -129,8 +129,8 @@ impl RequestGenerator {
         }
     }
 
-    /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set, and a
-    /// size of one has only the set.
+    /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set,
+    /// and a size of one has only the set.
     fn encode_table_update(&mut self, workload: &Workload, spec: &OperationSpec) {
         let RequestGenerator { rng, path, multi, value, .. } = self;
         let paths = &workload.paths;

@@ -5,12 +5,12 @@
 //! deep   ROOT/<table>/shard_01/replicas/replica_07/parts/202604_0815042_0815042_0
 //! ```
 //!
-//! The deep tree has the shape of ClickHouse's replication metadata. Each table has ten directories of 100 keys. Consecutive
-//! keys belong to different directories, so all directories grow at the same time while the tree is filled.
+//! The deep tree has the shape of ClickHouse's replication metadata. Each table has ten directories of 100 keys.
+//! Consecutive keys belong to different directories, so all directories grow at the same time while the tree is filled.
 //!
-//! **Invariants**: a path is computed from the number of its key, so memory does not grow with the tree. All keys of a tree have
-//! paths of the same length. In the deep tree, the table's name pads them to [`PATH_BYTES`], so that the length does not depend on
-//! the session id in the root's name.
+//! **Invariants**: a path is computed from the number of its key, so memory does not grow with the tree. All keys of a
+//! tree have paths of the same length. In the deep tree, the table's name pads them to [`PATH_BYTES`], so that the
+//! length does not depend on the session id in the root's name.
 //!
 //! **Not here**: which keys a request uses ([`super::generator`]).
 

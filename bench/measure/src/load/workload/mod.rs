@@ -391,9 +391,9 @@ impl Workload {
         value
     }
 
-    /// The nodes below the root that must exist before the load, with their values, parents first: those of a recording; the
-    /// keys and their ancestors; or one node for each of `connections`, which creates its nodes below that. With its own node,
-    /// a list of children stays short enough to remove them.
+    /// The nodes below the root that must exist before the load, with their values, parents first: those of a
+    /// recording; the keys and their ancestors; or one node for each of `connections`, which creates its nodes below
+    /// that. With its own node, a list of children stays short enough to remove them.
     pub fn nodes(&self, connections: usize) -> impl Iterator<Item = (String, Vec<u8>)> {
         let recorded = self.recording().into_iter().flat_map(|recording| recording.nodes.iter().enumerate());
         let recorded =

@@ -1,8 +1,8 @@
-//! Derives the recommendation from everything that a run knows: the [rule](super::rule) under each load, failures, slow members
-//! of an ensemble, declines, durability and limits.
+//! Derives the recommendation from everything that a run knows: the [rule](super::rule) under each load, failures, slow
+//! members of an ensemble, declines, durability and limits.
 //!
-//! **Invariants**: a disk without a result does not lose by default. Whatever speaks against the recommended cell is one of
-//! its [`Reservation`]s.
+//! **Invariants**: a disk without a result does not lose by default. Whatever speaks against the recommended cell is
+//! one of its [`Reservation`]s.
 //!
 //! **Not here**: the wording ([`crate::report::model`]).
 
@@ -28,7 +28,8 @@ const LONG_STALL_US: f64 = 250_000.0;
 pub(crate) enum Reservation<'a> {
     /// It stalls more than the cell of this row.
     Stalls(&'a Table, &'a Row, Gap),
-    /// The first row, which is on the same disk, had a long stall. The second is on another disk, and had none of that length.
+    /// The first row, which is on the same disk, had a long stall. The second is on another disk, and had none of that
+    /// length.
     LongStall(&'a Row, &'a Row),
     /// It is so many times as slow as the cell of this row.
     Slower(&'a Table, &'a Row, f64),
@@ -80,7 +81,8 @@ impl DisksReport {
         table.rule(&self.cells, self.parameters.rank_by, self.tables.len())
     }
 
-    /// The tables with results, in the order in which they decide. Background activity comes first, because a disk has to cope with it.
+    /// The tables with results, in the order in which they decide. Background activity comes first, because a disk has
+    /// to cope with it.
     pub(crate) fn deciding_tables(&self) -> Vec<&Table> {
         let mut tables: Vec<&Table> = self.tables.iter().filter(|table| !table.rows.is_empty()).collect();
         tables.sort_by_key(|table| !table.is_noisy());
@@ -112,7 +114,8 @@ impl DisksReport {
         })
     }
 
-    /// The cells whose log stalls repeatedly on a host of the ensemble while that of another does so on none, each with the reason.
+    /// The cells whose log stalls repeatedly on a host of the ensemble while that of another does so on none, each with
+    /// the reason.
     fn avoidable_stalls(&self) -> Vec<(usize, String)> {
         if self.parameters.rank_by == Criterion::Median {
             return Vec::new();
@@ -166,7 +169,8 @@ impl DisksReport {
             .any(|other| series.seconds() < 0.9 * other.seconds())
     }
 
-    /// Each table breaks the ties of those before it. Among the best cells, the one with the fewest settings is recommended.
+    /// Each table breaks the ties of those before it. Among the best cells, the one with the fewest settings is
+    /// recommended.
     fn advise(&self) -> Option<Advice> {
         let tables: Vec<&Table> = self.deciding_tables().into_iter().filter(|table| table.limit.is_none()).collect();
         let mut pool: Vec<usize> = self.eligible(tables.first()?).iter().map(|row| row.cell).collect();
@@ -317,8 +321,8 @@ impl DisksReport {
         stalling_host(|member| member.device_recurring_max_us).or_else(|| stalling_host(|member| member.device_max_us))
     }
 
-    /// Finds stalls on the disk of `cell` that are longer than those on another disk, or hit more of its cells. Rare stalls miss some
-    /// cells of a disk, and one of those would be recommended.
+    /// Finds stalls on the disk of `cell` that are longer than those on another disk, or hit more of its cells. Rare
+    /// stalls miss some cells of a disk, and one of those would be recommended.
     fn long_stall<'a>(&self, table: &'a Table, cell: usize) -> Option<Reservation<'a>> {
         let disks = &self.rule(table).disks;
         let mut rows = self.eligible(table);

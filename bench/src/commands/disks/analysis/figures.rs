@@ -62,7 +62,8 @@ struct Parts {
 const ROUND_MIN: u64 = 1_000;
 
 impl Round {
-    /// A round with these [`counts`] of latencies, of which there is at least one, and this number of replies within `seconds`.
+    /// A round with these [`counts`] of latencies, of which there is at least one, and this number of replies within
+    /// `seconds`.
     pub(crate) fn new(latencies: &[(u64, u64)], replies: u64, seconds: f64) -> Round {
         let ops_per_s = tenths(replies as f64 / seconds).max(0.1);
         Round { ops_per_s, seconds, latencies: Distribution::new(latencies), ..Round::default() }
@@ -304,8 +305,8 @@ pub(crate) struct Figures {
     pub p50_us: f64,
     pub p99_us: Option<f64>,
     pub p99_9_us: Option<f64>,
-    /// The p99 and the mean for a write that arrives at a random time, so that stalls count by their duration also in a closed loop.
-    /// They and `seconds` are missing in the reports of earlier versions.
+    /// The p99 and the mean for a write that arrives at a random time, so that stalls count by their duration also in a
+    /// closed loop. They and `seconds` are missing in the reports of earlier versions.
     pub corrected_p99_us: Option<f64>,
     pub corrected_mean_us: Option<f64>,
     /// The measured time of all rounds.

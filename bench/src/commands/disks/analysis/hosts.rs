@@ -1,7 +1,7 @@
 //! What a comparison found on each host of an ensemble, and which of their disks are slow.
 //!
-//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts and the
-//! members' own device latencies can.
+//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts
+//! and the members' own device latencies can.
 //!
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
@@ -213,8 +213,8 @@ pub(crate) fn text(hosts: &[HostReport], name: impl Fn(usize) -> String) -> Stri
     format!("\n{machines}\n{table}")
 }
 
-/// For each directory, the report of the host that completes the fastest quorum. It has no echo, because a loopback round trip is no
-/// bound for an ensemble.
+/// For each directory, the report of the host that completes the fastest quorum. It has no echo, because a loopback
+/// round trip is no bound for an ensemble.
 pub(crate) fn of_quorum(hosts: &[HostReport]) -> Vec<DirReport> {
     let Some(first_host) = hosts.first() else { return Vec::new() };
 

@@ -1,7 +1,8 @@
 //! Turns the measurements of a comparison into its `report`.
 //!
-//! `figures` computes the statistics of a cell, `steady` those of a sustained load, and `hosts` those of an ensemble's members. `ranking`
-//! applies the `rule` to the cells under one load, and `decision` derives the `advice` from everything that the run knows.
+//! `figures` computes the statistics of a cell, `steady` those of a sustained load, and `hosts` those of an ensemble's
+//! members. `ranking` applies the `rule` to the cells under one load, and `decision` derives the `advice` from
+//! everything that the run knows.
 
 pub(crate) mod advice;
 pub(crate) mod decision;

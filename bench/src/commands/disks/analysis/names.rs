@@ -19,8 +19,8 @@ impl<'a> Names<'a> {
         Names { cells, dirs: dirs.collect() }
     }
 
-    /// The name of a cell. If all cells have the same directories, it omits them. If nothing else differs, the directories
-    /// are the name. In a comparison with ZooKeeper, it begins with the name of the server.
+    /// The name of a cell. If all cells have the same directories, it omits them. If nothing else differs, the
+    /// directories are the name. In a comparison with ZooKeeper, it begins with the name of the server.
     pub(crate) fn full(&self, cell: usize) -> String {
         self.name(cell, &self.picked(cell), path)
     }

@@ -106,7 +106,8 @@ pub(crate) struct Table {
     /// Those of `as_good` whose p99.9 is significantly lower than the winner's.
     #[serde(default)]
     pub lower_p99_9: Vec<usize>,
-    /// The durable cell with the lowest corrected p99 if at least two have one, and those that are not significantly different from it.
+    /// The durable cell with the lowest corrected p99 if at least two have one, and those that are not significantly
+    /// different from it.
     pub best_tail: Option<usize>,
     #[serde(default)]
     pub tail_as_good: Vec<usize>,
@@ -325,8 +326,8 @@ fn has_lower_p99_9(row: &Row, other: &Row) -> bool {
     own_high * MATERIAL < other_low
 }
 
-/// Compares the disks of the logs, the fastest first. Empty if there is only one. Disks differ more than the servers on them,
-/// so this can tell them apart when the servers seem equal.
+/// Compares the disks of the logs, the fastest first. Empty if there is only one. Disks differ more than the servers on
+/// them, so this can tell them apart when the servers seem equal.
 pub(crate) fn floors(cells: &[CellReport], dir_reports: &[DirReport]) -> Vec<DiskFloor> {
     let has_logs = |dir_report: &&DirReport| cells.iter().any(|cell| cell.log_dirs.contains(&dir_report.dir));
     let durable = dir_reports.iter().filter(|dir_report| has_logs(dir_report) && dir_report.why_volatile.is_none());

@@ -1,8 +1,9 @@
 //! The result of a comparison, and the warnings about it. Its JSON and all its presentations come from one
 //! [`DisksReport`], which is also what a saved file is read into.
 //!
-//! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in `failures`,
-//! and keeps its completed rounds. A field that released versions did not write has a default, so that their reports open.
+//! **Invariants**: scripts rely on the names in the JSON. Every cell is in `cells`. A cell that failed is in
+//! `failures`, and keeps its completed rounds. A field that released versions did not write has a default, so that
+//! their reports open.
 //!
 //! **Not here**: measuring; comparing the cells ([`super::ranking`]).
 
@@ -148,7 +149,8 @@ pub(crate) struct DisksReport {
 
 /// Rather than more rounds than this, a run should have longer loads.
 const ROUNDS_MANY: f64 = 100.0;
-/// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with zeros.
+/// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with
+/// zeros.
 const REUSE_AFTER_S: f64 = 3.0;
 /// From this CPU utilization on, other programs are likely to delay the servers.
 const BUSY_PERCENT: f64 = 75.0;
@@ -226,7 +228,8 @@ impl DisksReport {
         )
     }
 
-    /// The option with which every cell has a p99, and all percentiles rest on enough stalls. `None` if that is so already.
+    /// The option with which every cell has a p99, and all percentiles rest on enough stalls. `None` if that is so
+    /// already.
     pub(crate) fn longer_run(&self) -> Option<String> {
         let factor = |Row { figures, .. }: &Row| {
             let stalls = [figures.p99_stalls, figures.p99_9_stalls].into_iter().flatten();
@@ -253,7 +256,8 @@ impl DisksReport {
         }
     }
 
-    /// The options with which every cell has enough writes for a p99.9. `None` if that is so already, and for a steady run.
+    /// The options with which every cell has enough writes for a p99.9. `None` if that is so already, and for a steady
+    /// run.
     pub(crate) fn options_for_p99_9(&self) -> Option<String> {
         let rows = self.tables.iter().flat_map(|table| &table.rows);
         let rate =
@@ -276,8 +280,8 @@ impl DisksReport {
         if options.is_empty() { None } else { Some(options.join(" ")) }
     }
 
-    /// The recommended Corral cell and the ZooKeeper cell to compare it with: the fastest one in the same directories, if there
-    /// is one.
+    /// The recommended Corral cell and the ZooKeeper cell to compare it with: the fastest one in the same directories,
+    /// if there is one.
     pub(crate) fn corral_and_zookeeper(&self) -> Option<(usize, usize)> {
         let corral = self.advice.as_ref()?.cell;
         let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));

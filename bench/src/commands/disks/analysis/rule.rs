@@ -1,12 +1,14 @@
 //! The decision rule, which says which of several cells are the best under one load.
 //!
-//! A cell loses to another one if its corrected p99 is [`MATERIAL`] times as high and the rounds repeat that. The same then applies
-//! to the corrected means of the remaining cells. Of those that still remain, the fastest wins, together with all that are not
-//! significantly slower. Speed is the median latency, or the throughput if many writes are in flight. A winner is passed over if it
-//! is significantly slower than a cell that has not lost to it, unless that applies to all winners.
+//! A cell loses to another one if its corrected p99 is [`MATERIAL`] times as high and the rounds repeat that. The same
+//! then applies to the corrected means of the remaining cells. Of those that still remain, the fastest wins, together
+//! with all that are not significantly slower. Speed is the median latency, or the throughput if many writes are in
+//! flight. A winner is passed over if it is significantly slower than a cell that has not lost to it, unless that
+//! applies to all winners.
 //!
-//! **Invariants**: no I/O, no randomness. Two cells are compared in the rounds that both have completed. The error rates apply to
-//! a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a file may hold any values.
+//! **Invariants**: no I/O, no randomness. Two cells are compared in the rounds that both have completed. The error
+//! rates apply to a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a
+//! file may hold any values.
 
 use super::figures::Row;
 use crate::commands::disks::plan::Criterion;
@@ -18,7 +20,8 @@ pub(crate) const MATERIAL: f64 = 1.5;
 /// The probabilities with which one of several equal cells is called significantly faster, and significantly steadier.
 const SPEED_ERROR: f64 = 0.03;
 const TAIL_ERROR: f64 = 0.02;
-/// The p-value of three rounds against none. Rare stalls miss most rounds, so they would never decide if they had to be significant.
+/// The p-value of three rounds against none. Rare stalls miss most rounds, so they would never decide if they had to be
+/// significant.
 const REPEATED: f64 = 0.125;
 
 /// How well the rounds support a difference.
@@ -71,7 +74,8 @@ impl<'a> Rule<'a> {
         }
         let best = self.equally_fast(pool);
 
-        // The threshold is not transitive, so a faster cell may have lost to only some of these. The others have not beaten it.
+        // The threshold is not transitive, so a faster cell may have lost to only some of these. The others have not
+        // beaten it.
         let loses = |row, to| criteria().any(|criterion| loses_in(criterion, row, to));
         let mut unbeaten = best.clone();
         for loser in losers {
@@ -85,7 +89,8 @@ impl<'a> Rule<'a> {
         if unbeaten.is_empty() { best } else { unbeaten }
     }
 
-    /// The best of `own` and `peers`. A peer can win or tie, but does not decide among `own`, from which the recommendation is made.
+    /// The best of `own` and `peers`. A peer can win or tie, but does not decide among `own`, from which the
+    /// recommendation is made.
     pub(crate) fn best_beside(&self, own: Vec<&'a Row>, peers: &[&'a Row]) -> Vec<&'a Row> {
         let mut own = self.best(own);
         let mut all = self.best([&own, peers].concat());
@@ -116,8 +121,8 @@ impl<'a> Rule<'a> {
         gaps.max_by_key(|gap| (gap.criterion >= self.criterion, gap.evidence))
     }
 
-    /// `None` unless `row` is materially worse. The test is McNemar's: it counts the rounds in which only one of the two
-    /// cells was above a threshold between their overall values.
+    /// `None` unless `row` is materially worse. The test is McNemar's: it counts the rounds in which only one of the
+    /// two cells was above a threshold between their overall values.
     pub(crate) fn gap_in(&self, criterion: Criterion, row: &Row, other: &Row) -> Option<Gap> {
         let (worse_us, own) = metric(criterion, row)?;
         let (better_us, others) = metric(criterion, other)?;
@@ -268,7 +273,8 @@ mod tests {
         assert_eq!(best(Criterion::P99, [(1_000.0, 8, 10), (2_000.0, 1, 10)]), [1]);
     }
 
-    /// The best of cells on different disks. Each has a median and one stall per round, in µs. Those after the first `own` are peers.
+    /// The best of cells on different disks. Each has a median and one stall per round, in µs. Those after the first
+    /// `own` are peers.
     fn best_with_stalls(cells: &[(f64, f64)], own: usize) -> Vec<usize> {
         let load = "1x1".parse().unwrap();
         let rows = Vec::from_iter(cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
@@ -290,7 +296,8 @@ mod tests {
         assert_eq!(best_with_stalls(&cells, 3), [2]);
     }
 
-    /// Regression: ZooKeeper eliminated the first cell, which was recommended, and the table marked the second one as the best.
+    /// Regression: ZooKeeper eliminated the first cell, which was recommended, and the table marked the second one as
+    /// the best.
     #[test]
     fn a_peer_can_win_but_does_not_decide_among_the_others() {
         let own = [(200.0, 6_000.0), (200.0, 5_000.0)];

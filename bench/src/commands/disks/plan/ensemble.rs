@@ -1,6 +1,7 @@
 //! The options that move a comparison to other hosts.
 //!
-//! **Invariant**: ssh cannot read a host's name as an option, and a shell behind `ProxyCommand` cannot read it as a command.
+//! **Invariant**: ssh cannot read a host's name as an option, and a shell behind `ProxyCommand` cannot read it as a
+//! command.
 
 use crate::cli::arguments::parse_duration;
 use crate::commands::disks::plan::{Cell, Server, once};
@@ -17,9 +18,10 @@ const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::fr
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Ensemble on other hosts")]
 pub(crate) struct EnsembleOptions {
-    /// Run each cell as an ensemble on these hosts, and generate the load here. Each is [USER@]HOST as for ssh, optionally followed
-    /// by =IP, the address to listen on [default: the one that ssh connects to]. The first host leads. The directories and
-    /// ZooKeeper's jars must exist on every host. The temporary servers do not authenticate clients or peers
+    /// Run each cell as an ensemble on these hosts, and generate the load here. Each is [USER@]HOST as for ssh,
+    /// optionally followed by =IP, the address to listen on [default: the one that ssh connects to]. The first host
+    /// leads. The directories and ZooKeeper's jars must exist on every host. The temporary servers do not authenticate
+    /// clients or peers
     #[arg(long = "ensemble", value_name = "HOSTS", value_delimiter = ',')]
     pub hosts: Vec<Destination>,
 

@@ -1,10 +1,10 @@
-//! What a comparison measures: the *cells* (configurations of a server) and the *scenarios* (the conditions in which each
-//! cell is measured). Cells are compared only with cells in the same scenario and under the same load.
+//! What a comparison measures: the *cells* (configurations of a server) and the *scenarios* (the conditions in which
+//! each cell is measured). Cells are compared only with cells in the same scenario and under the same load.
 //!
 //! **Invariants**: no cell occurs twice. The report names all settings of a cell.
 //!
-//! **Not here**: running ([`super::run::measurement`]); whether a cell works in its directory (the run tries it, and reports the
-//! result).
+//! **Not here**: running ([`super::run::measurement`]); whether a cell works in its directory (the run tries it, and
+//! reports the result).
 
 pub(crate) mod ensemble;
 pub(crate) mod matrix;

@@ -28,7 +28,8 @@ impl Noise {
     }
 }
 
-/// What readers are told about the noise with this name. `None` without noise, and for one that only a newer version knows.
+/// What readers are told about the noise with this name. `None` without noise, and for one that only a newer version
+/// knows.
 pub(crate) fn in_words(name: &str) -> Option<&'static str> {
     match name {
         "writer" => Some("with a background writer"),

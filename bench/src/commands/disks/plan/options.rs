@@ -35,7 +35,8 @@ const STEADY_LOAD: Load = Load::Closed { connections: 10, outstanding: 1 };
 /// The length of a steady run.
 const STEADY: Duration = Duration::from_secs(30 * 60);
 
-/// The default bounds on the duration of a load. Ten rounds then yield a p99.9 up to 6 ms per write, and a p99 up to 60 ms.
+/// The default bounds on the duration of a load. Ten rounds then yield a p99.9 up to 6 ms per write, and a p99 up to 60
+/// ms.
 const SAMPLING: Sampling = Sampling { min: Duration::from_millis(400), max: Duration::from_secs(6) };
 
 /// More measurements than this in a round are probably a typo.
@@ -75,7 +76,8 @@ pub(crate) struct DisksOptions {
     pub data_dir: Vec<PathBuf>,
 
     /// How the log is written: uring-direct (io_uring, bypassing the page cache), uring-buffered (io_uring, buffered),
-    /// pwrite (ordinary system calls, buffered unless dsync), or auto [default: the first three; auto with several DIRs, --steady or --ensemble]
+    /// pwrite (ordinary system calls, buffered unless dsync), or auto [default: the first three; auto with several
+    /// DIRs, --steady or --ensemble]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub log_io: Vec<String>,
 
@@ -94,7 +96,8 @@ pub(crate) struct DisksOptions {
     pub peers: Vec<Server>,
 
     /// Loads: connections x requests in flight on each, such as 16x64, or writes per second, such as 5000/s
-    /// [default: 1x1,16x64, and with 8 or more cores also Nx64, where N is 8 per core and at most 256; with --steady 10x1]
+    /// [default: 1x1,16x64, and with 8 or more cores also Nx64, where N is 8 per core and at most 256; with --steady
+    /// 10x1]
     #[arg(long = "load", value_name = "LIST", value_delimiter = ',')]
     pub loads: Vec<Load>,
 
@@ -106,13 +109,13 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "M", hide = true, conflicts_with = "loads", value_parser = parse_count::<1_000_000>)]
     pub outstanding: Option<usize>,
 
-    /// Operations: set, multi or production, as in `corral-bench load`. The results of the production mix cover its multis; its
-    /// reads are background load
+    /// Operations: set, multi or production, as in `corral-bench load`. The results of the production mix cover its
+    /// multis; its reads are background load
     #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
     pub workload: Mix,
 
-    /// Shape of the tree: flat (the loads write to 1000 hot keys beside --nodes), or deep (they use all --nodes of a tree that
-    /// resembles ClickHouse's) [default: flat; deep for the production workload]
+    /// Shape of the tree: flat (the loads write to 1000 hot keys beside --nodes), or deep (they use all --nodes of a
+    /// tree that resembles ClickHouse's) [default: flat; deep for the production workload]
     // It must precede the options whose defaults depend on it.
     #[arg(
         long,
@@ -147,8 +150,9 @@ pub(crate) struct DisksOptions {
         conflicts_with_all = ["rounds", "duration", "max_duration"])]
     pub steady: Option<Steady>,
 
-    /// The first metric that decides between cells: p99, mean or median. The later ones break ties. The p99 and the mean count
-    /// stalls by their duration; the median ignores them, and stands for the throughput if many writes are in flight
+    /// The first metric that decides between cells: p99, mean or median. The later ones break ties. The p99 and the
+    /// mean count stalls by their duration; the median ignores them, and stands for the throughput if many writes are
+    /// in flight
     #[arg(long, value_enum, value_name = "METRIC", default_value = "p99", hide_possible_values = true)]
     pub rank_by: Criterion,
 
@@ -160,13 +164,13 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "N", default_value = "10", value_parser = parse_count::<1000>)]
     pub rounds: usize,
 
-    /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 10,000 [default: 400ms,
-    /// and up to 4s for the first load of few cells; extended up to --max-duration]
+    /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 10,000 [default:
+    /// 400ms, and up to 4s for the first load of few cells; extended up to --max-duration]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub duration: Option<Duration>,
 
-    /// Extend each load until it has 1,000 writes in the round, but at most to this duration [default: 6s; no extension with
-    /// --duration]
+    /// Extend each load until it has 1,000 writes in the round, but at most to this duration [default: 6s; no extension
+    /// with --duration]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub max_duration: Option<Duration>,
 

@@ -1,10 +1,10 @@
 //! Decides how long one cell is measured under one load in one round.
 //!
-//! A fixed duration yields too few samples for tail percentiles on a slow disk. A measurement therefore continues until it has
-//! [`WRITES_PER_ROUND`] writes, or reaches a time limit.
+//! A fixed duration yields too few samples for tail percentiles on a slow disk. A measurement therefore continues until
+//! it has [`WRITES_PER_ROUND`] writes, or reaches a time limit.
 //!
-//! **Invariants**: no I/O. The decision depends only on the number of writes so far, not on the other cells. Every cell is still
-//! measured once per round, and every round has the same weight, so the comparison remains paired.
+//! **Invariants**: no I/O. The decision depends only on the number of writes so far, not on the other cells. Every cell
+//! is still measured once per round, and every round has the same weight, so the comparison remains paired.
 //!
 //! **Not here**: running the load ([`crate::commands::disks::run::measurement`]).
 
@@ -12,13 +12,15 @@ use std::time::Duration;
 
 /// Enough for the p99 of one round, and for the p99.9 of ten rounds: ten samples lie above each.
 pub(crate) const WRITES_PER_ROUND: u64 = 1_000;
-/// Even with a fixed duration, a median needs this number of writes, and may take [`OVERRUN_FACTOR_MAX`] times as long for them.
+/// Even with a fixed duration, a median needs this number of writes, and may take [`OVERRUN_FACTOR_MAX`] times as long
+/// for them.
 const WRITES_MIN: u64 = 20;
 const OVERRUN_FACTOR_MAX: u32 = 10;
 /// An extension is slightly longer than the rate so far requires, so that one is usually enough.
 const MARGIN: f64 = 1.1;
 
-/// The duration of a round in a default run of three minutes, and the part of it that each cell needs besides its main load.
+/// The duration of a round in a default run of three minutes, and the part of it that each cell needs besides its main
+/// load.
 const ROUND: Duration = Duration::from_millis(16_800);
 const OVERHEAD: Duration = Duration::from_millis(2_400);
 const MAIN_LOAD_MAX: Duration = Duration::from_secs(4);
@@ -31,7 +33,8 @@ pub(crate) struct Sampling {
 }
 
 impl Sampling {
-    /// Gives the main load the time that a round with so few cells leaves. The longer it runs, the rarer the stalls that it finds.
+    /// Gives the main load the time that a round with so few cells leaves. The longer it runs, the rarer the stalls
+    /// that it finds.
     pub(crate) fn for_main_load(self, cells: usize) -> Sampling {
         let share = (ROUND / cells.max(1) as u32).saturating_sub(OVERHEAD);
         Sampling { min: share.min(MAIN_LOAD_MAX).clamp(self.min, self.max), ..self }
@@ -42,7 +45,8 @@ impl Sampling {
         (elapsed < self.max).then(|| elapsed.saturating_mul(2).min(self.max - elapsed))
     }
 
-    /// How much longer to run the load, after it has completed `writes` in `elapsed`. `None` if the measurement is complete.
+    /// How much longer to run the load, after it has completed `writes` in `elapsed`. `None` if the measurement is
+    /// complete.
     pub(crate) fn next(self, writes: u64, elapsed: Duration) -> Option<Duration> {
         if elapsed.is_zero() {
             return Some(self.min);
@@ -51,7 +55,8 @@ impl Sampling {
         if writes < WRITES_PER_ROUND && elapsed < self.max {
             let factor = (WRITES_PER_ROUND - writes) as f64 / writes.max(1) as f64 * MARGIN;
             let needed = Duration::try_from_secs_f64(elapsed.as_secs_f64() * factor).unwrap_or(Duration::MAX);
-            // A rate that includes a stall overestimates what is needed, so an extension is at most four times the time so far.
+            // A rate that includes a stall overestimates what is needed, so an extension is at most four times the time
+            // so far.
             let extension = needed.min(elapsed.saturating_mul(4)).max(self.min / 4);
             return Some(extension.min(self.max - elapsed));
         }

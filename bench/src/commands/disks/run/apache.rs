@@ -86,7 +86,8 @@ pub(crate) fn start(
     Process::attached(command, log, data.join("said"))
 }
 
-/// A path as a value in a Java properties file, which is not UTF-8, and in which backslashes and line breaks have a meaning.
+/// A path as a value in a Java properties file, which is not UTF-8, and in which backslashes and line breaks have a
+/// meaning.
 fn property(path: &Path) -> String {
     let escaped = |unit: u16| match u8::try_from(unit) {
         Ok(byte) if byte.is_ascii_graphic() && byte != b'\\' => char::from(byte).to_string(),

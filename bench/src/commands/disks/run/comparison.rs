@@ -1,7 +1,8 @@
 //! Schedules the measurements of a comparison pass by pass, and collects their results.
 //!
-//! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within rounds. A failed
-//! measurement is repeated once. If that fails too, the cell is not measured any more, and keeps its completed rounds.
+//! **Invariants**: an interrupted pass counts for no cell, except in a steady run, which compares nothing within
+//! rounds. A failed measurement is repeated once. If that fails too, the cell is not measured any more, and keeps its
+//! completed rounds.
 //!
 //! **Not here**: one measurement, which the caller supplies ([`super::measurement`], or a simulated disk).
 
@@ -132,8 +133,8 @@ impl<'a> Comparison<'a> {
     pub(crate) fn run(&mut self, mut live: Option<&mut Live>, checkpoint: impl Fn(&Self), measure: &mut Measure<'_>) {
         let passes = self.passes();
         let rounds = self.options.rounds;
-        // Each round starts with a different fraction of the log segment already filled. The fractions are evenly spaced and in
-        // random order (stratified sampling), so that segment rollovers are sampled without bias.
+        // Each round starts with a different fraction of the log segment already filled. The fractions are evenly
+        // spaced and in random order (stratified sampling), so that segment rollovers are sampled without bias.
         let strata = shuffled(&(0..rounds).collect::<Vec<_>>(), 1, self.seed).remove(0);
 
         for (pass, order) in passes.iter().zip(shuffled(&self.entries(), passes.len(), self.seed)) {

@@ -1,8 +1,8 @@
-//! What a comparison shows while it runs: its table so far, redrawn in place on a terminal. Elsewhere, a line now and then. A steady
-//! run has a line for each configuration, and the load shows its own progress.
+//! What a comparison shows while it runs: its table so far, redrawn in place on a terminal. Elsewhere, a line now and
+//! then. A steady run has a line for each configuration, and the load shows its own progress.
 //!
-//! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a window: lines are
-//! cut, and so are long tables.
+//! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a
+//! window: lines are cut, and so are long tables.
 //!
 //! **Not here**: the statistical comparison ([`crate::commands::disks::analysis::ranking`]).
 

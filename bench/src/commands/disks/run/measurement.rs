@@ -7,8 +7,8 @@
 //! load writes less than a segment, so each round starts at a different offset in the segment. Together, the rounds
 //! include as much of this work as a server does until it has old segments to reuse.
 //!
-//! **Invariants**: each load begins when the disks are idle, so that nothing is left of the cell before. No server and no
-//! directory is left behind.
+//! **Invariants**: each load begins when the disks are idle, so that nothing is left of the cell before. No server and
+//! no directory is left behind.
 //!
 //! **Not here**: the order of the visits; what the results say.
 
@@ -72,8 +72,8 @@ pub(crate) struct Subject<'a> {
     pub samplings: &'a [Sampling],
 }
 
-/// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while the tree
-/// is filled. Each load adds its result to `results`.
+/// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while
+/// the tree is filled. Each load adds its result to `results`.
 ///
 /// # Errors
 /// One line: why this cell cannot be measured.

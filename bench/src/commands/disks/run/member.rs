@@ -1,9 +1,10 @@
 //! One running server with its directories: standalone or a member of an ensemble, Corral or ZooKeeper.
 //!
-//! **Invariants**: it uses new directories inside those that the user named, removes them afterwards, and touches nothing else
-//! there. It listens on one address, and answers only the four-letter words that a measurement needs.
+//! **Invariants**: it uses new directories inside those that the user named, removes them afterwards, and touches
+//! nothing else there. It listens on one address, and answers only the four-letter words that a measurement needs.
 //!
-//! **Not here**: how a process is started and ended ([`super::process`]); which servers a cell has ([`super::servers`]).
+//! **Not here**: how a process is started and ended ([`super::process`]); which servers a cell has
+//! ([`super::servers`]).
 
 #![expect(clippy::disallowed_methods, reason = "ZooKeeper does not say when it listens, and the wait has a time limit")]
 
@@ -28,8 +29,8 @@ const FOUR_LETTER_WORDS: &str = "srvr,envi,conf,mntr,hist,slow";
 /// The place of a server in its ensemble.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Seat {
-    /// The client address of each member, in the order of their ids. The quorum port and the election port follow the client port.
-    /// A single server is standalone.
+    /// The client address of each member, in the order of their ids. The quorum port and the election port follow the
+    /// client port. A single server is standalone.
     pub members: Vec<SocketAddr>,
     /// Which of them this server is.
     pub index: usize,
@@ -67,7 +68,8 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Starts a server of `cell` for `scenario`, and waits until it listens. Without a `seat`, Corral takes a free loopback port.
+    /// Starts a server of `cell` for `scenario`, and waits until it listens. Without a `seat`, Corral takes a free
+    /// loopback port.
     ///
     /// # Errors
     /// One line: the server's last line, or why its process could not be started.

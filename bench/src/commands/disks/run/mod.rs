@@ -1,7 +1,8 @@
 //! Runs the measurements of a comparison.
 //!
-//! `comparison` schedules the passes, and `live` shows their progress. `measurement` measures one cell in one scenario on new `servers`, each a
-//! `member`. The `testbed` is this machine with its `target_dirs`, or the `remote` hosts of `--ensemble`.
+//! `comparison` schedules the passes, and `live` shows their progress. `measurement` measures one cell in one scenario
+//! on new `servers`, each a `member`. The `testbed` is this machine with its `target_dirs`, or the `remote` hosts of
+//! `--ensemble`.
 
 pub(crate) mod apache;
 pub(crate) mod availability;

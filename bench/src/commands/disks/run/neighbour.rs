@@ -71,7 +71,8 @@ impl Neighbour {
         }
     }
 
-    /// Repeats `step` in a thread. Errors do not end it: if the disk fails, the server has the error too, and reports it.
+    /// Repeats `step` in a thread. Errors do not end it: if the disk fails, the server has the error too, and reports
+    /// it.
     fn repeat(mut step: impl FnMut() -> io::Result<()> + Send + 'static) -> Result<Neighbour, String> {
         let stop = Arc::new(AtomicBool::new(false));
         let has_ended = stop.clone();
@@ -108,8 +109,8 @@ fn writer(file: File) -> impl FnMut() -> io::Result<()> {
     }
 }
 
-/// Takes `initial_bytes` at once. Then each step takes [`STEP`] more, or frees [`SWING`] if the disk is full. Both are synced,
-/// so they pass through the journal that the server's log also needs.
+/// Takes `initial_bytes` at once. Then each step takes [`STEP`] more, or frees [`SWING`] if the disk is full. Both are
+/// synced, so they pass through the journal that the server's log also needs.
 fn filler(file: File, dir: PathBuf, initial_bytes: u64) -> io::Result<impl FnMut() -> io::Result<()>> {
     let take = |file: &File, from, bytes| fallocate(file, FallocateFlags::empty(), from, bytes);
     if initial_bytes > 0 {

@@ -53,8 +53,8 @@ impl TargetDir {
         }
     }
 
-    /// How a server writes its log here, with these settings for the log, but this `io` and `sync`. For `None` it chooses, by
-    /// the same trial in all calls.
+    /// How a server writes its log here, with these settings for the log, but this `io` and `sync`. For `None` it
+    /// chooses, by the same trial in all calls.
     fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
         let find = || {
             let dir = ScratchDir::make(&self.dir, "").ok()?;
@@ -75,8 +75,8 @@ impl TargetDir {
         self.dir_report.why_unusable = check(&self.dir, bytes).err();
     }
 
-    /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk above it, which
-    /// must not be measured under this name.
+    /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk
+    /// above it, which must not be measured under this name.
     fn why_replaced(&self) -> Option<String> {
         let is_same = mounted(&self.dir) == self.mounted;
         (!is_same).then(|| format!("the file system of {} was mounted or unmounted during the run", self.dir.display()))
@@ -96,7 +96,8 @@ impl TargetDir {
     }
 }
 
-/// The kernel's number of the file system that a directory is on. With the dot, the kernel mounts what it mounts on demand.
+/// The kernel's number of the file system that a directory is on. With the dot, the kernel mounts what it mounts on
+/// demand.
 fn mounted(dir: &Path) -> Option<u64> {
     dir.join(".").metadata().ok().map(|metadata| metadata.dev())
 }
@@ -203,8 +204,8 @@ impl TargetDirs {
         once(risks.iter().map(|risk| format!("{}: {}", risk.what, risk.why)))
     }
 
-    /// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has a new log,
-    /// and would try the disk again.
+    /// The cell as its servers are started. If it leaves the mode of the log open, that is chosen here: each server has
+    /// a new log, and would try the disk again.
     pub(super) fn with_mode(&self, cell: &Cell) -> Cell {
         let (config, _) = config::load(None, &cell.settings(), &Defaults { cores: 1 })
             .expect("the options have checked the settings");

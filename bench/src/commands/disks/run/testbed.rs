@@ -45,7 +45,8 @@ impl Testbed {
         }
     }
 
-    /// Why `cell` cannot use its directories. Other hosts check theirs when they connect, and whenever they start a server.
+    /// Why `cell` cannot use its directories. Other hosts check theirs when they connect, and whenever they start a
+    /// server.
     pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
         match self {
             Testbed::Local(target_dirs) => target_dirs.why_unusable(cell).or_else(|| target_dirs.why_replaced(cell)),

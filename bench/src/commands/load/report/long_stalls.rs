@@ -1,6 +1,7 @@
 //! The longest stalls of a load, each with its cause.
 //!
-//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]), and finding their origin ([`corral_measure::host::origin`]).
+//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]), and finding their origin
+//! ([`corral_measure::host::origin`]).
 
 use crate::commands::load::slow_writes::SlowWrite;
 use corral_measure::host::origin::{Counts, Origin, Record};

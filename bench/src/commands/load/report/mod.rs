@@ -1,7 +1,8 @@
-//! The report of a load. Its table, its JSON and its page come from one [`LoadReport`], which is also what a saved file is read into.
+//! The report of a load. Its table, its JSON and its page come from one [`LoadReport`], which is also what a saved file
+//! is read into.
 //!
-//! **Invariants**: times are in microseconds with one decimal. Scripts rely on the names in the JSON. A field that released
-//! versions did not write has a default, so that their reports open.
+//! **Invariants**: times are in microseconds with one decimal. Scripts rely on the names in the JSON. A field that
+//! released versions did not write has a default, so that their reports open.
 //!
 //! **Not here**: measuring, writing ([`crate::cli::output`]), the page ([`crate::report::html`]).
 
@@ -259,8 +260,8 @@ pub(crate) struct LoadReport {
     pub interrupted: bool,
     /// `ops` per second.
     pub ops_per_s: f64,
-    /// Replies without an error inside the window. In an open loop, those do not count that only a backlog of the warm-up
-    /// explains.
+    /// Replies without an error inside the window. In an open loop, those do not count that only a backlog of the
+    /// warm-up explains.
     pub ops: u64,
     /// `ops` as a share of the requests that were due. Only in an open loop.
     pub achieved_share: Option<f64>,
@@ -307,7 +308,8 @@ pub(crate) struct LoadReport {
     #[serde(default)]
     pub by_server: Vec<Member>,
     pub servers: Vec<Server>,
-    /// Where the time of a write goes ([`crate::commands::load::budget`]). Only for one server, and if all requests are writes of one kind.
+    /// Where the time of a write goes ([`crate::commands::load::budget`]). Only for one server, and if all requests are
+    /// writes of one kind.
     pub budget: Vec<Part>,
     /// The course of the run.
     pub intervals: Vec<IntervalSample>,
@@ -484,7 +486,8 @@ impl LoadReport {
         self.problems.iter().find(|problem| problem.kind == Kind::Workers).map(|problem| problem.why.as_str())
     }
 
-    /// How often the servers changed to another segment of their log; `None` if they do not tell. Slow writes come with that.
+    /// How often the servers changed to another segment of their log; `None` if they do not tell. Slow writes come with
+    /// that.
     pub(crate) fn log_segments(&self) -> Option<u64> {
         let segments = self.servers.iter().filter_map(|server| server.metrics.get("zk_log_segments")?.as_u64());
         segments.reduce(|sum, more| sum + more)

@@ -1,11 +1,13 @@
 //! Checks whether the latency was in a steady state during the measurement.
 //!
-//! Disks change behaviour under load: a fast cache fills up, flash is garbage-collected, a journal is written back. The results
-//! of the whole run then describe none of its phases. A run is steady if it has no level shift, no drift and no collapse.
+//! Disks change behaviour under load: a fast cache fills up, flash is garbage-collected, a journal is written back. The
+//! results of the whole run then describe none of its phases. A run is steady if it has no level shift, no drift and no
+//! collapse.
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: finding the changes ([`corral_measure::statistics::change_points`], [`corral_measure::statistics::trends`]).
+//! **Not here**: finding the changes ([`corral_measure::statistics::change_points`],
+//! [`corral_measure::statistics::trends`]).
 
 use corral_measure::load::intervals::IntervalSample;
 use corral_measure::numbers::grouped;
@@ -18,8 +20,8 @@ use serde::{Deserialize, Serialize};
 const PARTS: usize = 40;
 /// Smaller changes are not worth a word.
 const RATIO_MIN: f64 = 1.2;
-/// In an open loop, the load sets the throughput. There, an interval has collapsed if its mean latency is this many times the
-/// median of all intervals.
+/// In an open loop, the load sets the throughput. There, an interval has collapsed if its mean latency is this many
+/// times the median of all intervals.
 const COLLAPSE_FACTOR: f64 = 10.0;
 
 /// The last part of a run in which the latency stayed the same.

@@ -52,7 +52,8 @@ impl Point {
 
         let bound = objective.lowest_latency_limit();
         let Parameters { connections, outstanding, .. } = report.environment.parameters;
-        // The server met the bound for the requests that it received, and more of them could have been in flight within it.
+        // The server met the bound for the requests that it received, and more of them could have been in flight within
+        // it.
         let from_send_us = report.latency_from_send_us.as_ref().and_then(Latency::p99_or_max);
         let was_held_back = from_send_us.is_some_and(|us| {
             us <= bound.as_secs_f64() * 1e6 && rate * us / 1e6 >= (connections * outstanding) as f64 / 2.0

@@ -10,7 +10,8 @@ use corral_measure::numbers::{cell, counted, grouped, rate};
 use corral_table::Table;
 use std::fmt::Write;
 
-/// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them then.
+/// Parts of the names of metrics that say nothing about the load beside a server's histograms. Only the JSON has them
+/// then.
 const IN_TIMINGS: [&str; 5] = ["fsynctime", "batch", "records", "bytes", "io_uring"];
 
 impl LoadReport {

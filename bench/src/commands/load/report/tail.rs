@@ -1,6 +1,7 @@
 //! Estimates how reproducible the tail latency of a load is, from the number of separate stalls behind it.
 //!
-//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]); loads in rounds ([`corral_measure::statistics::latencies`]).
+//! **Not here**: telling stalls apart ([`corral_measure::load::stalls`]); loads in rounds
+//! ([`corral_measure::statistics::latencies`]).
 
 use corral_measure::load::latency::Latency;
 use corral_measure::load::stalls::{ENOUGH, behind, length_needed};

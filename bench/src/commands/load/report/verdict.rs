@@ -222,7 +222,8 @@ impl LoadReport {
         let Some(rate) = parameters.rate else { return false };
 
         let median_s = self.latency_us.p50.unwrap_or(0.0) / 1e6;
-        // Without a warm-up, no replies make up for the requests in flight at the end. A growing backlog ends at twice the median.
+        // Without a warm-up, no replies make up for the requests in flight at the end. A growing backlog ends at twice
+        // the median.
         let in_flight_s = if parameters.warmup_s < median_s { 1.5 * median_s } else { 0.0 };
         // A request that has failed is no longer waiting.
         let finished = self.ops as f64 + self.requests.refused as f64 + self.requests.lost as f64;

@@ -1,7 +1,7 @@
 //! The listening side: serves one host at a time until it is interrupted.
 //!
-//! **Invariants**: only one host is served at a time, because two would distort each other's results. Every connection has a
-//! maximum duration and an idle timeout.
+//! **Invariants**: only one host is served at a time, because two would distort each other's results. Every connection
+//! has a maximum duration and an idle timeout.
 //!
 //! **Not here**: the protocol ([`corral_measure::probe::wire`]).
 

@@ -1,5 +1,5 @@
-//! `corral-bench probe --to HOST` and `probe --listen`: measure round trips between two hosts, and name the settings of both
-//! that make them longer.
+//! `corral-bench probe --to HOST` and `probe --listen`: measure round trips between two hosts, and name the settings of
+//! both that make them longer.
 //!
 //! ```text
 //!        ┌─ listen

@@ -1,6 +1,7 @@
 //! Decides whether the commits of a log meet a limit for their p99 latency.
 //!
-//! **Invariants**: no I/O. A stall counts by its duration ([`corral_measure::statistics::omission`]). Too few commits never pass.
+//! **Invariants**: no I/O. A stall counts by its duration ([`corral_measure::statistics::omission`]). Too few commits
+//! never pass.
 //!
 //! **Not here**: which programs have a limit ([`corral_measure::probe::programs`]).
 

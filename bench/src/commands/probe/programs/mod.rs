@@ -1,5 +1,5 @@
-//! `corral-bench probe DIR --for PROGRAM`: measures the log of a program on a disk before the program is installed, and checks it
-//! against a limit if there is one.
+//! `corral-bench probe DIR --for PROGRAM`: measures the log of a program on a disk before the program is installed, and
+//! checks it against a limit if there is one.
 //!
 //! ```text
 //! table ─ log ─ limit ─ report
@@ -49,8 +49,8 @@ impl Length {
     pub(super) const DEFAULT: Length = Length { usual: Duration::from_secs(10), longest: Duration::from_secs(60) };
 }
 
-/// Measures, and prints the report. `user_limit` replaces the limit of the program. Returns the exit code: 1 if the disk fails, and
-/// 2 if there is a limit but no verdict.
+/// Measures, and prints the report. `user_limit` replaces the limit of the program. Returns the exit code: 1 if the
+/// disk fails, and 2 if there is a limit but no verdict.
 ///
 /// # Errors
 /// One line: why nothing could be measured.

@@ -1,6 +1,7 @@
 //! Says what a disk offers the log of a program, and whether it meets the limit: in one sentence, and as JSON.
 //!
-//! **Invariants**: no I/O. A disk whose files a power loss deletes always fails. Any other disk passes or fails only against a limit.
+//! **Invariants**: no I/O. A disk whose files a power loss deletes always fails. Any other disk passes or fails only
+//! against a limit.
 //!
 //! **Not here**: measuring.
 
@@ -76,7 +77,8 @@ fn ms(us: f64) -> String {
     format!("{} ms", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// The kind of disk for which this mean latency of a commit is typical. The bounds are orders of magnitude, not specifications.
+/// The kind of disk for which this mean latency of a commit is typical. The bounds are orders of magnitude, not
+/// specifications.
 fn disk_class(mean_us: f64) -> &'static str {
     match mean_us {
         ..300.0 => "typical of an SSD with power-loss protection, or of a write cache",

@@ -306,7 +306,8 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
     assert_eq!(rig.worker.counters().slow_watchers, 1);
 }
 
-/// Regression: events counted until the client had read everything. So one that was always a little behind was disconnected.
+/// Regression: events counted until the client had read everything. So one that was always a little behind was
+/// disconnected.
 #[test]
 fn a_client_that_reads_its_events_late_stays_connected() {
     let mut rig = Rig::new();

@@ -205,7 +205,8 @@ fn a_list_follows_the_output_that_is_still_unsent() {
     assert_eq!(rig.read(a, &bytes), ["1: ok new v0 @6", "2: ok [a b c d e] @6"]);
 }
 
-/// Regression: the watch of the abandoned attempt fired before the reply, and a pipelining reader kept its turn forever.
+/// Regression: the watch of the abandoned attempt fired before the reply, and a pipelining reader kept its turn
+/// forever.
 #[test]
 fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
     let mut rig = five_children();

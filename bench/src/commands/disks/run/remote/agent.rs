@@ -1,9 +1,10 @@
 //! The agent, `corral-bench serve --agent`: does on one host what a local comparison does on its own machine.
 //!
-//! It reads requests from standard input, and answers each on standard output with a `Result` whose error is one line. Both ends are
-//! the same build, so the protocol has no versions.
+//! It reads requests from standard input, and answers each on standard output with a `Result` whose error is one line.
+//! Both ends are the same build, so the protocol has no versions.
 //!
-//! **Invariant**: when its input ends, heartbeats stop or a signal arrives, it stops its servers and removes its directories.
+//! **Invariant**: when its input ends, heartbeats stop or a signal arrives, it stops its servers and removes its
+//! directories.
 //!
 //! **Not here**: removing the program itself ([`super::ssh`]).
 
@@ -49,7 +50,8 @@ pub(super) enum Request {
     MissingFeatures { cells: Vec<Cell> },
     /// Checks that these cells can run here. Returns [`HostInfo`].
     Inspect { cells: Vec<Cell>, is_steady: bool },
-    /// Listens on these ports until [`Request::Unlisten`]. Returns the address, by default the one that ssh connected to.
+    /// Listens on these ports until [`Request::Unlisten`]. Returns the address, by default the one that ssh connected
+    /// to.
     Listen { address: Option<IpAddr>, ports: Vec<u16> },
     /// Connects to each of these ports of named hosts.
     Reach { targets: Vec<(String, SocketAddr)>, timeout: Duration },

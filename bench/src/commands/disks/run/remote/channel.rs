@@ -2,8 +2,8 @@
 //!
 //! A heartbeat is an empty line. It reveals a connection that hangs without being closed.
 //!
-//! **Invariants**: sending never blocks. The end of the stream or a silent peer sets the `stop` flag, even while the owner is busy.
-//! Dropping the channel closes the stream towards the peer.
+//! **Invariants**: sending never blocks. The end of the stream or a silent peer sets the `stop` flag, even while the
+//! owner is busy. Dropping the channel closes the stream towards the peer.
 
 #![expect(clippy::disallowed_methods, reason = "pipes have no timeouts, so threads read and write them")]
 

@@ -1,15 +1,17 @@
 //! `corral-bench disks --ensemble`: runs the servers of a comparison on other hosts.
 //!
-//! This process, the *driver*, schedules the rounds and generates the load as in a local comparison. On each host an *agent*, a copy
-//! of this program, inspects the directories, measures their floors, runs one member of each ensemble and samples the kernel's counters.
+//! This process, the *driver*, schedules the rounds and generates the load as in a local comparison. On each host an
+//! *agent*, a copy of this program, inspects the directories, measures their floors, runs one member of each ensemble
+//! and samples the kernel's counters.
 //!
 //! ```text
 //! driver: Hosts ─ ssh ─ channel ═══ sshd ═══ channel ─ agent ─ target_dirs, member
 //!           └ report
 //! ```
 //!
-//! **Invariants**: nothing is measured before every host has its directories and ports, and all can reach each other. Servers listen
-//! on one address of their host. A lost connection ends the run like an interrupt. Each host cleans up without the driver's help.
+//! **Invariants**: nothing is measured before every host has its directories and ports, and all can reach each other.
+//! Servers listen on one address of their host. A lost connection ends the run like an interrupt. Each host cleans up
+//! without the driver's help.
 
 mod agent;
 mod channel;
@@ -232,7 +234,8 @@ impl Ensemble {
         hosts.used_slots.borrow_mut().insert(slot);
 
         let clients: Vec<SocketAddr> = hosts.addresses.iter().map(|address| (*address, ports[0]).into()).collect();
-        // Among empty members the highest id wins. The first host has it and starts first, so all cells have the same leader.
+        // Among empty members the highest id wins. The first host has it and starts first, so all cells have the same
+        // leader.
         let members: Vec<SocketAddr> = clients.iter().rev().copied().collect();
         let ensemble = Ensemble { hosts: hosts.clone(), slot, clients };
 
@@ -274,12 +277,14 @@ impl Ensemble {
         self.broadcast::<()>(&Action::Disturb(noise)).map(drop)
     }
 
-    /// Runs a load while the hosts sample their counters, and attributes its stalls. Also returns a sample for each host.
+    /// Runs a load while the hosts sample their counters, and attributes its stalls. Also returns a sample for each
+    /// host.
     pub(crate) fn observe(
         &self,
         load: impl FnOnce() -> Result<Outcome, String>,
     ) -> Result<(Outcome, Vec<MemberSample>), String> {
-        // A host's clock starts just before its reply, so it is off by half a round trip. The wall clocks need not agree.
+        // A host's clock starts just before its reply, so it is off by half a round trip. The wall clocks need not
+        // agree.
         let mut starts = Vec::new();
         for link in &self.hosts.links {
             link.send(&Request::Member { slot: self.slot, action: Action::Watch });

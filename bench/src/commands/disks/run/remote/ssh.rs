@@ -1,7 +1,8 @@
 //! The connection to one host: runs the user's ssh, copies this program, and exchanges requests with the copy.
 //!
-//! **Invariants**: the remote command is a constant; everything that the user typed travels over standard input. No option that
-//! concerns authentication or host keys is passed to ssh. Every wait is bounded, except for a request that the host is working on.
+//! **Invariants**: the remote command is a constant; everything that the user typed travels over standard input. No
+//! option that concerns authentication or host keys is passed to ssh. Every wait is bounded, except for a request that
+//! the host is working on.
 //!
 //! **Not here**: what the requests mean ([`super::agent`]).
 
@@ -24,11 +25,11 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The remote command. It stores the program in a private directory that allows execution, runs it, and removes it. The first line
-/// of its input has the program's size, and the timeouts in seconds for the copy and for heartbeats.
+/// The remote command. It stores the program in a private directory that allows execution, runs it, and removes it. The
+/// first line of its input has the program's size, and the timeouts in seconds for the copy and for heartbeats.
 ///
-/// The login shell sees one single-quoted word without a backslash, exclamation mark or line break, which sh, csh and fish all read
-/// literally.
+/// The login shell sees one single-quoted word without a backslash, exclamation mark or line break, which sh, csh and
+/// fish all read literally.
 const BOOTSTRAP: &str = concat!(
     r#"exec sh -c 'd=; clean() { rm -rf "$d"; }; trap clean EXIT; trap exit HUP INT TERM PIPE; "#,
     r#"echo; echo "corral-bench on $(uname -sm)"; read size copy silence || exit; "#,
@@ -58,8 +59,8 @@ struct Ssh {
 
 impl Ssh {
     fn start(host: &str, options: &EnsembleOptions) -> Result<Ssh, String> {
-        // ssh stays in the foreground process group, where it can prompt on the terminal. It ignores the terminal's signals, so that
-        // the hosts can still confirm their cleanup after Ctrl-C.
+        // ssh stays in the foreground process group, where it can prompt on the terminal. It ignores the terminal's
+        // signals, so that the hosts can still confirm their cleanup after Ctrl-C.
         let mut command = Command::new("sh");
         command.args(["-c", &format!("trap '' INT HUP; exec env {} \"$@\"", options.ssh), "sh", "-T"]);
         let seconds = options.ssh_timeout.as_secs();
