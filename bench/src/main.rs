@@ -30,6 +30,9 @@ mod report;
 #[cfg(test)]
 mod calibration;
 
+#[cfg(test)]
+mod released;
+
 use capture::CaptureOptions;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use commands::load::options::LoadOptions;

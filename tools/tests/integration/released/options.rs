@@ -3,9 +3,9 @@
 //! The help texts supply the current names. A pinned option that they lack is passed to the real parser, so a hidden
 //! alias counts.
 
-use super::{Names, assert_pinned, assert_pinned_with};
 use corral_testkit::built;
 use corral_testkit::output::run;
+use corral_testkit::pinned::{Names, assert_pinned, assert_pinned_with};
 use std::process::Command;
 
 /// No program has this option, so a command line that contains it has no effect.

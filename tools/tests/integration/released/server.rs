@@ -2,11 +2,12 @@
 //!
 //! The names are those of a standalone server, and of a leader, a follower and an observer with TLS.
 
-use super::{Names, assert_pinned, fields};
 use corral_net::client::four_letter_word;
 use corral_server::config::keys::{KEYS, KeySupport};
+use corral_testkit::json_fields::fields;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
 use corral_testkit::own_certificate::certify;
+use corral_testkit::pinned::{Names, assert_pinned, names_in};
 use corral_testkit::{Server, WAIT_MAX, built, connect, create_many, http, metric, temp_dir, wait_until};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
@@ -25,12 +26,6 @@ fn configuration_keys_are_pinned() {
         KeySupport::NotYet => false,
     });
     assert_pinned("keys", &working.map(|key| key.name.to_owned()).collect());
-}
-
-/// The names in the reply to a four-letter word, whose lines are `name=value` or `name<TAB>value`.
-pub(super) fn names_in(server: SocketAddr, word: &str) -> Names {
-    let reply = four_letter_word(server, word, WAIT_MAX).unwrap();
-    reply.lines().filter_map(|line| Some(line.split_once(['\t', '='])?.0.to_owned())).collect()
 }
 
 /// Replaces the server id in the name of a per-member metric with `*`.

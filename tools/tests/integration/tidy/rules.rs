@@ -100,7 +100,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
         "",
         &["messages", "numbers", "random", "statistics", "host", "load", "probe", "capture", "predict"],
     ),
-    ("bench", "", &["cli", "host", "commands", "report", "calibration"]),
+    ("bench", "", &["cli", "host", "commands", "report", "calibration", "released"]),
     ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
     ("bench", "report/", &["saved", "model", "text", "markdown", "html", "compare"]),
     ("bench", "commands/disks/", &["plan", "analysis", "run"]),

@@ -1,0 +1,58 @@
+//! Compares the product's names with the lists in `tools/tests/released`, which have one name per line.
+//!
+//! A test fails if a pinned name is gone, and also if the product has a name that is not pinned. With
+//! `CORRAL_PIN_NAMES=1`, the tests add new names to the lists instead.
+//!
+//! **Invariant**: nothing here removes a name from a list.
+
+use crate::{WAIT_MAX, workspace};
+use corral_net::client::four_letter_word;
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+pub type Names = BTreeSet<String>;
+
+fn path_of(list: &str) -> PathBuf {
+    workspace().join(format!("tools/tests/released/{list}.txt"))
+}
+
+pub fn pinned_names(list: &str) -> Names {
+    let path = path_of(list);
+    let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    text.lines().map(str::to_owned).collect()
+}
+
+/// Asserts that `list` has exactly the `current` names.
+#[track_caller]
+pub fn assert_pinned(list: &str, current: &Names) {
+    assert_pinned_with(list, current, |name| current.contains(name));
+}
+
+/// Asserts that `list` has all `current` names, and that each of its names `works`, if only as an alias.
+#[track_caller]
+pub fn assert_pinned_with(list: &str, current: &Names, works: impl Fn(&str) -> bool) {
+    let mut pinned = pinned_names(list);
+    if std::env::var_os("CORRAL_PIN_NAMES").is_some_and(|value| value == "1") {
+        pinned.extend(current.iter().cloned());
+        let text: String = pinned.iter().map(|name| format!("{name}\n")).collect();
+        fs::write(path_of(list), text).unwrap();
+    }
+
+    let gone: Vec<&String> = pinned.iter().filter(|name| !works(name)).collect();
+    assert!(gone.is_empty(), "these names of tools/tests/released/{list}.txt must keep working: {gone:#?}");
+
+    let new: Vec<&String> = current.difference(&pinned).collect();
+    assert!(
+        new.is_empty(),
+        "these names are not in tools/tests/released/{list}.txt: {new:#?}\n\
+         Pin them with: CORRAL_PIN_NAMES=1 cargo test --workspace released::"
+    );
+}
+
+/// The keys in a server's reply to the four-letter word `mntr` or `conf`.
+pub fn names_in(server: SocketAddr, word: &str) -> Names {
+    let reply = four_letter_word(server, word, WAIT_MAX).unwrap();
+    reply.lines().filter_map(|line| Some(line.split_once(['\t', '='])?.0.to_owned())).collect()
+}
