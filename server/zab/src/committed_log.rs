@@ -124,6 +124,7 @@ mod tests {
         for zxid in 1..=2600 {
             history.push(Zxid(zxid), &zxid.to_be_bytes());
         }
+
         let zxids: Vec<i64> = history.iter().map(|(zxid, _)| zxid.0).collect();
         assert!(zxids.len() >= KEEP);
         assert!(zxids.len() < 2 * KEEP);
@@ -133,6 +134,7 @@ mod tests {
         assert_eq!(history.bytes, 8 * zxids.len());
         assert!(history.has_room_for(1 << 20), "of 8 bytes each");
         assert!(!history.has_room_for(2 << 20), "of 8 bytes each");
+
         history.cut(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));
         history.forget();
@@ -144,8 +146,12 @@ mod tests {
         let mut history = CommittedLog::new();
         let record = vec![7; 1 << 20];
         // The large transactions follow many small ones.
-        (1..=900).for_each(|zxid| history.push(Zxid(zxid), &record[..64 << 10]));
-        (901..=1100).for_each(|zxid| history.push(Zxid(zxid), &record));
+        for zxid in 1..=900 {
+            history.push(Zxid(zxid), &record[..64 << 10]);
+        }
+        for zxid in 901..=1100 {
+            history.push(Zxid(zxid), &record);
+        }
         assert!(history.bytes <= BYTES_MAX);
         assert!(history.iter().count() == 64);
     }

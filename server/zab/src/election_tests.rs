@@ -89,7 +89,8 @@ fn a_quorum_decides_after_a_pause_without_a_better_vote() {
 fn a_member_waits_only_for_votes_that_can_still_come() {
     let agrees =
         |election: &mut Election, from| drop(deliver(election, from, notification(Looking, vote(2, 10, 1), 1)));
-    let (three, later) = (ServerId(3), NOW + Duration::from_millis(7));
+    let three = ServerId(3);
+    let later = NOW + Duration::from_millis(7);
     let mut all = looking();
     agrees(&mut all, 2);
     agrees(&mut all, 3);
@@ -179,8 +180,8 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
     let elect = |found: Vote, third: Option<Vote>| {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
         election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-        for vote in third.into_iter() {
-            _ = deliver(&mut election, 3, notification(Looking, vote, 1))
+        if let Some(vote) = third {
+            deliver(&mut election, 3, notification(Looking, vote, 1));
         }
         deliver(&mut election, 2, notification(Looking, found, 1));
         let ended = election.tick(NOW + finish, &mut vec![]).map(|elected| elected.vote);
@@ -224,7 +225,7 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = vote(2, Zxid::new(4, 7).0, 4);
-    for state in [Looking, Following, Following].into_iter() {
+    for state in [Looking, Following, Following] {
         _ = deliver(&mut newcomer, 3, notification(state, old, 1))
     }
     assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some());
@@ -343,7 +344,9 @@ fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
     let timeouts = ElectionTimeouts::default();
     let mut observer = Election::new(ServerId(9), Arc::new(Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
     // Voters that have restarted are in an earlier round.
-    (0..2).for_each(|_| observer.start(NOW, Zxid(5), 1, &mut vec![]));
+    for _ in 0..2 {
+        observer.start(NOW, Zxid(5), 1, &mut vec![]);
+    }
     let mut now = NOW;
     for _ in 0..20 {
         now = observer.deadline().unwrap();
@@ -525,7 +528,9 @@ fn on_a_quiet_network_the_newest_history_is_elected() {
         let voters = 2 + seed as i64 % 4;
         let mut network = Network::new(seed, voters, 0);
         // All members start before the first one could have finished.
-        (0..voters as usize).for_each(|index| network.start_election(index));
+        for index in 0..voters as usize {
+            network.start_election(index);
+        }
         while network.leader().is_none() {
             network.step();
             assert!(network.now < NOW + Duration::from_secs(5), "seed {seed}");
@@ -541,7 +546,9 @@ fn after_all_faults_the_members_have_one_leader() {
     for seed in 0..1000 {
         let voters = 2 + seed as i64 % 4;
         let mut network = Network::new(seed, voters, 20);
-        (0..voters as usize).for_each(|index| network.start_election(index));
+        for index in 0..voters as usize {
+            network.start_election(index);
+        }
         for _ in 0..network.random.random_range(0..200) {
             if network.random.random_ratio(1, 30) {
                 let restarted = (0..voters as usize).choose(&mut network.random).unwrap();
@@ -566,7 +573,7 @@ fn after_all_faults_the_members_have_one_leader() {
                 };
                 let lost = |member: &Election| member.state() != Looking && !leads(member.vote().leader);
                 let lost: Vec<usize> = (0..voters as usize).filter(|index| lost(&network.members[*index])).collect();
-                for index in lost.into_iter() {
+                for index in lost {
                     network.start_election(index);
                 }
             }

@@ -120,8 +120,10 @@ mod tests {
     #[test]
     fn an_announcement_keeps_the_established_list_and_outranks_its_leader() {
         let weighted = [(1, 3), (2, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(7) }));
-        let (equal, weighted) = (Ensemble::of_equals([1, 2].map(ServerId)), Ensemble::new(weighted, []).unwrap());
-        let (mut record, text) = (LastVoters::default(), "voters:30000:1,2:1/7/3,2/7/0");
+        let equal = Ensemble::of_equals([1, 2].map(ServerId));
+        let weighted = Ensemble::new(weighted, []).unwrap();
+        let mut record = LastVoters::default();
+        let text = "voters:30000:1,2:1/7/3,2/7/0";
         record.establish(&equal, 2);
         record.announce(&weighted, 2);
         assert_eq!((&*record.to_string(), record.is_after(2), record.is_after(3)), (text, true, false));

@@ -40,7 +40,10 @@ impl Rig {
         let voter = |id| (ServerId(id), super::super::ensemble::Voter { weight: 1, group: None });
         let ensemble = Ensemble::new((1..=3).map(voter), [ServerId(9)]).unwrap();
         let mut recent = CommittedLog::new();
-        (1..=3).map(|counter| Zxid::new(2, counter)).for_each(|zxid| recent.push(zxid, &bytes(zxid)));
+        for counter in 1..=3 {
+            let zxid = Zxid::new(2, counter);
+            recent.push(zxid, &bytes(zxid));
+        }
         let epochs = MemberEpochs { accepted: 2, current: 2, last: Zxid::new(2, 3) };
         let mut out = vec![];
         let mut leadership = Leadership::new(ME, Membership::of(&ensemble), epochs, recent);
@@ -103,7 +106,9 @@ fn a_quorum_starts_an_epoch_newer_than_all_promised_and_the_leader_promises_it_b
 fn zookeeper_3104_a_learner_is_sent_what_it_lacks_then_newleader_then_new_proposals() {
     let mut rig = Rig::new();
     rig.comes(A, PacketKind::FollowerInfo, 1, 2);
-    let (two, three, new) = (Zxid::new(2, 2), Zxid::new(2, 3), Zxid::new(3, 0));
+    let two = Zxid::new(2, 2);
+    let three = Zxid::new(2, 3);
+    let new = Zxid::new(3, 0);
     let sent = [
         about(PacketKind::Diff, three),
         proposal(two),
@@ -148,7 +153,8 @@ fn the_leader_gives_up_for_a_voter_that_promised_a_later_epoch_but_not_for_an_ob
 #[test]
 fn transactions_on_a_quorum_are_committed_in_order() {
     let mut rig = Rig::established();
-    let (one, two) = (Zxid::new(3, 1), Zxid::new(3, 2));
+    let one = Zxid::new(3, 1);
+    let two = Zxid::new(3, 2);
     assert_eq!(rig.propose(one), [Send(A, proposal(one))]);
     rig.propose(two);
     // The follower's disk is faster. A quorum needs two of three, so the commit waits for the leader's own
@@ -225,7 +231,8 @@ fn a_learner_behind_the_memory_is_sent_the_log_and_then_the_memory() {
     let mut rig = Rig::established();
     rig.propose(Zxid::new(3, 1));
     let actions = sync_with_log(&mut rig, have, Some(have));
-    let (sid, commit) = (ServerId(2), |zxid| about(PacketKind::Commit, zxid));
+    let sid = ServerId(2);
+    let commit = |zxid| about(PacketKind::Commit, zxid);
     let log_range = LogRange { sid, have, have_crc: None, upto: one, newest: three, continues: false };
     assert_eq!(actions, [SendLogRange(B, log_range)]);
     let sent = [proposal(two), commit(two), proposal(three), commit(three), proposal(Zxid::new(3, 1))];
@@ -250,7 +257,9 @@ fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
         }
     };
     let log_range = |from, upto| {
-        let (sid, have, upto) = (ServerId(2), z(from), z(upto));
+        let sid = ServerId(2);
+        let have = z(from);
+        let upto = z(upto);
         SendLogRange(B, LogRange { sid, have, have_crc: None, upto, newest: upto, continues: true })
     };
     assert_eq!(sync_with_log(&mut rig, Zxid::ZERO, None), [Snapshot(B, z(0))]);
@@ -268,14 +277,18 @@ fn what_follows_a_snapshot_comes_from_the_log_until_little_is_left() {
 /// A quorum of others can be far ahead of the leader's own disk.
 #[test]
 fn a_learner_pauses_while_what_follows_its_snapshot_is_not_on_the_leaders_disk() {
-    let (mut rig, other, end) = (Rig::established(), LinkId(5), Zxid::new(3, 1500));
+    let mut rig = Rig::established();
+    let other = LinkId(5);
+    let end = Zxid::new(3, 1500);
     rig.comes(other, PacketKind::FollowerInfo, 2, 2);
     rig.on_message(other, ack_epoch(Zxid::new(2, 3), 2));
     rig.on_message(other, about(PacketKind::Ack, Zxid::new(3, 0)));
     rig.0.history = CommittedLog::keeping(500, 60_000);
     rig.comes(B, PacketKind::ObserverInfo, 9, 2);
     assert_eq!(rig.on_message(B, ack_epoch(Zxid::ZERO, 0)), [Snapshot(B, Zxid::new(3, 0))]);
-    (1..=1500).for_each(|counter| drop(rig.propose(Zxid::new(3, counter))));
+    for counter in 1..=1500 {
+        rig.propose(Zxid::new(3, counter));
+    }
     rig.on_message(A, about(PacketKind::Ack, end));
     rig.on_message(other, about(PacketKind::Ack, end));
     assert_eq!((rig.0.committed(), rig.streamed(B)), (end, vec![]));
@@ -290,7 +303,9 @@ fn a_learner_pauses_while_what_follows_its_snapshot_is_not_on_the_leaders_disk()
 fn a_learner_connects_again_if_what_follows_its_snapshot_is_gone() {
     let mut rig = Rig::established();
     sync_with_log(&mut rig, Zxid::ZERO, None);
-    (1..=1500).for_each(|counter| drop(rig.propose(Zxid::new(3, counter))));
+    for counter in 1..=1500 {
+        rig.propose(Zxid::new(3, counter));
+    }
     rig.on_message(A, about(PacketKind::Ack, Zxid::new(3, 1500)));
     rig.durable(Zxid::new(3, 1500));
     assert!(matches!(rig.streamed(B)[..], [SendLogRange(B, _), ..]));
@@ -306,7 +321,8 @@ fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
         let actions = sync_with_log(&mut Rig::established(), have, reach);
         actions.iter().any(|action| matches!(action, SendLogRange(..)))
     };
-    let (early, late) = (Zxid::new(1, 5), Zxid::new(1, 6));
+    let early = Zxid::new(1, 5);
+    let late = Zxid::new(1, 6);
     assert!(from_log(late, Some(early)));
     assert!(from_log(early, Some(early)));
     assert!(from_log(Zxid::new(2, 0), Some(early)));
@@ -348,7 +364,8 @@ fn if_the_log_lacks_the_range_the_learner_gets_a_snapshot_on_the_same_link() {
 /// and again.
 #[test]
 fn a_learner_outside_the_configuration_gets_a_snapshot_if_the_log_fails() {
-    let (mut rig, have) = (Rig::established(), Zxid::new(1, 5));
+    let mut rig = Rig::established();
+    let have = Zxid::new(1, 5);
     rig.0.set_log_reach(Some(have));
     rig.comes(B, PacketKind::ObserverInfo, 77, 2);
     assert!(matches!(rig.on_message(B, ack_epoch(have, 1))[0], SendLogRange(B, _)));
@@ -359,7 +376,8 @@ fn a_learner_outside_the_configuration_gets_a_snapshot_if_the_log_fails() {
 
 #[test]
 fn a_log_that_fails_for_many_learners_is_no_longer_read_and_the_list_of_them_is_bounded() {
-    let (mut rig, have) = (Rig::established(), Zxid::new(1, 5));
+    let mut rig = Rig::established();
+    let have = Zxid::new(1, 5);
     let mut offered = 0;
     for stranger in 100..100 + 2 * sending::LOG_LACKS_MAX as i64 {
         let link = LinkId(stranger as u64);
@@ -400,7 +418,8 @@ fn a_different_transaction_under_the_same_zxid_is_detected() {
 fn the_log_is_read_only_up_to_what_is_durable() {
     let mut rig = Rig::established();
     rig.0.history.forget();
-    let (one, two) = (Zxid::new(3, 1), Zxid::new(3, 2));
+    let one = Zxid::new(3, 1);
+    let two = Zxid::new(3, 2);
     let have = Zxid::new(1, 5);
     let log_range = |rig: &Rig| rig.0.log_range(ServerId(2), have).map(|log_range| log_range.upto);
     rig.0.set_log_reach(Some(have));
@@ -423,7 +442,8 @@ fn all_learners_share_the_memory_of_a_proposal() {
     let mut rig = Rig::established();
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
     rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
-    let (one, data) = (Zxid::new(3, 1), bytes(Zxid::new(3, 1)));
+    let one = Zxid::new(3, 1);
+    let data = bytes(Zxid::new(3, 1));
     let mut out = vec![];
     assert_eq!(rig.0.assign_zxid(u32::MAX), Some(one));
     rig.0.propose(one, data.clone().into(), &mut |link, message| out.push(Send(link, message)));
@@ -476,7 +496,8 @@ fn a_sync_is_answered_right_after_the_commit_that_it_waits_for() {
         out
     };
     assert_eq!(sync(&mut rig), [Send(A, SYNCED)], "nothing is outstanding");
-    let (one, two) = (Zxid::new(3, 1), Zxid::new(3, 2));
+    let one = Zxid::new(3, 1);
+    let two = Zxid::new(3, 2);
     rig.propose(one);
     assert_eq!(sync(&mut rig), []);
     rig.propose(two);
@@ -497,7 +518,7 @@ fn a_standalone_server_commits_what_is_durable_on_its_own_disk() {
     let mut alone = Leadership::alone(ME, Membership::of(&Ensemble::of_equals([ME])), Zxid(5));
     let mut out = vec![];
     assert_eq!((alone.assign_zxid(u32::MAX), alone.assign_zxid(u32::MAX)), (Some(Zxid(6)), Some(Zxid(7))));
-    for zxid in [6, 7].into_iter() {
+    for zxid in [6, 7] {
         alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut |_, _| unreachable!());
     }
     alone.durable(Durable::simulated(Zxid(6)), &mut out);
@@ -531,7 +552,8 @@ fn an_invalid_packet_closes_the_link_and_has_no_other_effect() {
 fn observers_wait_while_too_many_learners_are_synchronized() {
     let mut rig = Rig::established();
     rig.0.set_sync_limits(SyncLimits { snapshots: 1, transactions: 1 });
-    let (end, acknowledged) = (Zxid::new(2, 3), about(PacketKind::Ack, Zxid::new(3, 0)));
+    let end = Zxid::new(2, 3);
+    let acknowledged = about(PacketKind::Ack, Zxid::new(3, 0));
     let mut joins = |link: u64, kind, sid, have| {
         rig.comes(LinkId(link), kind, sid, 2);
         !rig.on_message(LinkId(link), ack_epoch(have, 2)).is_empty()

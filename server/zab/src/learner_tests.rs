@@ -199,7 +199,9 @@ fn serving() -> Rig {
 #[test]
 fn each_transaction_gets_its_own_acknowledgement() {
     let mut rig = serving();
-    (1..=3).for_each(|counter| drop(rig.on_message(proposal(z(counter)))));
+    for counter in 1..=3 {
+        rig.on_message(proposal(z(counter)));
+    }
     assert_eq!(rig.durable(z(2)), [ack(z(1)), ack(z(2))]);
     assert_eq!(rig.durable(z(3)), [ack(z(3))]);
 }
@@ -258,17 +260,16 @@ fn assert_progress(rig: &mut Rig) {
     assert!(rig.0.serves());
 }
 
-/// What Apache's learners do with packets that are out of place, from their classes `Learner` and `Follower`, and what
-/// is done here. Both ignore them, unless data could be lost.
+// Sets of phases in which a packet may arrive.
+const SYNC: &[Phase] = &[Phase::Collecting, Phase::Flushing, Phase::Waiting];
+const LATE: &[Phase] = &[Phase::Flushing, Phase::Waiting, Phase::Broadcast];
+const ALL: &[Phase] = &[Phase::Collecting, Phase::Flushing, Phase::Waiting, Phase::Broadcast];
+const FIRST: &[Phase] = &[Phase::Collecting];
+const LAST: &[Phase] = &[Phase::Broadcast];
+
+/// Apache's classes `Learner` and `Follower` ignore these packets too.
 #[test]
-fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_lost() {
-    use Phase::{Broadcast, Collecting, Flushing, Waiting};
-    const SYNC: &[Phase] = &[Collecting, Flushing, Waiting];
-    const LATE: &[Phase] = &[Flushing, Waiting, Broadcast];
-    const ALL: &[Phase] = &[Collecting, Flushing, Waiting, Broadcast];
-    const FIRST: &[Phase] = &[Collecting];
-    const LAST: &[Phase] = &[Broadcast];
-    let later = |kind| about(kind, Zxid::new(EPOCH + 1, 0));
+fn harmless_unexpected_packets_are_ignored() {
     let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     let ignored = [
         (SYNC, about(PacketKind::Ping, z(2))),
@@ -289,6 +290,7 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         (LATE, about(PacketKind::NewLeader, z(0))),
         (LAST, about(PacketKind::UpToDate, Zxid(-1))),
     ];
+
     for (phases, message) in &ignored {
         for phase in *phases {
             let mut rig = in_phase(*phase);
@@ -296,6 +298,12 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
             assert_progress(&mut rig);
         }
     }
+}
+
+#[test]
+fn an_unexpected_packet_that_could_lose_data_makes_the_learner_leave() {
+    let later = |kind| about(kind, Zxid::new(EPOCH + 1, 0));
+    let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     let refused = [
         // A transaction would be missing. In some of these cases, Apache's followers only warn.
         (ALL, proposal(z(4))),
@@ -313,8 +321,9 @@ fn packets_that_apaches_learners_tolerate_are_tolerated_unless_data_could_be_los
         // Only `NEWLEADER` says that the history is complete. Leaders before ZooKeeper 3.4 did not send it.
         (FIRST, about(PacketKind::UpToDate, Zxid(-1))),
     ];
+
     for (phases, message) in refused {
-        for phase in phases.iter() {
+        for phase in phases {
             in_phase(*phase).leaves(message.clone());
         }
     }
@@ -434,6 +443,7 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
         }
         appended
     };
+
     // Each write is durable at once.
     for (_, words) in messages.iter().filter(|(is_leader, words)| *is_leader && words.kind != PacketKind::Ping) {
         let appended = note(rig.on_message(words.clone()));

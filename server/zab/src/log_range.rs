@@ -165,7 +165,8 @@ mod tests {
     /// Returns what a learner with the last transaction `have` is sent from a log that starts after `after`.
     fn walk(have: Zxid, upto: Zxid, after: Zxid, log: &[Zxid]) -> Result<(Message, Vec<Zxid>), String> {
         let mut walk = LogRangeWalk::new(log_range(have, upto), after);
-        let (mut sync_mode, mut sent) = (None, vec![]);
+        let mut sync_mode = None;
+        let mut sent = vec![];
         for zxid in log {
             let step = walk.next(*zxid, &[])?;
             assert!(step.first.is_none() || (sync_mode.is_none() && sent.is_empty()), "DIFF or TRUNC is sent first");

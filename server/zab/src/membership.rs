@@ -213,7 +213,7 @@ mod tests {
             assert_eq!(membership.voters().count() as u32, (old | new).count_ones());
             for joint in (0..32).filter(|set| membership.is_quorum(has(*set))) {
                 assert!(
-                    membership.configurations().all(|it| !it.ensemble().is_quorum(has(!joint))),
+                    membership.configurations().all(|configuration| !configuration.ensemble().is_quorum(has(!joint))),
                     "{old:b} {new:b} {joint:b}"
                 );
             }

@@ -348,7 +348,8 @@ mod tests {
 
     #[test]
     fn the_stored_text_is_stable_and_survives_a_restart() {
-        let (before, stored) = (holder(0xab), "ab.0 1 voters:20000:3 3:28001:ab.0:1:200000005:2");
+        let before = holder(0xab);
+        let stored = "ab.0 1 voters:20000:3 3:28001:ab.0:1:200000005:2";
         assert_eq!(before.stored(), stored);
         assert_eq!(Credentials::parse(&before.to_string()).as_ref(), Some(&before));
         assert_eq!(Credentials::new(7, Some(stored)), Credentials { process: 7, ..before });
@@ -359,11 +360,15 @@ mod tests {
 
     #[test]
     fn a_renewal_displaces_a_clone_but_not_a_successor() {
-        let (mut original, mut clone) = (holder(9), holder(9));
-        let (mut leaders, successor) = (original.roster.clone(), Credentials::new(1, None).incarnation);
+        let mut original = holder(9);
+        let mut clone = holder(9);
+        let mut leaders = original.roster.clone();
+        let successor = Credentials::new(1, None).incarnation;
         leaders.appoint(ID, successor, 2);
         original.renew(ID, Renewal::Takeover);
-        (0..3).for_each(|_| clone.renew(ID, Renewal::Incumbent));
+        for _ in 0..3 {
+            clone.renew(ID, Renewal::Incumbent);
+        }
         clone.roster.merge(&original.roster);
         assert!(clone.is_displaced(ID));
         assert!(clone.roster.is_holder(ID, original.incarnation));
@@ -375,7 +380,9 @@ mod tests {
 
     #[test]
     fn a_later_epoch_outranks_appointments_that_a_server_never_saw() {
-        let (mut stale, [mut upgraded, mut next]) = (holder(9).roster, [Roster::default(), Roster::default()]);
+        let mut stale = holder(9).roster;
+        let mut upgraded = Roster::default();
+        let mut next = Roster::default();
         let [second, third] = [8, 7].map(|random| Credentials::new(random, None).incarnation);
         upgraded.record_implicit_appointment(ID, second, 3);
         stale.merge(&upgraded);
@@ -395,10 +402,13 @@ mod tests {
     fn full_rosters_converge() {
         let full = |first: i64| {
             let mut roster = Roster::default();
-            (first..first + 300).for_each(|id| roster.appoint(ServerId(id), holder(id as u64).incarnation, 2));
+            for id in first..first + 300 {
+                roster.appoint(ServerId(id), holder(id as u64).incarnation, 2);
+            }
             roster
         };
-        let (mut one, mut other) = (full(0), full(100));
+        let mut one = full(0);
+        let mut other = full(100);
         one.merge(&full(100));
         other.merge(&full(0));
         assert_eq!((one.holders.len(), &one), (IDS_MAX, &other));

@@ -35,6 +35,7 @@ impl Command<'_> {
         let mut run = Run { log_reach: self.has("from-log").then_some(Zxid::ZERO), ..Run::default() };
         act(cluster, &mut run);
         cluster.check();
+
         let is_shown = |(_, action): &&(ServerId, Action)| match action {
             Action::Notify(..) => self.has("votes"),
             Action::Send(_, message) if message.kind == PacketKind::Ping => false,
@@ -63,9 +64,26 @@ impl Command<'_> {
         }
     }
 
+    /// The step that the command `name` stands for at server `id`.
+    fn step(&self, name: &str, cluster: &Cluster, id: ServerId) -> Step {
+        let disk = &cluster.members[&id].disk;
+        match name {
+            "start" => Step::Start(id, self.number("memory=").unwrap_or(usize::MAX)),
+            "crash" => Step::Crash(id, disk.durable),
+            "flush" => Step::Flush(id, disk.log.len()),
+            "propose" => Step::Propose(id),
+            "disconnect" => Step::Close(cluster.peer(id).and_then(Peer::learner).expect("it follows").0, End::Master),
+            "time-out" => Step::GiveUp(id),
+            _ => panic!("{name} is no command"),
+        }
+    }
+
     fn play(&self, cluster: &mut Cluster) -> Vec<String> {
-        let (mut output, servers) = (vec![], self.list(""));
-        let (voters, observers) = (self.list("voters="), self.list("observers="));
+        let mut output = vec![];
+        let servers = self.list("");
+        let voters = self.list("voters=");
+        let observers = self.list("observers=");
+
         match self.0[0] {
             "ensemble" => {
                 let options = PeerOptions {
@@ -90,35 +108,29 @@ impl Command<'_> {
                 cluster.stabilize(duration, may, |cluster, step| self.take(cluster, &mut output, step));
             }
             "elect" => {
-                let (id, leader) = (ServerId(servers[0]), ServerId(self.list("leader=")[0]));
+                let id = ServerId(servers[0]);
+                let leader = ServerId(self.list("leader=")[0]);
                 self.run(cluster, &mut output, |cluster, run| cluster.elect(id, leader, usize::MAX, run));
             }
             "status" => output = text::status(cluster),
             "reconfig" => {
-                let (next, mut outcome) = (configuration(&voters, &observers), Ok(()));
+                let next = configuration(&voters, &observers);
+                let mut outcome = Ok(());
                 self.run(cluster, &mut output, |cluster, run| {
                     outcome = cluster.reconfigure(ServerId(servers[0]), &next, run)
                 });
-                output.extend(outcome.err().map(|refusal| format!("{:?}: {}", refusal.code, refusal.why)));
+                if let Err(refusal) = outcome {
+                    output.push(format!("{:?}: {}", refusal.code, refusal.why));
+                }
             }
             name => {
                 for id in servers.into_iter().map(ServerId) {
-                    let disk = &cluster.members[&id].disk;
-                    let step = match name {
-                        "start" => Step::Start(id, self.number("memory=").unwrap_or(usize::MAX)),
-                        "crash" => Step::Crash(id, disk.durable),
-                        "flush" => Step::Flush(id, disk.log.len()),
-                        "propose" => Step::Propose(id),
-                        "disconnect" => {
-                            Step::Close(cluster.peer(id).and_then(Peer::learner).expect("it follows").0, End::Master)
-                        }
-                        "time-out" => Step::GiveUp(id),
-                        _ => panic!("{name} is no command"),
-                    };
+                    let step = self.step(name, cluster, id);
                     self.take(cluster, &mut output, step);
                 }
             }
         }
+
         if self.has("quiet") { vec![] } else { output }
     }
 }
@@ -131,9 +143,13 @@ fn replay(script: &str) -> String {
         let commands =
             lines.iter().filter(|line| !line.starts_with('#')).map(|line| Command(line.split(' ').collect()));
         let output: Vec<String> = commands.flat_map(|command| command.play(&mut cluster)).collect();
-        lines.extend((!output.is_empty()).then(|| "----".to_owned()).into_iter().chain(output));
+        if !output.is_empty() {
+            lines.push("----".to_owned());
+            lines.extend(output);
+        }
         lines.join("\n") + "\n"
     };
+
     script.split("\n\n").map(block).collect::<Vec<_>>().join("\n")
 }
 
@@ -144,10 +160,12 @@ fn the_members_do_what_the_scenario_files_say() {
         println!("playing {}", path.display());
         let expected = std::fs::read_to_string(&path).unwrap();
         let actual = replay(&expected);
+
         if std::env::var("CORRAL_ZAB_REWRITE").is_ok_and(|text| text == "1") {
             std::fs::write(&path, actual).unwrap();
             continue;
         }
+
         for (expected, actual) in expected.split("\n\n").zip(actual.split("\n\n")) {
             assert!(expected == actual, "{} has:\n{expected}\n\nBut this has happened:\n{actual}", path.display());
         }

@@ -44,19 +44,29 @@ impl Simulation {
             has_observer_masters: random.random_ratio(1, 3),
             ..PeerOptions::new(ServerId(0), TICK)
         };
+
         let ids: Vec<i64> = (1..=6).collect();
         let (voters, rest) = ids.split_at(random.random_range(1..=5));
         let (observers, rest) = rest.split_at(random.random_range(0..=1));
         let spares = &rest[..options.reconfig.map_or(0, |_| random.random_range(0..=rest.len()))];
         let mut cluster = Cluster::new(voters, observers, spares, options);
+
         // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
         let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
         for id in Vec::from_iter(cluster.members.keys().copied()) {
             if random.random_bool(share) { cluster.identify(id) } else { cluster.member(id).commits_early = false }
         }
+
         let fault_interval = [20, 60, 200].choose(&mut random).copied();
-        let (cut_off, slow, reached) = Default::default();
-        Simulation { cluster, random, is_traced, fault_interval, cut_off, slow, reached }
+        Simulation {
+            cluster,
+            random,
+            is_traced,
+            fault_interval,
+            cut_off: BTreeSet::new(),
+            slow: BTreeSet::new(),
+            reached: BTreeSet::new(),
+        }
     }
 
     fn is_fault(&mut self, rarity: u32) -> bool {
@@ -65,7 +75,8 @@ impl Simulation {
 
     /// Does something to the cluster under random circumstances, and checks the result.
     fn run(&mut self, act: impl FnOnce(&mut Cluster, &mut Run)) {
-        let (is_doomed, random) = (self.is_fault(2), &mut self.random);
+        let is_doomed = self.is_fault(2);
+        let random = &mut self.random;
         let committed = &self.cluster.committed;
         let mut run = Run {
             crashes_after: is_doomed.then(|| random.random_range(1..4)),
@@ -74,15 +85,23 @@ impl Simulation {
             unreadable: random.random_ratio(1, 5).then(|| random.random_range(0..=committed.len())),
             actions: vec![],
         };
+
         let outcome = catch_unwind(AssertUnwindSafe(|| act(&mut self.cluster, &mut run)));
         for (id, action) in &run.actions {
-            if let Some(line) = self.is_traced.then(|| text::action(*id, action)).flatten() {
+            if self.is_traced
+                && let Some(line) = text::action(*id, action)
+            {
                 println!("{:?} {line}", self.cluster.now);
             }
             self.reached.extend(landmark(*id, action));
         }
-        outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        self.reached.extend((is_doomed && run.crashes_after.is_none()).then_some("a crash between two actions"));
+        if let Err(panic) = outcome {
+            std::panic::resume_unwind(panic);
+        }
+
+        if is_doomed && run.crashes_after.is_none() {
+            self.reached.insert("a crash between two actions");
+        }
         self.cluster.check();
     }
 
@@ -98,6 +117,7 @@ impl Simulation {
         if self.is_fault(1) {
             return self.fault(id);
         }
+
         match (self.random.random_range(0..100), self.cluster.peer(id)) {
             (0..10, None) => {
                 let in_memory = self.random.random_range(0..8);
@@ -120,7 +140,10 @@ impl Simulation {
             let (id, other) = self.cluster.parties(step);
             let is_cut = self.cut_off.contains(&id) != self.cut_off.contains(&other);
             match step {
-                Step::Vote(at) if is_cut || self.is_fault(1) => return drop(self.cluster.votes.remove(at)),
+                Step::Vote(at) if is_cut || self.is_fault(1) => {
+                    self.cluster.votes.remove(at);
+                    return;
+                }
                 Step::Connect(..) if is_cut => return self.take(Step::Connect(id, false)),
                 _ if is_cut || self.slow.contains(&id) && self.random.random_ratio(19, 20) => {}
                 _ if self.cluster.loses_packets(step) && (self.fault_interval.is_none() || self.random.random()) => {}
@@ -134,23 +157,39 @@ impl Simulation {
         self.cluster.now += self.random.random_range(Duration::ZERO..most);
         let is_due = |at: Duration| at <= self.cluster.now;
         let due = self.cluster.peers().filter(|(_, peer)| peer.deadline().is_some_and(is_due));
-        due.map(|(id, _)| Step::Tick(id)).collect::<Vec<_>>().into_iter().for_each(|step| self.take(step));
+        let due: Vec<ServerId> = due.map(|(id, _)| id).collect();
+        for id in due {
+            self.take(Step::Tick(id));
+        }
     }
 
     fn some_members(&mut self) -> BTreeSet<ServerId> {
-        let any = self.random.random();
-        self.cluster.members.keys().copied().filter(|_| any && self.random.random_ratio(2, 5)).collect()
+        let mut chosen = BTreeSet::new();
+        if self.random.random() {
+            for id in self.cluster.members.keys() {
+                if self.random.random_ratio(2, 5) {
+                    chosen.insert(*id);
+                }
+            }
+        }
+        chosen
     }
 
     fn fault(&mut self, id: ServerId) {
         match self.random.random_range(0..20) {
             0..4 => self.crash(id),
             // The power fails for several members at once.
-            4 => self.some_members().into_iter().for_each(|id| self.crash(id)),
+            4 => {
+                for id in self.some_members() {
+                    self.crash(id);
+                }
+            }
             5..10 => {
                 let end = if self.random.random() { End::Master } else { End::Learner };
                 let links = self.cluster.links.iter().filter(|(_, link)| link.carries()).map(|(link, _)| *link);
-                links.choose(&mut self.random).into_iter().for_each(|link| self.take(Step::Close(link, end)));
+                if let Some(link) = links.choose(&mut self.random) {
+                    self.take(Step::Close(link, end));
+                }
             }
             10..14 => self.cut_off = self.some_members(),
             14..18 => self.slow = self.some_members(),
@@ -164,19 +203,26 @@ impl Simulation {
         let disk = &self.cluster.members[&id].disk;
         let kept = self.random.random_range(disk.durable..=disk.log.len());
         self.take(Step::Crash(id, kept));
-        let (now, others) = (self.cluster.now, self.some_members());
+
+        let now = self.cluster.now;
+        let others = self.some_members();
         for other in others {
-            self.cluster.member(other).peer.iter_mut().for_each(|peer| peer.has_gone(now, id));
+            if let Some(peer) = &mut self.cluster.member(other).peer {
+                peer.has_gone(now, id);
+            }
         }
     }
 
     /// Asks for another role for one server, or for all.
     fn reconfigure(&mut self, leader: ServerId) {
         let before = self.cluster.members[&leader].disk.membership.committed().ensemble().clone();
-        let only = self.cluster.members.keys().copied().choose(&mut self.random).filter(|_| self.random.random());
-        let (mut voters, mut observers) = (vec![], vec![]);
+        let chosen = self.cluster.members.keys().copied().choose(&mut self.random).expect("there are members");
+        let changes_only_one: bool = self.random.random();
+
+        let mut voters = vec![];
+        let mut observers = vec![];
         for id in self.cluster.members.keys() {
-            let stays = only.is_some_and(|only| only != *id);
+            let stays = changes_only_one && *id != chosen;
             let role = if stays {
                 [5, 3, 0][usize::from(before.is_member(*id)) + usize::from(before.is_voter(*id))]
             } else {
@@ -191,29 +237,43 @@ impl Simulation {
         if voters.is_empty() {
             return;
         }
-        let (next, activated) = (configuration(&voters, &observers), self.cluster.configurations.len());
+
+        let next = configuration(&voters, &observers);
+        let activated = self.cluster.configurations.len();
         self.run(|cluster, run| _ = cluster.reconfigure(leader, &next, run));
         assert_eq!(self.cluster.configurations.len(), activated, "a change is activated only when it is durable");
     }
 
     fn play(&mut self) {
-        (0..2000).for_each(|_| self.step());
-        (self.fault_interval, self.cut_off, self.slow) = Default::default();
-        let (before, deadline) = (self.cluster.committed.len(), self.cluster.now + TICK * 300);
+        for _ in 0..2000 {
+            self.step();
+        }
+
+        self.fault_interval = None;
+        self.cut_off.clear();
+        self.slow.clear();
+
+        let before = self.cluster.committed.len();
+        let deadline = self.cluster.now + TICK * 300;
         for steps in 0.. {
             if self.cluster.has_converged() {
                 if self.cluster.committed.len() > before {
                     break;
                 }
                 let leader = self.cluster.peers().find(|(_, peer)| peer.accepts_proposals());
-                leader.map(|(id, _)| Step::Propose(id)).into_iter().for_each(|step| self.take(step));
+                if let Some((id, _)) = leader {
+                    self.take(Step::Propose(id));
+                }
             }
+
             assert!(self.cluster.now < deadline, "the ensemble does not recover");
             assert!(steps < 100_000, "the ensemble does not recover");
             self.step();
         }
+
         for pair in self.cluster.configurations.windows(2) {
-            let (old, new) = (pair[0].ensemble(), pair[1].ensemble());
+            let old = pair[0].ensemble();
+            let new = pair[1].ensemble();
             let kinds = [
                 ("growing from one voter", old.voters().len() == 1 && new.voters().len() > 2),
                 ("disjoint voters", old.voters().len() > 1 && old.voters().all(|id| !new.is_voter(id))),
@@ -249,16 +309,22 @@ fn landmark(id: ServerId, action: &Action) -> Option<&'static str> {
 #[test]
 fn committed_transactions_are_never_lost_and_the_ensemble_recovers() {
     let number = |name: &str, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let (first, seeds) = (number("CORRAL_ZAB_SEED", 0), number("CORRAL_ZAB_SEEDS", 1000));
-    let (mut counts, mut failed) = (BTreeMap::<&str, u64>::new(), vec![]);
+    let first = number("CORRAL_ZAB_SEED", 0);
+    let seeds = number("CORRAL_ZAB_SEEDS", 1000);
+    let mut counts = BTreeMap::<&str, u64>::new();
+    let mut failed = vec![];
+
     for seed in first..first + seeds {
         let mut simulation = Simulation::new(seed, seeds == 1);
         if catch_unwind(AssertUnwindSafe(|| simulation.play())).is_err() {
             println!("seed {seed} has failed:\n{}", text::status(&simulation.cluster).join("\n"));
             failed.push(seed);
         }
-        simulation.reached.into_iter().for_each(|what| *counts.entry(what).or_default() += 1);
+        for what in simulation.reached {
+            *counts.entry(what).or_default() += 1;
+        }
     }
+
     println!("of {seeds} seeds, so many have reached: {counts:#?}");
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
     assert!(seeds < 1000 || counts.len() == LANDMARKS, "something was never reached");
@@ -274,38 +340,44 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], options);
     let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let is_fast = |_: &Cluster, step| !matches!(step, Step::Flush(id, _) if id == slow);
+
     let starts = [early, slow, leader, observer].map(|id| Step::Start(id, 9));
     let restart = [Step::Crash(slow, 1), Step::Propose(leader)];
     for steps in [&starts[..], &[Step::Propose(leader)], &restart, &starts[1..2]] {
-        for step in steps.iter() {
+        for step in steps {
             take(cluster, *step);
         }
         cluster.stabilize(TICK * 2, is_fast, take);
     }
+
     take(cluster, Step::Propose(leader));
     cluster.stabilize(
         Duration::ZERO,
-        |it, step| is_fast(it, step) && !matches!(step, Step::Deliver(_, End::Master)),
+        |cluster, step| is_fast(cluster, step) && !matches!(step, Step::Deliver(_, End::Master)),
         take,
     );
     assert_eq!(cluster.committed.len(), 3);
+
     let link_of = |cluster: &Cluster, id| cluster.peer(id).unwrap().learner().unwrap().0;
     for step in [Step::Close(link_of(cluster, early), End::Master), Step::Crash(early, 3), Step::Start(joiner, 9)] {
         take(cluster, step);
     }
+
     let serving = |cluster: &Cluster| {
-        [leader, observer, joiner].map(|id| cluster.peer(id).is_some_and(|it| it.serves() && !it.is_stale()))
+        [leader, observer, joiner].map(|id| cluster.peer(id).is_some_and(|peer| peer.serves() && !peer.is_stale()))
     };
     for _ in 0..options.sync_limit + 2 {
-        let (now, link) = (cluster.now, link_of(cluster, slow));
+        let now = cluster.now;
+        let link = link_of(cluster, slow);
         cluster.member(leader).peer.as_mut().unwrap().progress(now, link);
         cluster.stabilize(TICK, is_fast, take);
         assert!(!serving(cluster)[2]);
     }
     assert_eq!(serving(cluster), [false; 3]);
+
     cluster.stabilize(TICK * 3, |_, _| true, take);
     // A server checks its lease in every turn, and the harness only when a timer expires.
-    for id in [observer, joiner].into_iter() {
+    for id in [observer, joiner] {
         take(cluster, Step::Tick(id));
     }
     assert_eq!((serving(cluster), cluster.established.len()), ([true; 3], 1));
@@ -315,22 +387,29 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
 /// `syncLimit`.
 #[test]
 fn early_commit_does_not_shorten_the_leases_on_slow_links() {
-    let (leader, options) = (ServerId(3), PeerOptions { sync_limit: 10, ..PeerOptions::new(ServerId(0), TICK) });
+    let leader = ServerId(3);
+    let options = PeerOptions { sync_limit: 10, ..PeerOptions::new(ServerId(0), TICK) };
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
     let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
-    (1..=3).for_each(|id| take(cluster, Step::Start(ServerId(id), 9)));
+    for id in 1..=3 {
+        take(cluster, Step::Start(ServerId(id), 9));
+    }
     cluster.stabilize(TICK * 4, |_, _| true, take);
+
     // The packets that the followers have sent in each of the last seven ticks.
     let mut delayed = std::collections::VecDeque::from(vec![vec![]; 7]);
     for _ in 0..40 {
         take(cluster, Step::Propose(leader));
         cluster.stabilize(TICK, |_, step| !matches!(step, Step::Deliver(_, End::Master)), take);
+
         let sent = cluster.links.iter().flat_map(|(id, link)| {
             let earlier = delayed.iter().flatten().filter(|other| *other == id).count();
             vec![*id; link.ends[End::Master as usize].inbox.len() - earlier]
         });
         delayed.push_back(sent.collect());
-        delayed.pop_front().into_iter().flatten().for_each(|link| take(cluster, Step::Deliver(link, End::Master)));
+        for link in delayed.pop_front().into_iter().flatten() {
+            take(cluster, Step::Deliver(link, End::Master));
+        }
         assert!(cluster.peers().all(|(_, peer)| peer.serves() && !peer.is_stale()));
     }
 }

@@ -115,7 +115,8 @@ where
         let node = self.node(id);
         let config = MemberConfig { me: id, members: MEMBERS, life: node.lives, timeout_ticks: 1 };
         let (member, outputs) = Instance::start(config, &node.log);
-        (node.member, node.lives) = (Some(member), node.lives + 1);
+        node.member = Some(member);
+        node.lives += 1;
         self.execute(id, outputs);
     }
 
@@ -157,7 +158,9 @@ where
         while let Some(at) = self.nodes.iter().position(|node| !node.is_flushed()) {
             self.flush(Id(at as u8 + 1));
         }
-        self.nodes.iter_mut().filter(|node| node.member.is_some()).for_each(|node| node.log.clear());
+        for node in self.nodes.iter_mut().filter(|node| node.member.is_some()) {
+            node.log.clear();
+        }
     }
 
     fn flush(&mut self, id: Id) {
@@ -168,6 +171,7 @@ where
     /// Removes the messages that get lost, and with `keeps` those without an effect that it does not keep.
     fn prune(&mut self, lost: fn(&P::Message) -> bool, keeps: Option<fn(&P, &P::Message) -> bool>) {
         self.network.retain(|(.., message)| !lost(message) && !P::is_heartbeat(message));
+
         let Some(keeps) = keeps else { return };
         let nodes = &self.nodes;
         let matters = |(from, to, message): &(Id, Id, P::Message)| {
@@ -203,7 +207,9 @@ where
             left: self.budget,
             history: History::default(),
         };
-        (1..=MEMBERS).for_each(|id| state.start(Id(id)));
+        for id in 1..=MEMBERS {
+            state.start(Id(id));
+        }
         vec![state]
     }
 
@@ -211,35 +217,52 @@ where
         if !state.history.is_sound() {
             return;
         }
+
         let leads =
             |to: u8| state.nodes[usize::from(to) - 1].member.as_ref().is_some_and(|member| member.protocol().leads());
-        steps.extend(self.requests.get(state.requests).filter(|(to, _)| leads(*to)).map(|_| Step::Request));
+        if self.requests.get(state.requests).is_some_and(|(to, _)| leads(*to)) {
+            steps.push(Step::Request);
+        }
         for (from, to, message) in &state.network {
             let deliver = |stays| Step::Deliver { from: *from, to: *to, message: message.clone(), stays };
             steps.push(deliver(false));
-            steps.extend((state.left.duplicates > 0).then(|| deliver(true)));
+            if state.left.duplicates > 0 {
+                steps.push(deliver(true));
+            }
         }
+
         if self.is_synchronous && state.left.ticks > 0 && (state.is_quiet() || state.left.early > 0) {
             steps.push(Step::TickAll);
         }
+
         for (node, id) in state.nodes.iter().zip(1..) {
             let id = Id(id);
             if node.member.is_none() {
-                steps.extend((state.left.restarts > 0).then_some(Step::Restart(id)));
+                if state.left.restarts > 0 {
+                    steps.push(Step::Restart(id));
+                }
                 continue;
             }
-            steps.extend((!node.is_flushed()).then_some(Step::Flush(id)));
+
+            if !node.is_flushed() {
+                steps.push(Step::Flush(id));
+            }
             // Members differ only in their numbers, so those without a client never act first.
             let has_client = self.requests.iter().any(|(to, _)| Id(*to) == id);
             let may_time_out = state.left.ticks > 0 && !self.is_synchronous && (has_client || self.forgets.is_none());
-            steps.extend(may_time_out.then_some(Step::TimeOut(id)));
-            steps.extend((state.left.crashes > 0).then_some(Step::Crash(id)));
+            if may_time_out {
+                steps.push(Step::TimeOut(id));
+            }
+            if state.left.crashes > 0 {
+                steps.push(Step::Crash(id));
+            }
         }
     }
 
     fn next_state(&self, before: &State<P>, step: Step<P::Message>) -> Option<State<P>> {
         mutation::set(self.mutation);
         let mut state = before.clone();
+
         match step {
             Step::Request => {
                 let (to, write) = self.requests[state.requests];
@@ -263,7 +286,9 @@ where
             Step::TickAll => {
                 state.left.ticks -= 1;
                 state.left.early -= u8::from(!state.is_quiet());
-                (1..=MEMBERS).for_each(|id| state.input(Id(id), Input::Tick));
+                for id in 1..=MEMBERS {
+                    state.input(Id(id), Input::Tick);
+                }
             }
             Step::Crash(id) => {
                 state.left.crashes -= 1;
@@ -280,11 +305,13 @@ where
                 state.start(id);
             }
         }
+
         if state.left.crashes == 0 {
             state.flush_all();
         }
         // A member that has restarted could need what it ignored before.
-        state.prune(self.lost, self.forgets.filter(|_| state.left.restarts == 0));
+        let keeps = if state.left.restarts == 0 { self.forgets } else { None };
+        state.prune(self.lost, keeps);
         (state != *before).then_some(state)
     }
 
@@ -307,8 +334,10 @@ where
     P::Message: Ord + Send + Sync + 'static,
     P::Record: Send + Sync + 'static,
 {
-    let (requests, budget, mutation) = (scope.requests.len(), scope.budget, scope.mutation);
+    let Scope { budget, mutation, .. } = scope;
+    let requests = scope.requests.len();
     let name = format!("{name}, {requests} requests, {budget:?}, {mutation:?}");
+
     // Breadth-first search finds the shortest way to a broken safety property. Depth-first search needs less memory.
     let is_bounded = budget.is_bounded && std::env::var_os("CORRAL_LAB_UNBOUNDED").is_none();
     let builder = scope.checker().threads(2).target_state_count(if is_bounded { TRANSITIONS_MAX } else { 0 });
@@ -331,8 +360,11 @@ where
         assert!(checker.discovery("a write is committed").is_some(), "{name}: nothing is ever committed");
         return None;
     };
+
     let history = path.last_state().history.clone();
-    path.into_actions().iter().for_each(|step| println!("    {step:?}"));
+    for step in path.into_actions() {
+        println!("    {step:?}");
+    }
     let property = SafetyProperty::ALL.into_iter().find(|property| history.broken(*property).is_some());
     println!("    {:?}", property.and_then(|property| history.broken(property)));
     property
@@ -359,7 +391,8 @@ fn two_phase_commit_always_agrees() {
 }
 
 fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let (requests, lost) = (ONE, |_: &_| false);
+    let requests = ONE;
+    let lost = |_: &_| false;
     search::<ThreePhase>(
         "3pc",
         Scope { requests, budget, is_synchronous: true, lost, forgets: None, is_within: |_| true, mutation },
@@ -377,10 +410,11 @@ fn three_phase_commit_agrees_while_silence_means_death() {
 }
 
 fn paxos<const ROUNDS: u32>(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let (requests, lost) = (RIVALS, |message: &_| {
+    let requests = RIVALS;
+    let lost = |message: &_| {
         use crate::paxos::Message::{Chosen, Overtaken};
         matches!(message, Chosen(..) | Overtaken(_))
-    });
+    };
     let is_within = |paxos: &Paxos| paxos.round() <= ROUNDS;
     search::<Paxos>(
         "paxos",
@@ -397,10 +431,11 @@ fn paxos_never_chooses_two_values() {
 }
 
 fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let (requests, lost) = (RIVALS, |message: &_| {
+    let requests = RIVALS;
+    let lost = |message: &_| {
         use crate::raft::Message::{Append, Appended, Vote};
         matches!(message, Append { entry: None, .. } | Vote(_, false) | Appended(_, false, _))
-    });
+    };
     search::<Raft>(
         "raft",
         Scope {

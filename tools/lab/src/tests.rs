@@ -38,7 +38,7 @@ fn locked_ms<P: Protocol>(run: &Simulation<P>) -> u64 {
 
 #[track_caller]
 fn sound<P: Protocol>(run: &Simulation<P>) {
-    for property in SafetyProperty::ALL.into_iter() {
+    for property in SafetyProperty::ALL {
         assert_eq!(run.history.broken(property), None, "{property}");
     }
 }
@@ -76,6 +76,7 @@ fn paxos_proposers_duel_until_there_is_one_leader() {
         sound(run);
         assert!([x(1), x(2)].iter().any(|write| run.history.answer_for(*write) == Some(Answer::Committed)));
     });
+
     let mut run = Simulation::<Paxos>::new(Settings::default());
     (Paxos::scenarios()[1].play)(&mut run, 0);
     let RequestTimes { requested, answered } = run.requests[&x(1)];
@@ -87,14 +88,15 @@ fn a_new_leader_replaces_what_only_the_old_one_had() {
     fn check<P: Subject>(name: &str, lost: &[Write], kept: &[Write]) {
         play::<P>(name, |run| {
             sound(run);
-            for write in lost.iter() {
+            for write in lost {
                 assert_eq!(run.history.knowing(*write), 0, "{write} was only proposed");
             }
-            for write in kept.iter() {
+            for write in kept {
                 assert_eq!(run.history.knowing(*write), 3, "{write} is known to all");
             }
         });
     }
+
     check::<Paxos>("leader-isolated", &[], &[x(1), x(3)]);
     check::<Raft>("leader-isolated", &[x(2)], &[x(1), x(3)]);
     check::<Zab>("leader-isolated", &[x(2)], &[x(1), x(3)]);
@@ -111,6 +113,7 @@ fn raft_does_not_commit_an_entry_of_an_earlier_term_by_counting() {
         mutation::set(None);
         run.history.broken(SafetyProperty::Agreement).map(str::to_owned)
     };
+
     assert_eq!(broken(None), None);
     assert!(broken(Some(Mutation::EarlierTermsAreCounted)).is_some());
 }
@@ -123,6 +126,7 @@ fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
         let RequestTimes { requested, answered } = run.requests[&x(1)];
         answered.expect("the write is answered") - requested
     }
+
     assert!(latency::<TwoPhase>() > 100);
     assert!(latency::<ThreePhase>() > 200);
     assert_eq!([latency::<Paxos>(), latency::<Raft>(), latency::<Zab>()], [25; 3]);
@@ -151,12 +155,14 @@ fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -
     let members = [3, 5][seed as usize % 2];
     let mut run = Simulation::<P>::new(Settings { members, seed, trace: false, ..Settings::default() });
     run.network_faults = network_faults;
+
     for value in 1..=30 {
         let to = Id(run.draw(members.into()) as u8 + 1);
         let key = run.draw(3) as u32;
         run.request(to, Write { key, value });
         let pause = [5, 20, 40, 300][run.draw(4) as usize];
         run.run_for(pause);
+
         let id = Id(run.draw(members.into()) as u8 + 1);
         match run.draw(8) {
             0 | 1 if run.protocol(id).is_some() => run.crash(id),
@@ -166,13 +172,14 @@ fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -
             _ => {}
         }
     }
+
     run.network_faults = NetworkFaults::default();
     run.heal();
-    run.members()
-        .filter(|id| run.protocol(*id).is_none())
-        .collect::<Vec<_>>()
-        .into_iter()
-        .for_each(|id| run.restart(id));
+    for id in run.members() {
+        if run.protocol(id).is_none() {
+            run.restart(id);
+        }
+    }
     run.run_for(3000);
     run
 }
@@ -190,6 +197,7 @@ fn first_broken<P: Protocol>(seeds: impl Iterator<Item = u64>) -> Option<(u64, S
         let last = Write { key: 9, value: 99 };
         run.request(Id(1), last);
         let goes_on = run.run_until(10_000, |run| run.history.knowing(last) == run.members().count());
+
         let how = SafetyProperty::ALL
             .into_iter()
             .find_map(|property| Some(format!("{property}: {}", run.history.broken(property)?)));

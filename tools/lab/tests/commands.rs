@@ -48,7 +48,8 @@ fn wrong_input_is_answered_with_what_there_is() {
 
 #[test]
 fn a_run_is_drawn_as_text_and_as_a_page() {
-    let (dir, same) = (temp_dir(), ["run", "3pc", "--scenario", "partition"]);
+    let dir = temp_dir();
+    let same = ["run", "3pc", "--scenario", "partition"];
     let file = dir.path().join("run.html");
     let text = lab(&[&same[..], &["--html", file.to_str().unwrap()]].concat()).unwrap();
     assert!(text.contains("PRE-COMMIT x=1 (lost)"));
@@ -79,7 +80,8 @@ fn a_comparison_counts_and_measures() {
 /// Each member has a log of the engine, with the records of its protocol.
 #[test]
 fn committed_writes_are_in_the_logs_of_a_majority() {
-    let (dir, time) = (temp_dir(), Duration::from_millis(20));
+    let dir = temp_dir();
+    let time = Duration::from_millis(20);
     real::measure::<corral_lab::raft::Raft>(dir.path(), 3, time).unwrap();
     let has = |member: &Path, text: &str| {
         let mut found = false;

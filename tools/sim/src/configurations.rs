@@ -190,7 +190,7 @@ mod tests {
             edit: None,
             before_edit: Zxid::ZERO,
         };
-        for next in changes.iter() {
+        for next in &changes {
             assert!(all.record_pending(&Membership::new(first.clone(), Some(next.clone()))));
         }
         (all, changes)
@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn an_edit_is_shown_only_after_the_transactions_of_the_old_members() {
-        let ((mut all, _), edit) = (with_two_changes(), voters(&[1, 2, 4], Zxid::new(2, 0)));
+        let (mut all, _) = with_two_changes();
+        let edit = voters(&[1, 2, 4], Zxid::new(2, 0));
         all.record_edit(Configuration::clone(&edit));
         all.chain.push(edit);
         all.record_position(Zxid::new(3, 7));
@@ -219,7 +220,7 @@ mod tests {
     #[should_panic(expected = "as a change of")]
     fn the_chain_does_not_fork() {
         let (mut all, changes) = with_two_changes();
-        for change in changes.iter() {
+        for change in &changes {
             _ = all.record_active(change, |_| true)
         }
     }

@@ -603,7 +603,8 @@ mod tests {
     /// late.
     #[test]
     fn a_planned_arrival_waits_for_the_end_of_the_senders_turn() {
-        let (wires, ms) = (Rc::default(), Duration::from_millis);
+        let wires = Rc::default();
+        let ms = Duration::from_millis;
         let (id, mut pipe) = Wires::dial(&wires, LifeId { member: 0, number: 1 }, 1, PeerPort::Election, [100; 2]);
         let _called = Wires::take_call(&wires, id, LifeId { member: 1, number: 1 });
         for (written_at, planned, postponed) in [(1, 1, None), (400, 0, Some(ms(400)))] {

@@ -289,7 +289,7 @@ mod tests {
         for sizes in [&[4 << 20, 10][..], &[10 << 20], &[1000, 4 << 20], &[20 << 20, 5], &[6], &[]] {
             let mut log = CopiedLog::open(dir.path(), START).unwrap();
             assert_eq!(log.last_bytes().is_none(), counts.is_empty());
-            for len in sizes.iter() {
+            for len in sizes {
                 append(&mut log, *len);
             }
             log.finish().unwrap();

@@ -618,7 +618,8 @@ mod tests {
 
     #[test]
     fn a_member_is_an_id_or_a_line_with_a_client_port() {
-        let parse = |text: &str| text.parse::<Named>().map(|it| (it.id.0, it.spec.map(|spec| spec.to_string())));
+        let parse =
+            |text: &str| text.parse::<Named>().map(|named| (named.id.0, named.spec.map(|spec| spec.to_string())));
         assert_eq!(parse("4"), Ok((4, None)));
         assert_eq!(parse("server.4=a:1:2:observer;3"), Ok((4, Some("a:1:2:observer;0.0.0.0:3".to_owned()))));
         // A shell cuts a line without quotes at the semicolon.

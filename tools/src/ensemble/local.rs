@@ -431,7 +431,8 @@ mod tests {
         let pid = i32::try_from(child.id()).unwrap();
         let has = |argument| has_argument(pid, Path::new(argument));
         corral_testkit::eventually("the shell has started", || has("zoo.cfg").then_some(()));
-        let (misses, has_other) = ((0..5_000).filter(|_| !has("zoo.cfg")).count(), has("other.cfg"));
+        let misses = (0..5_000).filter(|_| !has("zoo.cfg")).count();
+        let has_other = has("other.cfg");
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!((misses, has_other, has("zoo.cfg")), (0, false, false));

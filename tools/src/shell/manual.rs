@@ -36,7 +36,7 @@ mod tests {
     fn the_manual_has_the_options_of_the_usage_line() {
         let command = command();
         command.clone().debug_assert();
-        let mut documented: Vec<&str> = command.get_arguments().map(|it| it.get_id().as_str()).collect();
+        let mut documented: Vec<&str> = command.get_arguments().map(|argument| argument.get_id().as_str()).collect();
         let words = super::super::USAGE.split([' ', '[', ']']).filter(|word| word.starts_with('-'));
         let mut accepted: Vec<&str> = words.map(|word| word.trim_start_matches('-')).collect();
         documented.sort_unstable();

@@ -98,7 +98,7 @@ enum Event {
         in_memory: usize,
     },
     /// A member that has no role gets a vote with a newer configuration.
-    Hear {
+    Notify {
         member: ServerId,
         from: ServerId,
     },
@@ -121,6 +121,7 @@ impl Scope {
             reconfig: (!self.change.is_empty()).then_some(RECONFIG),
             ..PeerOptions::new(ServerId(0), TICK)
         };
+
         let voters: Vec<i64> = (1..=self.voters).collect();
         let spares: Vec<i64> = self.change.iter().copied().filter(|id| *id > self.voters).collect();
         let mut cluster = match self.twist {
@@ -128,15 +129,18 @@ impl Scope {
             _ => Cluster::new(&voters, &[], &spares, options),
         };
         if self.twist == Some(Twist::Duplicate) {
-            for id in voters.iter() {
+            for id in &voters {
                 cluster.identify(ServerId(*id));
             }
         }
-        let (all, leader, run) =
-            (Vec::from_iter(cluster.members.keys().copied()), ServerId(self.voters), &mut Run::default());
-        for id in all.iter() {
+
+        let all = Vec::from_iter(cluster.members.keys().copied());
+        let leader = ServerId(self.voters);
+        let run = &mut Run::default();
+        for id in &all {
             cluster.member(*id).commits_early = self.commits_early;
         }
+
         if self.is_established {
             for member in std::iter::once(leader).chain(all.iter().copied().filter(|id| *id != leader)) {
                 cluster.elect(member, leader, 0, run);
@@ -148,6 +152,7 @@ impl Scope {
         if self.twist == Some(Twist::Duplicate) {
             cluster.duplicate(ServerId(1), TWIN);
         }
+
         let is_symmetric = self.elections == Forged && self.change.is_empty() && self.twist.is_none();
         let interchangeable =
             all.into_iter().filter(|id| is_symmetric && !(self.is_established && *id == leader)).collect();
@@ -156,7 +161,9 @@ impl Scope {
 
     /// Returns false if this exceeds the budget.
     fn take(&self, state: &mut State, event: Event) -> bool {
-        let (State { cluster, left, .. }, run) = (state, &mut Run::default());
+        let State { cluster, left, .. } = state;
+        let run = &mut Run::default();
+
         match event {
             Event::Step(step) => {
                 match step {
@@ -178,20 +185,25 @@ impl Scope {
                     Membership::new(configuration(self.change, &[]).into(), None).edited()
             }
             Event::Elect { member, leader, in_memory } => cluster.elect(member, leader, in_memory, run),
-            Event::Hear { member, from } => {
+            Event::Notify { member, from } => {
                 cluster.take(Step::Start(member, 0), run);
                 cluster.notify(&cluster.forge(from, member, Vote::NONE), run);
             }
         }
+
         while let Some(step) = self.unobservable(cluster) {
             cluster.take(step, run);
         }
+
         // The election port keeps only the newest vote for each member.
-        cluster.votes.retain(|_| self.elections == Real);
+        if self.elections == Forged {
+            cluster.votes.clear();
+        }
         cluster.votes.reverse();
         cluster.votes.sort_by_key(|ballot| (ballot.from, ballot.to));
         cluster.votes.dedup_by_key(|ballot| (ballot.from, ballot.to));
         cluster.check();
+
         let leads = |action: &Action| matches!(action, Action::Transition(Transition::Elected(_, PeerState::Leading)));
         let leaderships = run.actions.iter().filter(|(_, action)| leads(action)).count() as u8;
         let is_within =
@@ -208,16 +220,19 @@ impl Scope {
                 return Some(Step::Crash(id, cluster.members[&id].disk.log.len()));
             }
         }
+
         cluster.pending().into_iter().find(|step| match *step {
             Step::Transferred(_) => true,
             Step::Connect(_, succeeds) => succeeds && self.elections == Forged,
             Step::Deliver(link, end) => {
                 let socket = &cluster.links[&link].ends[end as usize];
-                let (peer, message) = (cluster.peer(socket.owner).expect("its end is open"), &socket.inbox[0]);
+                let peer = cluster.peer(socket.owner).expect("its end is open");
+                let message = &socket.inbox[0];
                 match message.kind {
                     // The leader ignores the second acknowledgement of an epoch.
                     PacketKind::Ack if end == End::Master => {
-                        message.zxid.counter() == 0 && peer.leadership().is_some_and(|it| it.is_synchronized(link))
+                        message.zxid.counter() == 0
+                            && peer.leadership().is_some_and(|leadership| leadership.is_synchronized(link))
                     }
                     // If a learner does not act on a packet, that changes only state which ends with the link.
                     PacketKind::Ack
@@ -236,43 +251,68 @@ impl Scope {
         })
     }
 
+    /// Appends the events that are possible at a member that is down.
+    fn events_while_down(&self, state: &State, id: ServerId, events: &mut Vec<Event>) {
+        let State { cluster, left, .. } = state;
+        if self.elections == Real {
+            if cluster.peers().count() < 2 {
+                events.push(Event::Step(Step::Start(id, usize::MAX)));
+            }
+            return;
+        }
+
+        let disk = &cluster.members[&id].disk;
+        let is_unedited = **disk.membership.latest().ensemble() == **cluster.configurations[0].ensemble();
+        if self.twist == Some(Twist::Edit) && self.change.contains(&id.0) && is_unedited {
+            events.push(Event::Edit(id));
+        }
+
+        let may_lead = |leader: ServerId| disk.membership.ensemble().may_lead(leader);
+        let elect = |leader, in_memory| Event::Elect { member: id, leader, in_memory };
+        if may_lead(id) && left.leaderships > 0 {
+            events.extend((0..=disk.log.len()).map(|in_memory| elect(id, in_memory)));
+        }
+        for (leader, peer) in cluster.peers() {
+            if peer.leadership().is_some() && may_lead(leader) && leader != cluster.members[&id].options.me {
+                events.push(elect(leader, 0));
+            }
+        }
+
+        for (from, other) in &cluster.members {
+            if other.disk.membership.version() > disk.membership.version() {
+                events.push(Event::Notify { member: id, from: *from });
+            }
+        }
+    }
+
     fn events_of(&self, state: &State, id: ServerId, events: &mut Vec<Event>) {
         let State { cluster, left, .. } = state;
-        let disk = &cluster.members[&id].disk;
         let Some(peer) = cluster.peer(id) else {
-            if self.elections == Real {
-                return events
-                    .extend((cluster.peers().count() < 2).then_some(Event::Step(Step::Start(id, usize::MAX))));
-            }
-            let is_unedited = **disk.membership.latest().ensemble() == **cluster.configurations[0].ensemble();
-            events.extend(
-                (self.twist == Some(Twist::Edit) && self.change.contains(&id.0) && is_unedited)
-                    .then_some(Event::Edit(id)),
-            );
-            let may_lead = |leader: ServerId| disk.membership.ensemble().may_lead(leader);
-            let elect = |leader, in_memory| Event::Elect { member: id, leader, in_memory };
-            events.extend((0..=disk.log.len()).filter(|_| may_lead(id) && left.leaderships > 0).map(|n| elect(id, n)));
-            let leaders = cluster.peers().filter(|(leader, peer)| {
-                peer.leadership().is_some() && may_lead(*leader) && *leader != cluster.members[&id].options.me
-            });
-            events.extend(leaders.map(|(leader, _)| elect(leader, 0)));
-            let newer =
-                cluster.members.iter().filter(|(_, other)| other.disk.membership.version() > disk.membership.version());
-            return events.extend(newer.map(|(from, _)| Event::Hear { member: id, from: *from }));
+            self.events_while_down(state, id, events);
+            return;
         };
+
         let is_stuck = match peer.leadership() {
             Some(leadership) => !leadership.is_established() || !leadership.has_quorum(),
             None => cluster.pending().contains(&Step::Connect(id, false)),
         };
-        let may = [
-            (peer.accepts_proposals() && left.proposals > 0, Event::Step(Step::Propose(id))),
-            (peer.accepts_proposals() && state.may_reconfigure, Event::Reconfigure(id)),
-            (peer.phase() == Phase::Election, Event::Step(Step::Tick(id))),
-            (is_stuck, Event::Step(Step::GiveUp(id))),
-        ];
-        events.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, event)| event));
-        let kept = (disk.durable..=disk.log.len()).filter(|_| left.crashes > 0);
-        events.extend(kept.map(|kept| Event::Step(Step::Crash(id, kept))));
+        if peer.accepts_proposals() && left.proposals > 0 {
+            events.push(Event::Step(Step::Propose(id)));
+        }
+        if peer.accepts_proposals() && state.may_reconfigure {
+            events.push(Event::Reconfigure(id));
+        }
+        if peer.phase() == Phase::Election {
+            events.push(Event::Step(Step::Tick(id)));
+        }
+        if is_stuck {
+            events.push(Event::Step(Step::GiveUp(id)));
+        }
+
+        if left.crashes > 0 {
+            let disk = &cluster.members[&id].disk;
+            events.extend((disk.durable..=disk.log.len()).map(|kept| Event::Step(Step::Crash(id, kept))));
+        }
     }
 }
 
@@ -286,16 +326,17 @@ fn concerned(cluster: &Cluster, event: Event) -> ServerId {
             cluster.links[&link].ends[End::Learner as usize].owner
         }
         Event::Step(step) => cluster.parties(step).0,
-        Event::Reconfigure(member) | Event::Edit(member) | Event::Elect { member, .. } | Event::Hear { member, .. } => {
-            member
-        }
+        Event::Reconfigure(member)
+        | Event::Edit(member)
+        | Event::Elect { member, .. }
+        | Event::Notify { member, .. } => member,
     }
 }
 
 /// Returns true if the members soon serve together, once all are up and timeouts are longer than the delivery of
 /// messages.
 fn recovers(cluster: Cluster) -> bool {
-    reaches(cluster, Some, Cluster::has_converged)
+    reaches(cluster, |_| true, Cluster::has_converged)
 }
 
 /// Returns true if there is soon a new leader although server `lost` is down, or else cannot be dialled. Also true if a
@@ -304,27 +345,30 @@ fn elects_without(mut cluster: Cluster, lost: ServerId, is_down: bool) -> bool {
     if !cluster.members.values().all(|member| member.disk.membership.is_quorum(|voter| voter != lost)) {
         return true;
     }
+
     let leaders = cluster.peers().filter(|(_, peer)| peer.leadership().is_some()).map(|(id, _)| id);
     for id in Vec::from_iter(leaders.chain([lost])) {
         cluster.take(Step::Crash(id, cluster.members[&id].disk.durable), &mut Run::default());
     }
     cluster.firewalled = Some(lost);
-    let fault = |step| Some(step).filter(|step| !(is_down && matches!(step, Step::Start(id, _) if *id == lost)));
-    reaches(cluster, fault, |cluster| cluster.peers().any(|(_, peer)| peer.accepts_proposals()))
+
+    let allowed = |step| !(is_down && matches!(step, Step::Start(id, _) if id == lost));
+    reaches(cluster, allowed, |cluster| cluster.peers().any(|(_, peer)| peer.accepts_proposals()))
 }
 
 /// Returns true if `goal` holds within five `initLimit`s, in which the members that `allowed` lets start run without a
 /// fault.
-fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> Option<Step>, goal: impl Fn(&Cluster) -> bool) -> bool {
+fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> bool, goal: impl Fn(&Cluster) -> bool) -> bool {
     let run = &mut Run::default();
     for _ in 0..100 {
         if goal(&cluster) {
             return true;
         }
+
         cluster.now += TICK / 2;
         for id in Vec::from_iter(cluster.members.keys().copied()) {
             let step = if cluster.peer(id).is_some() { Step::Tick(id) } else { Step::Start(id, usize::MAX) };
-            for step in allowed(step).into_iter() {
+            if allowed(step) {
                 cluster.take(step, run);
             }
             cluster.stabilize(
@@ -362,13 +406,17 @@ impl Model for Scope {
         if state.broken.is_some() {
             return;
         }
+
         events.extend(
             cluster.pending().into_iter().filter(|step| !matches!(step, Step::Connect(_, false))).map(Event::Step),
         );
         for (link, _) in cluster.links.iter().filter(|(_, link)| link.carries() && state.left.breaks > 0) {
             events.extend([End::Master, End::Learner].map(|end| Event::Step(Step::Close(*link, end))));
         }
-        cluster.members.keys().for_each(|id| self.events_of(state, *id, events));
+        for id in cluster.members.keys() {
+            self.events_of(state, *id, events);
+        }
+
         events.retain(|event| !state.interchangeable.iter().skip(1).any(|id| *id == concerned(cluster, *event)));
     }
 
@@ -377,6 +425,7 @@ impl Model for Scope {
         let mut state = before.clone();
         state.interchangeable.retain(|id| *id != concerned(&before.cluster, event));
         state.may_reconfigure &= !matches!(event, Event::Reconfigure(_));
+
         match catch_unwind(AssertUnwindSafe(|| self.take(&mut state, event))) {
             Ok(is_within_budget) => is_within_budget.then_some(state),
             Err(panic) => Some(State { broken: Some(panic_message(panic.as_ref())), ..before.clone() }),
@@ -388,6 +437,7 @@ impl Model for Scope {
             let mut sockets = state.cluster.links.values().flat_map(|link| &link.ends);
             sockets.any(|socket| socket.inbox.iter().any(|message| message.kind == kind))
         }
+
         let mut properties = vec![
             Property::always(SAFE, |_, state: &State| state.broken.is_none()),
             Property::always("the ensemble recovers", |scope: &Scope, State { cluster, .. }: &State| {
@@ -415,6 +465,7 @@ impl Model for Scope {
                 state.cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).count() > 1
             }),
         ];
+
         match self.twist {
             Some(Twist::Promotion | Twist::Outage) => properties.push(Property::always(
                 "a healthy quorum elects a leader",
@@ -434,12 +485,14 @@ impl Model for Scope {
             })),
             None => {}
         }
+
         if self.commits_early {
             properties.push(Property::sometimes("a follower commits first", |_, State { cluster, .. }: &State| {
                 let newest = cluster.committed.last().map(|(zxid, _)| *zxid);
                 cluster.peers().any(|(_, peer)| peer.accepts_proposals() && Some(peer.committed()) < newest)
             }));
         }
+
         if self.has_request() {
             properties.push(Property::sometimes(COMPLETED, |_, State { cluster, .. }: &State| {
                 let version = cluster.configuration().version();

@@ -103,7 +103,9 @@ impl Elections {
                 state.left.partitions -= 1;
                 state.cut_off = Some(member);
                 let cut = state.wires.iter_mut().filter(|((from, to), _)| *from == member || *to == member);
-                cut.for_each(|(_, wire)| wire.queue.clear());
+                for (_, wire) in cut {
+                    wire.queue.clear();
+                }
             }
             Step::Heal => state.heal(),
             Step::Lose { from, to } => {
@@ -143,9 +145,9 @@ impl Model for Elections {
         if state.broken.is_some() {
             return;
         }
+
         let left = state.left;
-        for ((from, to), wire) in &state.wires {
-            let (from, to) = (*from, *to);
+        for (&(from, to), wire) in &state.wires {
             if !wire.queue.is_empty() {
                 steps.push(Step::Deliver { from, to });
                 if left.losses > 0 {
@@ -156,22 +158,32 @@ impl Model for Elections {
                 steps.push(Step::Repeat { from, to });
             }
         }
+
         for (index, member) in state.members.iter().enumerate() {
             let Some(election) = &member.election else {
                 steps.push(Step::Start(index));
                 continue;
             };
-            let may = [
-                (left.crashes > 0, Step::Crash(index)),
-                (left.partitions > 0 && state.cut_off.is_none(), Step::CutOff(index)),
-                (election.state == PeerState::Looking, Step::TimeOut(index)),
-                (election.state != PeerState::Looking && left.elections > 0, Step::RestartElection(index)),
-                (left.epochs > 0 && state.has_quorum(index), Step::Establish { leader: index }),
-            ];
-            steps.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, step)| step));
+
+            if left.crashes > 0 {
+                steps.push(Step::Crash(index));
+            }
+            if left.partitions > 0 && state.cut_off.is_none() {
+                steps.push(Step::CutOff(index));
+            }
+            if election.state == PeerState::Looking {
+                steps.push(Step::TimeOut(index));
+            } else if left.elections > 0 {
+                steps.push(Step::RestartElection(index));
+            }
+            if left.epochs > 0 && state.has_quorum(index) {
+                steps.push(Step::Establish { leader: index });
+            }
+
             let leaders = (0..state.members.len()).filter(|leader| state.may_adopt(index, *leader));
             steps.extend(leaders.map(|leader| Step::Adopt { follower: index, leader }));
         }
+
         if state.cut_off.is_some() {
             steps.push(Step::Heal);
         }
@@ -190,6 +202,7 @@ impl Model for Elections {
         fn leaders(state: &State) -> usize {
             (0..state.members.len()).filter(|leader| state.leads(*leader)).count()
         }
+
         vec![
             Property::always("no rule of the election is violated", |_, state: &State| state.broken.is_none()),
             Property::always("a quiet network ends with one leader", |model: &Elections, state: &State| {

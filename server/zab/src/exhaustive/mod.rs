@@ -62,14 +62,8 @@ where
         Search::BreadthFirst => judge(builder.spawn_bfs().join(), search, scope, start, never, why),
         Search::DepthFirst => judge(builder.spawn_dfs().join(), search, scope, start, never, why),
         Search::Bounded { transitions, .. } => {
-            judge(
-                builder.threads(1).target_state_count(transitions).spawn_dfs().join(),
-                search,
-                scope,
-                start,
-                never,
-                why,
-            );
+            let checker = builder.threads(1).target_state_count(transitions).spawn_dfs().join();
+            judge(checker, search, scope, start, never, why);
         }
     }
 }
@@ -86,9 +80,12 @@ fn judge<M>(
     M::State: Clone + Debug + Hash + PartialEq,
     M::Action: Clone + Debug + PartialEq,
 {
-    let (unique, steps, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
+    let unique = checker.unique_state_count();
+    let steps = checker.state_count();
+    let depth = checker.max_depth();
     println!("{scope}: {unique} states, {steps} steps between them, depth {depth}, in {:.1?}", start.elapsed());
     assert!(checker.is_done(), "{scope}: the search has not ended");
+
     let may_miss = if let Search::Bounded { may_miss, .. } = search { may_miss } else { &[] };
     let mut wrong = Vec::new();
     for property in checker.model().properties() {
@@ -96,7 +93,9 @@ fn judge<M>(
         match (property.expectation, checker.discovery(name)) {
             (Expectation::Always, Some(path)) => {
                 let why = why(path.last_state());
-                path.into_actions().iter().for_each(|step| println!("    {step:?}"));
+                for step in path.into_actions() {
+                    println!("    {step:?}");
+                }
                 wrong.push(format!("violated: {name}: {why}"));
             }
             (Expectation::Sometimes, None) if may_miss.contains(&name) => println!("    not within the bound: {name}"),
@@ -105,5 +104,6 @@ fn judge<M>(
             _ => {}
         }
     }
+
     assert!(wrong.is_empty(), "{scope}: {wrong:#?}");
 }

@@ -65,6 +65,7 @@ impl State {
             let is_open = self.is_open(from, to) && self.members[to].election.is_some();
             let wire = self.wires.get_mut(&(from, to)).expect("each pair has a connection");
             wire.last = Some(notification);
+
             // Sending the same message twice in a row equals sending it late.
             if is_open && wire.queue.back() != Some(&notification) {
                 // If the queue is full, the oldest message is dropped.
@@ -84,17 +85,23 @@ impl State {
         let done = act(election, &mut out);
         election.answered.clear();
         let after = (election.round, election.state, election.vote);
-        let is_looking = after.1 == PeerState::Looking;
+
+        let (old_round, old_state, old_vote) = before;
+        let (round, state, vote) = after;
+        let own = election.own;
+        let is_looking = state == PeerState::Looking;
         if is_looking {
-            self.cast.insert((member, after.0, after.2.leader));
+            self.cast.insert((member, round, vote.leader));
         }
-        let (better, own) = (after.2 >= before.2, election.own);
-        if after.0 < before.0 || (is_looking && before.1 == after.1 && before.0 == after.0 && !better) {
+
+        let is_same_election = is_looking && state == old_state && round == old_round;
+        if round < old_round || (is_same_election && vote < old_vote) {
             self.fail(format!("{member} goes back from {before:?} to {after:?}"));
         }
-        if is_looking && after.2 < own {
+        if is_looking && vote < own {
             self.fail(format!("{member} votes for an older history than its own"));
         }
+
         self.send(member, out);
         done
     }
@@ -132,6 +139,7 @@ impl State {
         let Some(Elected { state, vote }) = elected else { return };
         let count = self.members.len();
         let round = self.election(member).expect("the member is up").round;
+
         match state {
             PeerState::Leading => {
                 // If followers told the member that it leads, it may have won in an earlier round.
@@ -143,6 +151,7 @@ impl State {
                         "{member} believes that it was elected in round {round}, but no quorum voted for it"
                     ));
                 }
+
                 let has = |member: &Voter| (member.epoch, member.zxid);
                 let newest = has(&self.members[member]);
                 let behind = self.members.iter().filter(|other| has(other) <= newest).count();
@@ -179,12 +188,14 @@ impl State {
     /// Returns true if the follower does not know yet that its leader has established the epoch.
     pub(super) fn may_adopt(&self, follower: usize, leader: usize) -> bool {
         let is_newer = |newer: &Election, older: &Election| newer.vote.epoch == EPOCH && older.vote.epoch != EPOCH;
-        let (follows, leads) = (self.follows(follower, leader), self.leads(leader));
+        let follows = self.follows(follower, leader);
+        let leads = self.leads(leader);
         follows && leads && is_newer(self.election(leader).expect("leads"), self.election(follower).expect("follows"))
     }
 
     pub(super) fn establish(&mut self, member: usize, zxid: Zxid) {
-        (self.members[member].epoch, self.members[member].zxid) = (EPOCH, zxid);
+        self.members[member].epoch = EPOCH;
+        self.members[member].zxid = zxid;
         self.act(member, |election, _| election.established(EPOCH));
     }
 
@@ -192,7 +203,7 @@ impl State {
         self.cut_off = None;
         // All connections are made again.
         let pairs: Vec<_> = self.wires.keys().copied().collect();
-        for (from, to) in pairs.into_iter() {
+        for (from, to) in pairs {
             self.repeat(from, to);
         }
     }
@@ -210,6 +221,7 @@ impl State {
         let mut state = self.clone();
         let all = 0..state.members.len();
         state.heal();
+
         for _ in 0..10 {
             for member in all.clone() {
                 let leader = state.election(member).map(|election| (election.state, index(election.vote.leader)));
@@ -223,11 +235,13 @@ impl State {
                     _ => {}
                 }
             }
+
             while let Some((from, to)) =
                 state.wires.iter().find(|(_, wire)| !wire.queue.is_empty()).map(|(pair, _)| *pair)
             {
                 state.deliver(from, to);
             }
+
             let is_led = |leader: usize| all.clone().all(|other| other == leader || state.follows(other, leader));
             if all.clone().any(|leader| state.leads(leader) && is_led(leader)) {
                 return state.broken.is_none();

@@ -32,13 +32,13 @@ fn take(cluster: &mut Cluster, step: Step) {
 }
 
 fn crash(cluster: &mut Cluster, ids: &[i64]) {
-    for id in ids.iter() {
+    for id in ids {
         take(cluster, Step::Crash(ServerId(*id), cluster.members[&ServerId(*id)].disk.durable));
     }
 }
 
 fn start(cluster: &mut Cluster, ids: &[i64]) {
-    for id in ids.iter() {
+    for id in ids {
         take(cluster, Step::Start(ServerId(*id), usize::MAX));
     }
 }
@@ -241,7 +241,9 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
 fn a_leader_that_is_cut_off_confirms_no_observer() {
     for first in [&[1, 2, 3, 4][..], &[1, 2, 3]] {
         let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
-        (1..=4).for_each(|id| cluster.identify(ServerId(id)));
+        for id in 1..=4 {
+            cluster.identify(ServerId(id));
+        }
         start(cluster, first);
         assert_eq!(serving(cluster), first.len());
         crash(cluster, &first[3..]);
@@ -296,8 +298,8 @@ fn a_replacement_that_stalls_finishes_its_synchronization_after_the_other_follow
 #[test]
 fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
     for has_observer_masters in [false, true] {
-        let (all, options) =
-            ([1, 2, 3, 4, 5], PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) });
+        let all = [1, 2, 3, 4, 5];
+        let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
         let cluster = &mut Cluster::new(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
         for id in all.iter() {
             cluster.identify(ServerId(*id));
@@ -321,7 +323,9 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
 fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = Cluster::new(&[1, 2, 3], &[], &[], options);
-    (1..=3).for_each(|id| cluster.identify(ServerId(id)));
+    for id in 1..=3 {
+        cluster.identify(ServerId(id));
+    }
     start(&mut cluster, &[1, 2, 3]);
     assert_eq!(serving(&mut cluster), 3);
     cluster.duplicate(ServerId(sole), ServerId(RESTORED));
@@ -378,7 +382,9 @@ fn an_id_is_not_transferred_while_its_holder_may_have_become_the_only_voter() {
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
     let mut cluster = Cluster::new(&[1, 2, 3], &[4], &[], options);
-    (1..=4).for_each(|id| cluster.identify(ServerId(id)));
+    for id in 1..=4 {
+        cluster.identify(ServerId(id));
+    }
     start(&mut cluster, &[1, 2, 3, 4]);
     assert_eq!(serving(&mut cluster), 4);
     cluster
@@ -421,7 +427,9 @@ fn the_survivors_of_a_lost_quorum_serve_after_an_edit() {
 #[test]
 fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], PeerOptions::new(ServerId(0), TICK));
-    (1..=5).for_each(|id| cluster.identify(ServerId(id)));
+    for id in 1..=5 {
+        cluster.identify(ServerId(id));
+    }
     start(cluster, &[1, 2, 3, 4, 5]);
     assert_eq!(serving(cluster), 5);
     crash(cluster, &[1, 2, 3, 4, 5]);
@@ -455,7 +463,9 @@ fn a_voter_whose_weight_was_edited_to_zero_is_needed_and_must_not_be_ahead() {
 #[test]
 fn an_edit_that_could_not_elect_a_leader_can_be_undone() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[4, 5], PeerOptions::new(ServerId(0), TICK));
-    (1..=5).for_each(|id| cluster.identify(ServerId(id)));
+    for id in 1..=5 {
+        cluster.identify(ServerId(id));
+    }
     for (voters, hosts, expected) in [(3, &[1, 2, 3][..], 3), (5, &[1, 3, 4, 5], 0), (3, &[1, 3], 2)] {
         edit(cluster, &configuration(&Vec::from_iter(1..=voters), &[]));
         start(cluster, hosts);
@@ -574,7 +584,8 @@ fn writes_are_never_lost_while_hosts_take_turns() {
     let seeds = std::env::var("CORRAL_ZAB_SEEDS").map_or(40, |count| count.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (mut random, voters) = (SmallRng::seed_from_u64(seed), if seed % 4 < 2 { 5 } else { 3 });
+        let mut random = SmallRng::seed_from_u64(seed);
+        let voters = if seed % 4 < 2 { 5 } else { 3 };
         let cluster = &mut if voters == 5 { after_a_write(&[1, 4, 5], &[2, 3]) } else { after_a_write(&[1, 3], &[2]) };
         if voters == 5 {
             cluster.duplicate(ServerId(2), ServerId(8));
@@ -583,12 +594,14 @@ fn writes_are_never_lost_while_hosts_take_turns() {
         if seed % 3 == 0 {
             add_empty(cluster, voters, 1);
         }
+
         let hosts: Vec<i64> = cluster.members.keys().map(|id| id.0).collect();
         let switch = |cluster: &mut Cluster, host, is_up| match (cluster.peer(ServerId(host)).is_some(), is_up) {
             (false, true) => start(cluster, &[host]),
             (true, false) => crash(cluster, &[host]),
             _ => {}
         };
+
         for _ in 0..15 {
             for host in &hosts {
                 let member = &cluster.members[&ServerId(*host)];
@@ -600,12 +613,14 @@ fn writes_are_never_lost_while_hosts_take_turns() {
                     let disk = cluster.members[&ServerId(random.random_range(1..=voters))].disk.clone();
                     let own = &mut cluster.member(ServerId(*host)).disk;
                     *own = disk;
-                    (own.durable, own.credentials) = (own.log.len(), Some(Credentials::new(random.random(), None)));
+                    own.durable = own.log.len();
+                    own.credentials = Some(Credentials::new(random.random(), None));
                 }
                 if seed % 2 == 0 || random.random_bool(0.4) {
                     switch(cluster, *host, random.random_bool(0.65));
                 }
             }
+
             for _ in 0..2 {
                 let steps = Cell::new(random.random_range(0..voters * voters * 8));
                 let partition: u16 = if random.random_bool(0.3) { random.random() } else { 0 };
@@ -618,15 +633,19 @@ fn writes_are_never_lost_while_hosts_take_turns() {
                         take(cluster, step);
                     },
                 );
-                cluster.votes.retain(|_| seed % 5 < 2);
+                if seed % 5 >= 2 {
+                    cluster.votes.clear();
+                }
+
                 let leaders: Vec<ServerId> =
                     cluster.peers().filter(|(_, peer)| peer.accepts_proposals()).map(|(id, _)| id).collect();
-                for leader in leaders.into_iter() {
+                for leader in leaders {
                     take(cluster, Step::Propose(leader));
                 }
             }
         }
-        for host in hosts.iter() {
+
+        for host in &hosts {
             switch(cluster, *host, *host <= voters);
         }
         serving(cluster);

@@ -210,11 +210,10 @@ impl Cluster {
                 credentials: None,
             };
             let options = PeerOptions { me: ServerId(*id), ..options };
-            (
-                options.me,
-                Arc::new(Member { options, commits_early: true, disk, peer: None, listens: None, dials: None }),
-            )
+            let member = Member { options, commits_early: true, disk, peer: None, listens: None, dials: None };
+            (options.me, Arc::new(member))
         };
+
         let members = [voters, observers, spares].into_iter().flatten().map(member).collect();
         Cluster { members, configurations: vec![first], ..Cluster::default() }
     }
@@ -237,7 +236,8 @@ impl Cluster {
 
     /// The server that answers at the address of `id`. A twin does so while the original is down.
     fn host_of(&self, id: ServerId) -> ServerId {
-        self.members.iter().find(|(_, it)| it.options.me == id && it.peer.is_some()).map_or(id, |(host, _)| *host)
+        let host = self.members.iter().find(|(_, member)| member.options.me == id && member.peer.is_some());
+        host.map_or(id, |(host, _)| *host)
     }
 
     /// The peers that are up.
@@ -258,17 +258,25 @@ impl Cluster {
     pub(crate) fn pending(&self) -> Vec<Step> {
         let mut steps: Vec<Step> = (0..self.votes.len()).map(Step::Vote).collect();
         for (id, link) in &self.links {
-            steps.extend(link.transfer.map(|_| Step::Transferred(*id)));
+            if link.transfer.is_some() {
+                steps.push(Step::Transferred(*id));
+            }
             for (socket, end) in link.ends.iter().zip([End::Master, End::Learner]) {
-                steps.extend((!socket.inbox.is_empty()).then_some(Step::Deliver(*id, end)));
-                steps.extend((socket.is_open && !link.carries()).then_some(Step::Close(*id, end)));
+                if !socket.inbox.is_empty() {
+                    steps.push(Step::Deliver(*id, end));
+                }
+                if socket.is_open && !link.carries() {
+                    steps.push(Step::Close(*id, end));
+                }
             }
         }
+
         for (id, member) in &self.members {
             steps.extend((member.disk.durable + 1..=member.disk.log.len()).rev().map(|upto| Step::Flush(*id, upto)));
-            steps.extend(member.dials.map(|(to, port)| {
-                Step::Connect(*id, self.members[&to].listens == Some(port) && self.firewalled != Some(to))
-            }));
+            if let Some((to, port)) = member.dials {
+                let succeeds = self.members[&to].listens == Some(port) && self.firewalled != Some(to);
+                steps.push(Step::Connect(*id, succeeds));
+            }
         }
         steps
     }
@@ -294,26 +302,11 @@ impl Cluster {
     }
 
     pub(crate) fn take(&mut self, step: Step, run: &mut Run) {
-        let (id, now) = (self.parties(step).0, self.now);
+        let id = self.parties(step).0;
+        let now = self.now;
+
         match step {
-            Step::Start(_, in_memory) => {
-                let Member { options, commits_early, disk, peer, .. } = self.member(id);
-                let (mut history, mut out) = (CommittedLog::keeping(4, BYTES_MAX), vec![]);
-                let newest = &disk.log[disk.log.len().saturating_sub(in_memory)..];
-                for (zxid, record) in newest.iter() {
-                    history.push(*zxid, record);
-                }
-                if history.newest() != Some(disk.last()) {
-                    history.forget();
-                }
-                let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
-                let peer = peer.insert(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
-                disk.credentials.iter().for_each(|stored| peer.identify(stored.clone()));
-                if *commits_early {
-                    peer.enable_early_commit();
-                }
-                self.carry_out(id, out, run);
-            }
+            Step::Start(_, in_memory) => self.start(id, in_memory, run),
             Step::Crash(_, kept) => self.crash(id, kept),
             Step::Flush(_, upto) => {
                 let disk = &mut self.member(id).disk;
@@ -357,13 +350,40 @@ impl Cluster {
         }
     }
 
+    fn start(&mut self, id: ServerId, in_memory: usize, run: &mut Run) {
+        let now = self.now;
+        let Member { options, commits_early, disk, peer, .. } = self.member(id);
+
+        let mut history = CommittedLog::keeping(4, BYTES_MAX);
+        for (zxid, record) in &disk.log[disk.log.len().saturating_sub(in_memory)..] {
+            history.push(*zxid, record);
+        }
+        if history.newest() != Some(disk.last()) {
+            history.forget();
+        }
+
+        let mut out = vec![];
+        let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
+        let peer = peer.insert(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
+        if let Some(stored) = &disk.credentials {
+            peer.identify(stored.clone());
+        }
+        if *commits_early {
+            peer.enable_early_commit();
+        }
+
+        self.carry_out(id, out, run);
+    }
+
     /// Gives a member a vote, which need not be one that was sent.
     pub(crate) fn notify(&mut self, ballot: &Ballot, run: &mut Run) {
-        let (now, member) = (self.now, &self.members[&ballot.to]);
+        let now = self.now;
+        let member = &self.members[&ballot.to];
         // Printing is slow, and most votes have nothing new.
         let is_known = Arc::ptr_eq(&ballot.configuration, member.disk.membership.committed());
         let text = (!is_known).then(|| ballot.configuration.to_string());
         let notification = Notification { config: text.as_deref(), ..ballot.notification };
+
         let from = self.members.get(&ballot.from).map_or(ballot.from, |sender| sender.options.me);
         self.call(ballot.to, run, |peer, out| {
             peer.notified_from(now, (from, UNKNOWN_ADDRESS), &notification, &ballot.annex, out)
@@ -382,11 +402,13 @@ impl Cluster {
     /// Starts a member, and tells it that all voters vote for `leader`. These votes have no newer configuration.
     pub(crate) fn elect(&mut self, id: ServerId, leader: ServerId, in_memory: usize, run: &mut Run) {
         self.take(Step::Start(id, in_memory), run);
-        let (membership, vote) =
-            (self.members[&id].disk.membership.clone(), Vote { leader, zxid: Zxid::ZERO, epoch: i64::MAX });
+
+        let membership = self.members[&id].disk.membership.clone();
+        let vote = Vote { leader, zxid: Zxid::ZERO, epoch: i64::MAX };
         for from in membership.voters().filter(|from| *from != id) {
             self.notify(&Ballot { configuration: membership.committed().clone(), ..self.forge(from, id, vote) }, run);
         }
+
         self.take(Step::Tick(id), run);
         self.votes.retain(|ballot| ballot.from != id);
         assert_eq!(self.peer(id).and_then(Peer::leader), Some(leader), "the forged election has ended");
@@ -403,14 +425,17 @@ impl Cluster {
 
     fn order(&mut self, id: ServerId, change: Option<Configuration>, run: &mut Run) {
         self.ordered += 1;
-        let (now, cxid) = (self.now, Xid(self.ordered));
+        let now = self.now;
+        let cxid = Xid(self.ordered);
+
         self.call(id, run, |peer, out| {
             let Some(zxid) = peer.assign_zxid(now, out) else { return };
             let change = change.map(|next| next.with_version(zxid));
             let text = change.as_ref().map(Configuration::to_string);
-            for next in change.into_iter() {
+            if let Some(next) = change {
                 peer.reconfigure(next, out);
             }
+
             let txn = match &text {
                 Some(text) => Txn::Reconfig { path: "/zookeeper/config", data: Some(text.as_bytes()), version: -1 },
                 None => Txn::SetData { path: "/", data: None, version: -1 },
@@ -426,6 +451,7 @@ impl Cluster {
         let link = (first..).map(LinkId).find(|link| !self.links.contains_key(link)).expect("an id is free");
         let ends = [master, learner].map(|owner| Socket { owner, is_open: true, inbox: VecDeque::new() });
         self.links.insert(link, Arc::new(Link { ends, snapshot: None, transfer: None }));
+
         let now = self.now;
         self.call(master, run, |peer, out| peer.accepted(now, link, out));
         link
@@ -441,6 +467,7 @@ impl Cluster {
         } else {
             open.snapshot = None
         }
+
         if !open.ends[1 - end].is_open {
             self.links.remove(&link);
         }
@@ -448,17 +475,24 @@ impl Cluster {
 
     fn close_all(&mut self, id: ServerId, end: End) {
         let own = self.links.iter().filter(|(_, link)| link.ends[end as usize].owner == id);
-        own.map(|(link, _)| *link).collect::<Vec<_>>().into_iter().for_each(|link| self.close(id, link));
+        let own: Vec<LinkId> = own.map(|(link, _)| *link).collect();
+        for link in own {
+            self.close(id, link);
+        }
     }
 
     fn crash(&mut self, id: ServerId, kept: usize) {
-        for end in [End::Master, End::Learner].into_iter() {
+        for end in [End::Master, End::Learner] {
             self.close_all(id, end);
         }
         self.votes.retain(|ballot| ballot.to != id);
+
         let member = self.member(id);
         member.disk.log.truncate(kept);
-        (member.disk.durable, member.peer, member.listens, member.dials) = (kept, None, None, None);
+        member.disk.durable = kept;
+        member.peer = None;
+        member.listens = None;
+        member.dials = None;
     }
 
     fn call(&mut self, id: ServerId, run: &mut Run, call: impl FnOnce(&mut Peer, &mut Vec<Action>)) {
@@ -474,9 +508,11 @@ impl Cluster {
             if actions.is_empty() {
                 return;
             }
+
             for action in std::mem::take(&mut actions) {
                 if run.crashes_after.take_if(|left| *left == 0).is_some() {
-                    return self.crash(id, self.members[&id].disk.durable);
+                    self.crash(id, self.members[&id].disk.durable);
+                    return;
                 }
                 run.crashes_after = run.crashes_after.map(|left| left - 1);
                 run.actions.push((id, action.clone()));
@@ -489,7 +525,9 @@ impl Cluster {
     fn act(&mut self, id: ServerId, action: Action, run: &Run, out: &mut Vec<Action>) {
         let now = self.now;
         let member = Arc::make_mut(self.members.get_mut(&id).expect("the server exists"));
-        let (disk, peer) = (&mut member.disk, member.peer.as_mut().expect("the member is up"));
+        let disk = &mut member.disk;
+        let peer = member.peer.as_mut().expect("the member is up");
+
         match action {
             Action::Notify(to, notification) => {
                 let mut annex = VoteAnnex { credentials: disk.credentials.clone(), ..VoteAnnex::default() };
@@ -497,7 +535,9 @@ impl Cluster {
                 let ballot =
                     Ballot { from: id, to, notification, configuration: disk.membership.committed().clone(), annex };
                 let to = self.host_of(to);
-                self.votes.extend(self.peer(to).is_some().then_some(Ballot { to, ..ballot }));
+                if self.peer(to).is_some() {
+                    self.votes.push(Ballot { to, ..ballot });
+                }
             }
             Action::Dial(to, port) => self.member(id).dials = Some((self.host_of(to), port)),
             Action::Transition(Transition::Left) => member.dials = None,
@@ -512,6 +552,7 @@ impl Cluster {
                 let applied = entries.iter().rev().find_map(|(_, record)| proposed_configuration(record));
                 let newer = applied.filter(|applied| applied.version() > disk.membership.version());
                 let configuration = newer.map_or_else(|| disk.membership.committed().clone(), Arc::new);
+
                 self.send(id, link, Message::about(PacketKind::Snap, upto));
                 let link = self.link(link);
                 link.snapshot = link.carries().then_some((entries, configuration));
@@ -524,7 +565,8 @@ impl Cluster {
                     Err(_) if packets.is_empty() => Transfer::FailedAtOnce,
                     Err(_) => Transfer::FailedMidway,
                 };
-                for packet in packets.into_iter() {
+
+                for packet in packets {
                     self.send(id, link, packet);
                 }
                 self.link(link).transfer = Some(transfer);
@@ -538,7 +580,8 @@ impl Cluster {
             }
             Action::Truncate(to) if disk.log.iter().any(|(zxid, _)| *zxid == to) => {
                 disk.log.truncate(disk.upto(to).len());
-                (disk.durable, disk.snapshot) = (disk.log.len(), disk.snapshot.min(to));
+                disk.durable = disk.log.len();
+                disk.snapshot = disk.snapshot.min(to);
                 peer.truncated(to);
             }
             Action::Truncate(_) => peer.truncation_refused(now, disk.last(), "the log lacks that transaction", out),
@@ -547,13 +590,19 @@ impl Cluster {
                 let (log, configuration) = snapshot.expect("a snapshot is in flight");
                 let mut first = vec![];
                 peer.snapshot_arrived(configuration.to_string().as_bytes(), &mut first);
+
                 // What the peer asks for now must be done before the snapshot is stored, so this action is repeated
                 // after it.
                 if !first.is_empty() {
                     self.link(link).snapshot = Some((log, configuration));
-                    return out.extend(first.into_iter().chain([action]));
+                    out.extend(first);
+                    out.push(action);
+                    return;
                 }
-                (disk.durable, disk.log, disk.snapshot) = (log.len(), log, zxid);
+
+                disk.durable = log.len();
+                disk.log = log;
+                disk.snapshot = zxid;
                 peer.loaded();
             }
             Action::Serve => peer.applied(now, peer.committed(), out),
@@ -564,7 +613,7 @@ impl Cluster {
     }
 
     fn send(&mut self, from: ServerId, link: LinkId, message: Message) {
-        let works = |link: &&mut Arc<Link>| link.carries() && link.transfer.is_none_or(|it| it == Transfer::Complete);
+        let works = |link: &&mut Arc<Link>| link.carries() && matches!(link.transfer, None | Some(Transfer::Complete));
         if let Some(link) = self.links.get_mut(&link).filter(works).map(Arc::make_mut) {
             link.ends[usize::from(link.ends[0].owner == from)].inbox.push_back(message);
         }
@@ -584,14 +633,15 @@ impl Cluster {
                 take(self, step);
                 continue;
             }
+
             let timers = self.peers().filter(|(id, _)| may(self, Step::Tick(*id)));
-            match timers.filter_map(|(id, peer)| Some((peer.deadline()?, id))).min().filter(|(at, _)| *at <= end) {
-                Some((at, id)) => {
-                    self.now = self.now.max(at);
-                    take(self, Step::Tick(id));
-                }
-                None => return self.now = end,
-            }
+            let next = timers.filter_map(|(id, peer)| Some((peer.deadline()?, id))).min();
+            let Some((at, id)) = next.filter(|(at, _)| *at <= end) else {
+                self.now = end;
+                return;
+            };
+            self.now = self.now.max(at);
+            take(self, Step::Tick(id));
         }
     }
 }
@@ -600,6 +650,7 @@ impl Cluster {
 fn read_log(log: &[Entry], range: LogRange, run: &Run, packets: &mut Vec<Message>) -> Result<(), String> {
     let purged = run.purged.min(log.partition_point(|(zxid, _)| *zxid <= range.have));
     let mut walk = LogRangeWalk::new(range, log[..purged].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+
     for (zxid, record) in log.iter().take(run.unreadable.unwrap_or(usize::MAX)).skip(purged) {
         let step = walk.next(*zxid, record)?;
         packets.extend(step.first);
@@ -608,6 +659,7 @@ fn read_log(log: &[Entry], range: LogRange, run: &Run, packets: &mut Vec<Message
             packets.push(Message::about(PacketKind::Commit, *zxid));
         }
     }
+
     packets.extend(walk.end()?);
     Ok(())
 }

@@ -18,7 +18,9 @@ impl Cluster {
     /// Checks an action that member `id` is about to carry out.
     pub(super) fn check_action(&mut self, id: ServerId, action: &Action) {
         let member = &self.members[&id];
-        let (disk, leads) = (&member.disk, member.listens == Some(PeerPort::Quorum));
+        let disk = &member.disk;
+        let leads = member.listens == Some(PeerPort::Quorum);
+
         match action {
             Action::Promise(epoch) => assert!(*epoch > disk.accepted, "{id} promises {epoch} after {}", disk.accepted),
             Action::AdoptEpoch(epoch) => {
@@ -55,28 +57,33 @@ impl Cluster {
     fn commit(&mut self, id: ServerId, upto: Zxid) {
         let member = &self.members[&id];
         let known = member.disk.upto(upto);
+
         // A quorum of others may be faster than the leader's own disk.
         let is_durable = member.listens == Some(PeerPort::Quorum) || member.disk.durable >= known.len();
-        assert!(is_durable && upto <= member.disk.last(), "{id} applies {upto} before it is durable");
+        assert!(is_durable, "{id} applies {upto} before it is durable");
+        assert!(upto <= member.disk.last(), "{id} applies {upto} before it is durable: its log ends earlier");
+
         let common = known.len().min(self.committed.len());
         assert!(known[..common] == self.committed[..common], "{id} commits other transactions up to {upto}");
         for (zxid, record) in &known[common..] {
             let is_activated = |next| self.configurations.iter().any(|activated| **activated == next);
             assert!(proposed_configuration(record).is_none_or(is_activated), "{zxid} is committed, but not activated");
         }
+
         self.committed.extend_from_slice(&known[common..]);
     }
 
     /// Checks what must hold after every step.
     pub(crate) fn check(&self) {
         // The last entry stands for all, because a member's log is compared when it commits.
-        let disks = |voter| self.members.values().filter(move |it| it.options.me == voter).map(|it| &it.disk);
+        let disks = |voter| self.members.values().filter(move |host| host.options.me == voter).map(|host| &host.disk);
         let has_all = |voter| {
             disks(voter).any(|disk| {
                 self.committed.len() <= disk.durable && disk.log[..self.committed.len()].last() == self.committed.last()
             })
         };
         assert!(self.configuration().ensemble().is_quorum(has_all), "what is committed is not durable on a quorum");
+
         for (id, peer) in self.peers().filter(|(_, peer)| peer.accepts_proposals()) {
             let epoch = peer.epochs().current;
             let is_fenced = |voter, disk: &Disk| {

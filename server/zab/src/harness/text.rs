@@ -36,6 +36,7 @@ fn packet(message: &Message) -> String {
         (PacketKind::CommitAndActivate | PacketKind::InformAndActivate, data) => Some(format!("(leader {})", data[7])),
         _ => None,
     };
+
     let kind = format!("{:?}", message.kind).to_uppercase();
     [kind, zxid(message.zxid)].into_iter().chain(detail).collect::<Vec<_>>().join(" ")
 }
@@ -44,6 +45,7 @@ fn packet(message: &Message) -> String {
 pub(crate) fn action(id: ServerId, action: &Action) -> Option<String> {
     // The id of a link has the digits of its two ends.
     let other = |link: &LinkId| (link.0 / 1000 + link.0 / 100 % 10) as i64 - id.0;
+
     let what = match action {
         Action::Notify(to, notification) => {
             let state = format!("{:?}", notification.state).to_lowercase();
@@ -86,6 +88,7 @@ pub(crate) fn status(cluster: &Cluster) -> Vec<String> {
             let is_waiting = if peer.serves() || peer.leader().is_none() { "" } else { " (not serving)" };
             format!("{:?}{}{is_waiting}", peer.state(), leader.unwrap_or_default()).to_lowercase()
         });
+
         let log = disk.log.iter().map(|(entry, _)| zxid(*entry)).collect::<Vec<_>>().join(" ");
         format!(
             "{id}: {role}, epoch {} (promised {}), log [{log}], {}",

@@ -194,7 +194,8 @@ mod tests {
         let size = Size { servers: 3, observers: 0, clients: 3, steps: 0 };
         let plan = Plan { seed: 1, size, grows: false, settings: Settings::PLAIN, faults: Vec::new() };
         let scratch = tempfile::tempdir().unwrap();
-        let (mut world, slow_until) = (World::new(plan, scratch.path()), Duration::from_secs(600));
+        let mut world = World::new(plan, scratch.path());
+        let slow_until = Duration::from_secs(600);
         world.network.slow_down(slow_until);
         world.is_undisturbed = false;
         while !matches!(arrivals(&world)[..], [_, .., (last, ..)] if last > world.now + LEADER) {

@@ -49,7 +49,8 @@ fn run_seed(seed: u64, scratch: &Path) -> Counts {
 
 #[test]
 fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
-    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 12));
+    let scratch = scratch();
+    let seeds = number("CORRAL_SIM_SEEDS", 12);
     let run = |seed| run_seed(seed, scratch.path());
     let (counts, _) = in_parallel(KEEPER_SEEDS..KEEPER_SEEDS + seeds, threads(), run);
     assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
@@ -57,7 +58,8 @@ fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
 
 #[test]
 fn ensembles_with_production_timeouts_survive_random_faults() {
-    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 4));
+    let scratch = scratch();
+    let seeds = number("CORRAL_SIM_SEEDS", 4);
     let run = |seed| simulate(default_plan(seed).with_production_timeouts(), scratch.path(), false);
     let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
     assert!(counts.time > Duration::from_secs(20 * seeds), "{counts:?}");
@@ -67,7 +69,8 @@ fn ensembles_with_production_timeouts_survive_random_faults() {
 /// Every run ends with the check that all members serve and commit again.
 #[test]
 fn writes_never_block_for_good_on_the_smallest_volume() {
-    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", 6));
+    let scratch = scratch();
+    let seeds = number("CORRAL_SIM_SEEDS", 6);
     let run = |seed| {
         catch_unwind(|| simulate(with_small_volumes(seed), scratch.path(), false))
             .unwrap_or_else(|_| panic!("seed {seed} fails"))
@@ -86,7 +89,8 @@ fn seed_1000001448_recovers_from_an_interrupted_reconfiguration() {
 /// Runs `count` of the enumerated cases, evenly spread.
 fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
     let cases = enumeration::cases(1, scratch);
-    let (all, count) = (cases.len() as u64, count.min(cases.len() as u64));
+    let all = cases.len() as u64;
+    let count = count.min(cases.len() as u64);
     let run = |number| cases[(number * all / count) as usize].run(scratch, false);
     (count, in_parallel(0..count, threads(), run).0)
 }

@@ -45,7 +45,10 @@ fn fails_with(mutation: Mutation, seed: u64, scratch: &Path) -> bool {
     mutation::set(Some(mutation));
     let failure = run_plan(mutation, seed, scratch);
     mutation::set(None);
-    failure.inspect(|how| println!("{mutation:?}: seed {seed}: {}", how.lines().next().unwrap_or_default())).is_some()
+    if let Some(message) = &failure {
+        println!("{mutation:?}: seed {seed}: {}", message.lines().next().unwrap_or_default());
+    }
+    failure.is_some()
 }
 
 /// Like [`fails_with`], but panics if the plan also fails without the mutation.
@@ -66,12 +69,15 @@ fn name(mutation: Mutation) -> String {
 fn undetected(except: &[Mutation], is_detected: impl Fn(Mutation) -> bool + Sync) -> Vec<Mutation> {
     let all = || Mutation::ALL.iter().copied().filter(|mutation| !Mutation::BETWEEN_CORES.contains(mutation));
     let by_name = |wanted: &str| {
-        all().find(|it| name(*it) == wanted).unwrap_or_else(|| panic!("the simulator has no mutation {wanted:?}"))
+        all()
+            .find(|mutation| name(*mutation) == wanted)
+            .unwrap_or_else(|| panic!("the simulator has no mutation {wanted:?}"))
     };
     let selected: Vec<_> = match std::env::var("CORRAL_SIM_MUTANT") {
         Ok(names) => names.split(',').map(by_name).collect(),
         Err(_) => all().filter(|mutation| !except.contains(mutation)).collect(),
     };
+
     let missed = Mutex::new(Vec::new());
     in_parallel(0..selected.len() as u64, threads(), |index| {
         let mutation = selected[index as usize];
@@ -84,8 +90,11 @@ fn undetected(except: &[Mutation], is_detected: impl Fn(Mutation) -> bool + Sync
 }
 
 fn check_pins(except: &[Mutation], check: fn(Mutation, u64, &Path) -> bool) {
-    let (scratch, pinned) = (scratch(), pins::read("mutations"));
-    let stale = undetected(except, |it| pinned.get(&name(it)).is_some_and(|seed| check(it, *seed, scratch.path())));
+    let scratch = scratch();
+    let pinned = pins::read("mutations");
+    let stale = undetected(except, |mutation| {
+        pinned.get(&name(mutation)).is_some_and(|seed| check(mutation, *seed, scratch.path()))
+    });
     pins::assert_none_stale("mutations", &stale);
 }
 
@@ -103,14 +112,18 @@ fn every_mutation_is_detected_by_a_plan_that_passes_without_it() {
 #[test]
 #[ignore = "searches for seeds and rewrites mutations.txt"]
 fn repin_mutations() {
-    let (scratch, pinned) = (scratch(), Mutex::new(pins::read("mutations")));
-    pinned.lock().retain(|known, _| Mutation::ALL.iter().any(|it| name(*it) == *known));
+    let scratch = scratch();
+    let pinned = Mutex::new(pins::read("mutations"));
+    pinned.lock().retain(|known, _| Mutation::ALL.iter().any(|mutation| name(*mutation) == *known));
+
     let missed = undetected(&[], |mutation| {
         let old = pinned.lock().get(&name(mutation)).copied();
         let found = old.into_iter().chain(1..=SEARCH_MAX).find(|seed| detects(mutation, *seed, scratch.path()));
         // The file is written after each mutation, so that an interrupted search keeps its results.
         let mut pinned = pinned.lock();
-        pinned.extend(found.map(|seed| (name(mutation), seed)));
+        if let Some(seed) = found {
+            pinned.insert(name(mutation), seed);
+        }
         pins::write("mutations", &pinned);
         found.is_some()
     });
@@ -124,6 +137,7 @@ fn the_enumeration_finds_a_truncation_below_the_only_snapshot() {
     let scratch = scratch();
     let cases = enumeration::cases(1, scratch.path());
     let snapshots = cases.iter().filter(|case| case.setup == Setup { kind: SyncKind::Snap, is_established: false });
+
     mutation::set(Some(Mutation::TruncationNeedsNoProof));
     let failure = snapshots.rev().step_by(5).find_map(|case| failure(|| case.run(scratch.path(), false)));
     mutation::set(None);

@@ -96,10 +96,16 @@ pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
-    let crash = |step, restart| {
-        let (trigger, delay) = (Trigger::After(step), Duration::ZERO);
-        Crash { trigger, skip: 0, delay, victims: Victims::All, power: true, corrupts: false, restart }
+    let crash = |step, restart| Crash {
+        trigger: Trigger::After(step),
+        skip: 0,
+        delay: Duration::ZERO,
+        victims: Victims::All,
+        power: true,
+        corrupts: false,
+        restart,
     };
+
     // With small bounds, the formulas for memory and disk space leave little room.
     let small = |value_max: usize| {
         let learner = 8 * (value_max + (6 << 10));
@@ -107,6 +113,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Settings { bounds, value_max, segment_bytes: 128 << 10, ..Settings::PLAIN }
     };
     let observed = Size { observers: 1, clients: 8, steps: 30_000, ..SIZE };
+
     match mutation {
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
@@ -244,9 +251,11 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
         // A process is killed between a rename and the sync of its directory, and its successor loses power.
         Mutation::MembershipIsNotSyncedAtStartup => {
-            let (loss, skip) = (crash(Step::Elected, Restart::Random), seed as u32 % 20);
+            let loss = crash(Step::Elected, Restart::Random);
+            let skip = seed as u32 % 20;
             let kill = Crash { trigger: Trigger::During(Operation::Membership), skip, power: false, ..loss };
-            let (kind, lasts) = (Kind::Aimed(vec![kill, loss]), Duration::from_millis(5));
+            let kind = Kind::Aimed(vec![kill, loss]);
+            let lasts = Duration::from_millis(5);
             let faults = vec![Fault { number: 0, at: Duration::ZERO, kind, lasts }];
             Plan { faults, ..with_changes(seed, &[Change::Nothing], |_| Vec::new()) }
         }

@@ -25,9 +25,11 @@ fn run_for(probe: &str, seed: u64, scratch: &Path) -> Coverage {
 
 #[test]
 fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
-    let (scratch, seeds) = (scratch(), number("CORRAL_SIM_SEEDS", FIRST_SEEDS).max(FIRST_SEEDS));
+    let scratch = scratch();
+    let seeds = number("CORRAL_SIM_SEEDS", FIRST_SEEDS).max(FIRST_SEEDS);
     let (counts, mut coverage) = run_first(seeds, scratch.path());
     assert!(counts.commits > 50 * seeds, "only {} commits in {seeds} seeds", counts.commits);
+
     for (probe, seed) in pins::read("probes") {
         coverage.add(&run_for(&probe, seed, scratch.path()));
     }
@@ -37,13 +39,15 @@ fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
 #[test]
 #[ignore = "searches for seeds and rewrites probes.txt"]
 fn repin_probes() {
-    let (scratch, mut pinned) = (scratch(), pins::read("probes"));
+    let scratch = scratch();
+    let mut pinned = pins::read("probes");
     let mut stale = run_first(FIRST_SEEDS, scratch.path()).1.unreached();
     pinned.retain(|probe, seed| {
         stale.contains(&probe.as_str()) && !run_for(probe, *seed, scratch.path()).unreached().contains(&probe.as_str())
     });
     stale.retain(|probe| !pinned.contains_key(*probe));
     pins::write("probes", &pinned);
+
     for seed in (FIRST_SEEDS + 1)..=SEARCH_MAX {
         // The probes without a targeted plan share one run.
         let mut shared = None;

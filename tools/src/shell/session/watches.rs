@@ -110,7 +110,7 @@ mod tests {
     fn an_event_uses_up_one_time_watches_only() {
         let mut watches = Watches::default();
         let kinds = [Kind::Data, Kind::Exist, Kind::Child, Kind::Persistent, Kind::Recursive];
-        for kind in kinds.into_iter() {
+        for kind in kinds {
             watches.add(kind, "/a");
         }
         watches.fire(EventType::NodeDeleted, "/b");
@@ -126,7 +126,9 @@ mod tests {
     fn many_watches_need_several_requests() {
         let mut watches = Watches::default();
         let long = "x".repeat(1000);
-        (0..1000).for_each(|number| watches.add(Kind::Data, &format!("/{long}{number}")));
+        for number in 0..1000 {
+            watches.add(Kind::Data, &format!("/{long}{number}"));
+        }
         let mut sizes = Vec::new();
         watches.set_again(Zxid::ZERO, |request| sizes.push(request.data.len()));
         assert_eq!(sizes.iter().sum::<usize>(), 1000);
