@@ -16,18 +16,13 @@ use crate::mutation::{self, Mutation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// An entry of the replicated log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Entry {
-    /// The term of the leader that appended it.
-    term: u32,
-    /// A new leader begins its term with an entry without a write.
-    write: Option<Write>,
-}
+/// An entry of the replicated log: the term of the leader that appended it, and the write. A new leader begins its
+/// term with an entry without a write.
+pub type Entry = (u32, Option<Write>);
 
 /// Identifies an entry. Of two logs, the one whose last entry has the greater id is more up to date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct EntryId {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EntryId {
     term: u32,
     index: u64,
 }
@@ -36,15 +31,15 @@ pub struct EntryId {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// A candidate asks for a vote, with the term and the index of its last entry.
-    RequestVote(u32, EntryId),
+    RequestVote(u32, (u32, u64)),
     /// The vote.
     Vote(u32, bool),
     /// The leader sends an entry.
     Append {
         /// The leader's term.
         term: u32,
-        /// The entry before it.
-        after: EntryId,
+        /// The index and the term of the entry before it.
+        after: (u64, u32),
         /// The entry. None in a heartbeat.
         entry: Option<Entry>,
         /// Everything up to this index is committed.
@@ -57,13 +52,13 @@ pub enum Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Message::RequestVote(term, last) => {
-                write!(f, "REQUEST VOTE term {term}, last entry {} of term {}", last.index, last.term)
+            Message::RequestVote(term, (last_term, last_index)) => {
+                write!(f, "REQUEST VOTE term {term}, last entry {last_index} of term {last_term}")
             }
             Message::Vote(term, granted) => write!(f, "VOTE {} term {term}", if *granted { "yes" } else { "no" }),
             Message::Append { term, entry: None, commit, .. } => write!(f, "LEADS term {term}, committed {commit}"),
-            Message::Append { term, after, entry: Some(entry), commit } => {
-                write!(f, "APPEND term {term}, entry {}: {entry}, committed {commit}", after.index + 1)
+            Message::Append { term, after: (previous, _), entry: Some(entry), commit } => {
+                write!(f, "APPEND term {term}, entry {}: {}, committed {commit}", previous + 1, DisplayEntry(*entry))
             }
             Message::Appended(_, true, index) => write!(f, "OK up to {index}"),
             Message::Appended(term, false, 0) => write!(f, "REFUSED, term {term} has begun"),
@@ -72,11 +67,13 @@ impl fmt::Display for Message {
     }
 }
 
-impl fmt::Display for Entry {
+struct DisplayEntry(Entry);
+
+impl fmt::Display for DisplayEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.write {
-            Some(write) => write!(f, "{write} of term {}", self.term),
-            None => write!(f, "start of term {}", self.term),
+        match self.0 {
+            (term, Some(write)) => write!(f, "{write} of term {term}"),
+            (term, None) => write!(f, "start of term {term}"),
         }
     }
 }
@@ -95,7 +92,7 @@ impl fmt::Display for Record {
         match self {
             Record::Term(term, None) => write!(f, "term {term}"),
             Record::Term(term, Some(id)) => write!(f, "term {term}, vote for {id}"),
-            Record::Entry(index, entry) => write!(f, "entry {index}: {entry}"),
+            Record::Entry(index, entry) => write!(f, "entry {index}: {}", DisplayEntry(*entry)),
         }
     }
 }
@@ -183,7 +180,9 @@ impl Protocol for Raft {
         }
 
         match message {
-            Message::RequestVote(_, last) => self.vote(from, term, last, out),
+            Message::RequestVote(_, (last_term, index)) => {
+                self.vote(from, term, EntryId { term: last_term, index }, out)
+            }
             Message::Vote(_, granted) => {
                 if let Role::Candidate(votes) = &mut self.role
                     && granted
@@ -195,7 +194,10 @@ impl Protocol for Raft {
                     }
                 }
             }
-            Message::Append { after, entry, commit, .. } => self.on_append(from, term, after, entry, commit, out),
+            Message::Append { after: (index, previous_term), entry, commit, .. } => {
+                let after = EntryId { term: previous_term, index };
+                self.on_append(from, term, after, entry, commit, out);
+            }
             Message::Appended(_, success, index) => self.on_appended(from, term, success, index, out),
         }
     }
@@ -220,14 +222,14 @@ impl Protocol for Raft {
 impl Raft {
     /// Returns true if the log has this write, committed or not.
     pub fn has(&self, write: Write) -> bool {
-        self.log.iter().any(|entry| entry.write == Some(write))
+        self.log.iter().any(|(_, logged)| *logged == Some(write))
     }
 
     /// Returns true if `message` has an entry that has overtaken the one before it.
     #[cfg(test)]
     pub(crate) fn is_early(&self, message: &Message) -> bool {
-        let Message::Append { term, after, entry: Some(_), .. } = message else { return false };
-        *term >= self.term && after.index > self.last()
+        let Message::Append { term, after: (previous, _), entry: Some(_), .. } = message else { return false };
+        *term >= self.term && *previous > self.last()
     }
 
     fn last(&self) -> u64 {
@@ -235,7 +237,11 @@ impl Raft {
     }
 
     fn term_at(&self, index: u64) -> u32 {
-        index.checked_sub(1).map_or(0, |before| self.log[before as usize].term)
+        if index == 0 {
+            return 0;
+        }
+        let (term, _) = self.log[index as usize - 1];
+        term
     }
 
     fn id_at(&self, index: u64) -> EntryId {
@@ -262,7 +268,8 @@ impl Raft {
         self.ticks = 0;
 
         out.append(Record::Term(self.term, self.voted_for));
-        out.broadcast_durably(self.config.all(), Message::RequestVote(self.term, self.id_at(self.last())));
+        let last = self.id_at(self.last());
+        out.broadcast_durably(self.config.all(), Message::RequestVote(self.term, (last.term, last.index)));
     }
 
     /// Section 5.4.1: a candidate whose log is older would lack committed entries.
@@ -290,7 +297,7 @@ impl Raft {
 
     /// The leader's own copy counts when it is durable, like all others.
     fn append(&mut self, write: Option<Write>, out: &mut Out) {
-        let entry = Entry { term: self.term, write };
+        let entry = (self.term, write);
         self.log.push(entry);
         out.append(Record::Entry(self.last(), entry));
         out.send_durably(self.config.me, Message::Appended(self.term, true, self.last()));
@@ -311,7 +318,7 @@ impl Raft {
         let first = next.insert(to, last + 1).expect("a leader knows all members");
 
         for index in first..=last.max(first) {
-            let after = self.id_at(index - 1);
+            let after = (index - 1, self.term_at(index - 1));
             let entry = self.log.get(index as usize - 1).copied();
             out.send(to, Message::Append { term: self.term, after, entry, commit: self.committed });
         }
@@ -333,8 +340,8 @@ impl Raft {
 
         let matched = after.index + u64::from(entry.is_some());
         // Only an entry that conflicts is replaced, with all after it: a message may be older than the log.
-        if let Some(entry) = entry
-            && (matched > self.last() || self.term_at(matched) != entry.term)
+        if let Some(entry @ (entry_term, _)) = entry
+            && (matched > self.last() || self.term_at(matched) != entry_term)
         {
             self.put(matched, entry);
             out.append(Record::Entry(matched, entry));
@@ -373,7 +380,7 @@ impl Raft {
 
     fn commit(&mut self, upto: u64, out: &mut Out) {
         while self.committed < upto {
-            let write = self.log[self.committed as usize].write;
+            let (_, write) = self.log[self.committed as usize];
             self.committed += 1;
             out.commit(self.committed, write);
             if let Some(requested) = self.clients.remove(&self.committed) {

@@ -6,7 +6,7 @@ use crate::Failure;
 use crate::member::{Answer, Write};
 use crate::safety::SafetyProperty;
 use crate::scenario::{Name, Subject, with_protocol};
-use crate::simulation::{RequestTimes, Settings, Simulation};
+use crate::simulation::{Settings, Simulation};
 use crate::{diagram, page};
 use clap::ValueEnum;
 use corral_table::Table;
@@ -98,7 +98,7 @@ fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
         rows.push(vec![property.to_string(), promised.to_owned(), kept]);
     }
 
-    let answers: Vec<String> = run.requests.iter().map(|(write, times)| answer(run, *write, *times)).collect();
+    let answers: Vec<String> = run.requests.keys().map(|write| answer(run, *write)).collect();
     rows.push(vec!["progress".to_owned(), P::LIVENESS.to_owned(), answers.join("; ")]);
 
     let locks = run.locks.iter().map(|locked| match locked.upto {
@@ -112,11 +112,12 @@ fn verdict<P: Subject>(run: &Simulation<P>) -> Vec<Vec<String>> {
     rows
 }
 
-fn answer<P: Subject>(run: &Simulation<P>, write: Write, times: RequestTimes) -> String {
-    match (run.history.answer_for(write), times.answered) {
+fn answer<P: Subject>(run: &Simulation<P>, write: Write) -> String {
+    let (requested, answered) = run.requests[&write];
+    match (run.history.answer_for(write), answered) {
         (Some(answer), Some(answered)) => {
             let what = if answer == Answer::Committed { "committed" } else { "aborted" };
-            format!("{write} {what} after {} ms", answered - times.requested)
+            format!("{write} {what} after {} ms", answered - requested)
         }
         _ => format!("{write} got no reply"),
     }

@@ -47,9 +47,13 @@ pub struct NetworkFaults {
     pub loss: f64,
     /// A message arrives twice.
     pub duplication: f64,
-    /// A message takes up to ten times as long, so that later ones overtake it.
-    pub reordering: f64,
+    /// Reordering: a message takes up to ten times as long, so that later ones overtake it.
+    pub detour: f64,
 }
+
+/// The former name of [`NetworkFaults`].
+#[deprecated(note = "renamed to `NetworkFaults`")]
+pub type Weather = NetworkFaults;
 
 /// One event of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,15 +127,6 @@ pub struct Locked {
     pub upto: Option<u64>,
 }
 
-/// When a request was made, and when it was first answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestTimes {
-    /// The time of the request.
-    pub requested: u64,
-    /// The time of the reply, if there was one.
-    pub answered: Option<u64>,
-}
-
 /// A running simulation.
 pub struct Simulation<P: Protocol> {
     settings: Settings,
@@ -141,7 +136,7 @@ pub struct Simulation<P: Protocol> {
     nodes: Vec<Node<P>>,
     random: SmallRng,
     /// The faults of the network.
-    pub network_faults: NetworkFaults,
+    pub weather: NetworkFaults,
     /// Members in different groups cannot reach each other.
     groups: BTreeMap<Id, u8>,
     /// Single links that are cut.
@@ -154,8 +149,8 @@ pub struct Simulation<P: Protocol> {
     pub prologue: usize,
     /// When members held locks.
     pub locks: Vec<Locked>,
-    /// When each request was made, and when it was answered.
-    pub requests: BTreeMap<Write, RequestTimes>,
+    /// When each request was made, and when it was first answered.
+    pub requests: BTreeMap<Write, (u64, Option<u64>)>,
     /// The last message on each way.
     last_message: BTreeMap<(Id, Id), String>,
 }
@@ -182,7 +177,7 @@ impl<P: Protocol> Simulation<P> {
             numbers: 0,
             nodes: (0..settings.members).map(|_| node()).collect(),
             random: SmallRng::seed_from_u64(settings.seed),
-            network_faults: NetworkFaults::default(),
+            weather: NetworkFaults::default(),
             groups: BTreeMap::new(),
             cuts: BTreeSet::new(),
             history: History::default(),
@@ -229,8 +224,14 @@ impl<P: Protocol> Simulation<P> {
     /// A client asks a member for a write. If the member does not lead, the client asks the leader.
     pub fn request(&mut self, to: Id, write: Write) {
         self.history.request(write);
-        self.requests.insert(write, RequestTimes { requested: self.now, answered: None });
+        self.requests.insert(write, (self.now, None));
         self.schedule(0, Due::Request { to, write, tries: 0 });
+    }
+
+    /// The former name of [`Simulation::request`].
+    #[deprecated(note = "renamed to `request`")]
+    pub fn ask(&mut self, to: Id, write: Write) {
+        self.request(to, write);
     }
 
     /// The member stops. What was not durable is lost, except for a random part.
@@ -445,8 +446,8 @@ impl<P: Protocol> Simulation<P> {
                 Output::Reply { write, answer } => {
                     self.trace_local(id, &format!("tells the client: {write} {answer:?}").to_lowercase(), None);
                     self.history.answer(write, answer);
-                    if let Some(times) = self.requests.get_mut(&write) {
-                        times.answered.get_or_insert(self.now);
+                    if let Some((_, answered)) = self.requests.get_mut(&write) {
+                        answered.get_or_insert(self.now);
                     }
                 }
             }
@@ -492,10 +493,10 @@ impl<P: Protocol> Simulation<P> {
     }
 
     fn send(&mut self, from: Id, to: Id, message: P::Message) {
-        let NetworkFaults { loss, duplication, reordering } = self.network_faults;
+        let NetworkFaults { loss, duplication, detour } = self.weather;
         let mut delay = self.vary(self.settings.delay);
         let is_lost = loss > 0.0 && self.random.random_bool(loss);
-        if reordering > 0.0 && self.random.random_bool(reordering) {
+        if detour > 0.0 && self.random.random_bool(detour) {
             delay += self.draw(10 * self.settings.delay);
         }
 

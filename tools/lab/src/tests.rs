@@ -13,7 +13,7 @@ use crate::paxos::Paxos;
 use crate::raft::Raft;
 use crate::safety::SafetyProperty;
 use crate::scenario::{Subject, earlier_term, x};
-use crate::simulation::{NetworkFaults, RequestTimes, Settings, Simulation};
+use crate::simulation::{NetworkFaults, Settings, Simulation};
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
 use crate::zab::Zab;
@@ -79,7 +79,7 @@ fn paxos_proposers_duel_until_there_is_one_leader() {
 
     let mut run = Simulation::<Paxos>::new(Settings::default());
     (Paxos::scenarios()[1].play)(&mut run, 0);
-    let RequestTimes { requested, answered } = run.requests[&x(1)];
+    let (requested, answered) = run.requests[&x(1)];
     assert!(answered.unwrap() - requested >= 70, "with equal delays nothing is decided during the duel");
 }
 
@@ -123,7 +123,7 @@ fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
     fn latency<P: Subject>() -> u64 {
         let mut run = Simulation::<P>::new(Settings::default());
         (P::scenarios().iter().find(|known| known.name == "slow-disk").unwrap().play)(&mut run, 0);
-        let RequestTimes { requested, answered } = run.requests[&x(1)];
+        let (requested, answered) = run.requests[&x(1)];
         answered.expect("the write is answered") - requested
     }
 
@@ -154,7 +154,7 @@ fn costs_are_those_of_the_literature() {
 fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -> Simulation<P> {
     let members = [3, 5][seed as usize % 2];
     let mut run = Simulation::<P>::new(Settings { members, seed, trace: false, ..Settings::default() });
-    run.network_faults = network_faults;
+    run.weather = network_faults;
 
     for value in 1..=30 {
         let to = Id(run.draw(members.into()) as u8 + 1);
@@ -173,7 +173,7 @@ fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -
         }
     }
 
-    run.network_faults = NetworkFaults::default();
+    run.weather = NetworkFaults::default();
     run.heal();
     for id in run.members() {
         if run.protocol(id).is_none() {
@@ -184,7 +184,7 @@ fn storm<P: Protocol>(seed: u64, network_faults: NetworkFaults, may_cut: bool) -
     run
 }
 
-const STORMY: NetworkFaults = NetworkFaults { loss: 0.1, duplication: 0.1, reordering: 0.1 };
+const STORMY: NetworkFaults = NetworkFaults { loss: 0.1, duplication: 0.1, detour: 0.1 };
 
 fn seeds() -> std::ops::RangeInclusive<u64> {
     1..=std::env::var("CORRAL_LAB_SEEDS").map_or(200, |text| text.parse().expect("a number"))
