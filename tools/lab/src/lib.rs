@@ -11,6 +11,26 @@
 //! - [`count`] counts the messages and flushes of a decision. [`compare`] adds measurements on a real disk.
 //!
 //! **Not here**: production implementations of these protocols. Logs and histories are never compacted.
+//!
+//! # Example
+//!
+//! Three Raft members elect a leader and commit a write, in simulated time:
+//!
+//! ```
+//! use corral_lab::member::{Answer, Write};
+//! use corral_lab::raft::Raft;
+//! use corral_lab::simulation::{Settings, Simulation};
+//!
+//! let mut run = Simulation::<Raft>::new(Settings::default());
+//! assert!(run.run_until(10_000, |run| !run.leaders().is_empty()));
+//!
+//! let write = Write { key: 0, value: 1 };
+//! run.request(run.leaders()[0], write);
+//! run.run_until_answered(write);
+//!
+//! assert_eq!(run.history.answer_for(write), Some(Answer::Committed));
+//! assert!(run.history.is_sound());
+//! ```
 
 pub mod member;
 pub mod mutation;

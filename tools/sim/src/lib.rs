@@ -22,6 +22,22 @@
 //! A failure is a panic: a failed check here, or an assertion in the production code.
 //!
 //! **Not here**: threads, sockets and real disks (`server/tests` covers them).
+//!
+//! # Example
+//!
+//! A short run of three servers, with the settings and faults of seed 1. Memory bounds are checked only if
+//! [`corral_engine::disk::metered::Metered`] is the global allocator.
+//!
+//! ```
+//! use corral_sim::plan::{Plan, Size};
+//!
+//! let size = Size { servers: 3, observers: 0, clients: 2, steps: 1000 };
+//! let scratch = tempfile::tempdir().unwrap();
+//!
+//! // This panics if the ensemble violates a guarantee, or does not recover.
+//! let counts = corral_sim::simulate(Plan::new(1, size), scratch.path(), false);
+//! assert!(counts.commits > 0);
+//! ```
 
 pub mod aim;
 pub mod change;

@@ -4,6 +4,22 @@
 //! path or a server's reply may contain, are escaped.
 //!
 //! **Not here**: formatting numbers; the tables of HTML reports.
+//!
+//! # Example
+//!
+//! ```
+//! use corral_table::Table;
+//!
+//! let mut table = Table::new();
+//! table.row("disk", ["p50 us", "p99 us"]);
+//! table.row("nvme0", ["85", "1,200"]);
+//!
+//! let expected = concat!(
+//!     "disk   p50 us  p99 us\n",
+//!     "nvme0      85   1,200\n",
+//! );
+//! assert_eq!(table.to_string(), expected);
+//! ```
 
 use std::fmt;
 
