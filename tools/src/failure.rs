@@ -13,7 +13,7 @@ use std::io;
 pub enum Failure {
     /// The arguments are wrong.
     Usage(String),
-    /// The tool failed, or the files that it read are damaged.
+    /// The tool failed, or the files that it read are corrupt.
     Failed(String),
     /// A file is not there. A running server deletes files that it no longer needs, so a second look may succeed.
     Missing(String),

@@ -1,5 +1,5 @@
 //! `corral-tool notices`: the licences of everything that is linked into the programs, for the packages that contain
-//! them. Many licences ask for that.
+//! them. Many licences require that.
 //!
 //! `cargo metadata` names the crates, and each crate brings the files with its licence. Equal texts are printed once.
 //!

@@ -89,9 +89,15 @@ impl CommittedLog {
     }
 
     /// Returns true if `count` more transactions of the present size would take less than a quarter of its limit.
-    pub fn has_room_for(&self, count: u32) -> bool {
+    pub fn has_capacity_for(&self, count: u32) -> bool {
         let bytes = self.bytes / self.entries.len().max(1) * count as usize;
         bytes < self.bytes_max / 4
+    }
+
+    /// The former name of [`CommittedLog::has_capacity_for`].
+    #[deprecated(note = "renamed to `has_capacity_for`")]
+    pub fn has_room_for(&self, count: u32) -> bool {
+        self.has_capacity_for(count)
     }
 
     /// All transactions, oldest first.
@@ -132,8 +138,8 @@ mod tests {
         assert!(zxids.ends_with(&[2599, 2600]));
         assert!(history.iter().all(|(zxid, record)| **record == zxid.0.to_be_bytes()));
         assert_eq!(history.bytes, 8 * zxids.len());
-        assert!(history.has_room_for(1 << 20), "of 8 bytes each");
-        assert!(!history.has_room_for(2 << 20), "of 8 bytes each");
+        assert!(history.has_capacity_for(1 << 20), "of 8 bytes each");
+        assert!(!history.has_capacity_for(2 << 20), "of 8 bytes each");
 
         history.cut(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));

@@ -129,7 +129,7 @@ impl ReceivedVote {
         same_leader && (is_legacy_format(self) != is_legacy_format(other) || self.vote.epoch == other.vote.epoch)
     }
 
-    /// Returns true if the member that said this has no newer history than the one in `vote`. The vote of a member that
+    /// Returns true if the member that sent this has no newer history than the one in `vote`. The vote of a member that
     /// looks for a leader is never worse than its own history, and a leader has voted for its own. A follower says
     /// nothing about its history: it may have joined a leader with an older one.
     fn has_no_more_than(&self, vote: Vote) -> bool {
@@ -314,7 +314,7 @@ impl Election {
             || ensemble.voters().all(|voter| !ensemble.may_lead(voter) || self.has_no_more(voter, vote))
     }
 
-    /// Returns true if `voter` has said that its history is not newer than the one in `vote`.
+    /// Returns true if `voter` has reported that its history is not newer than the one in `vote`.
     fn has_no_more(&self, voter: ServerId, vote: Vote) -> bool {
         let mut received = [&self.ballots, &self.settled].into_iter().filter_map(|ballots| ballots.get(&voter));
         voter == self.me
@@ -409,7 +409,7 @@ impl Election {
         self.seen_voters.insert(from);
         self.gone.remove(&from);
         if is_looking && !self.membership.ensemble().is_voter(self.me) {
-            // The voters tell an observer their result only when it asks.
+            // The voters tell an observer their result only on request.
             self.reset_retransmission(now);
         }
 

@@ -110,7 +110,7 @@ struct LearnerHandler {
     votes: bool,
     /// It takes no part in reconfigurations.
     has_static_members: bool,
-    /// It is synchronized, and has asked for the acknowledgements of a leader that offers them.
+    /// It is synchronized, and has requested the acknowledgements of a leader that offers them.
     commits_early: bool,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.

@@ -110,7 +110,7 @@ pub struct Learner {
     is_observer: bool,
     /// False if this member has lost its history.
     has_history: bool,
-    /// True if the learner asks for a snapshot whatever its log has.
+    /// True if the learner requests a snapshot whatever its log has.
     wants_all: bool,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
@@ -130,7 +130,7 @@ pub struct Learner {
     proposed: Zxid,
     /// The newest transaction that is known to be committed.
     committed: Zxid,
-    /// The leader's newest acknowledgement. `None` unless this learner asks for them.
+    /// The leader's newest acknowledgement. `None` unless this learner requests them.
     leaders_ack: Option<Zxid>,
     durable: Zxid,
     /// The newest transaction that was reported as applicable.
@@ -196,7 +196,7 @@ impl Learner {
         Learner { has_history: false, ..self }
     }
 
-    /// Makes a follower ask for its leader's acknowledgements, and commit what both have made durable.
+    /// Makes a follower request its leader's acknowledgements, and commit what both have made durable.
     pub(crate) fn enable_early_commit(&mut self) {
         self.leaders_ack = (!self.is_observer).then_some(Zxid::ZERO);
     }
@@ -208,7 +208,7 @@ impl Learner {
         Learner { last_crc: Some(crc32c::crc32c(record)), ..self }
     }
 
-    /// Asks for a snapshot whatever the log has, because the tree differs from the leader's or the log cannot be
+    /// Requests a snapshot whatever the log has, because the tree differs from the leader's or the log cannot be
     /// truncated.
     ///
     /// The learner reports an empty history. Apache's leaders then send a snapshot. A Corral leader would
@@ -384,10 +384,10 @@ impl Learner {
             return false;
         }
         match message.kind {
-            // These were said before.
+            // These were received before.
             PacketKind::LeaderInfo | PacketKind::NewLeader => message.zxid == Zxid::new(self.epoch, 0),
             PacketKind::UpToDate => self.phase == Phase::Broadcast,
-            // The first one was said before, and changes nothing. The others come only here, because nobody is served
+            // The first one is a duplicate, and changes nothing. The others come only here, because nobody is served
             // yet.
             PacketKind::Diff | PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync => true,
             // Only learners send these.
@@ -404,7 +404,7 @@ impl Learner {
         self.repeated_upto = Some(upto);
     }
 
-    /// The tree was compared as [`LearnerAction::Verify`] asked, and the learner may acknowledge `NEWLEADER`.
+    /// The tree was compared as [`LearnerAction::Verify`] requested, and the learner may acknowledge `NEWLEADER`.
     pub(crate) fn verified(&mut self, out: &mut Vec<LearnerAction>) {
         assert!(self.phase == Phase::Verifying, "a comparison was requested");
         self.acknowledge_history(out);

@@ -431,7 +431,7 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
     let info = LearnerInfo::decode(messages[0].1.bytes()).unwrap();
     let mut rig = Rig(Learner::new(false, epochs));
     let mut sent = vec![rig.0.first_packet(info.sid, Zxid(info.config_version))];
-    let mut note = |actions: Vec<LearnerAction>| -> Vec<Zxid> {
+    let mut record = |actions: Vec<LearnerAction>| -> Vec<Zxid> {
         let mut appended = vec![];
         for action in actions {
             match action {
@@ -445,10 +445,10 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
     };
 
     // Each write is durable at once.
-    for (_, words) in messages.iter().filter(|(is_leader, words)| *is_leader && words.kind != PacketKind::Ping) {
-        let appended = note(rig.on_message(words.clone()));
+    for (_, message) in messages.iter().filter(|(is_leader, message)| *is_leader && message.kind != PacketKind::Ping) {
+        let appended = record(rig.on_message(message.clone()));
         if let Some(last) = appended.last() {
-            note(rig.durable(*last));
+            record(rig.durable(*last));
         }
     }
     let of_learner = messages.iter().filter(|(is_leader, words)| !is_leader && words.kind != PacketKind::Ping);

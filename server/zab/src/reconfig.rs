@@ -1,4 +1,4 @@
-//! Turns a client's `reconfig` request into the configuration that it asks for.
+//! Turns a client's `reconfig` request into the target configuration.
 //!
 //! **Invariant**: the checks run in the order of Apache's `PrepRequestProcessor`, so that a client gets the same error
 //! code.

@@ -213,7 +213,7 @@ impl Simulation {
         }
     }
 
-    /// Asks for another role for one server, or for all.
+    /// Requests another role for one server, or for all.
     fn reconfigure(&mut self, leader: ServerId) {
         let before = self.cluster.members[&leader].disk.membership.committed().ensemble().clone();
         let chosen = self.cluster.members.keys().copied().choose(&mut self.random).expect("there are members");

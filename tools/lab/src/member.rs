@@ -24,7 +24,7 @@ impl Display for Id {
     }
 }
 
-/// What a client asks for: set a register to a value. No two requests have the same value, so it also names the
+/// What a client requests: set a register to a value. No two requests have the same value, so it also names the
 /// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Write {
@@ -96,7 +96,7 @@ pub enum Answer {
 /// What a member is told.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input<M> {
-    /// A client asks for a write.
+    /// A client requests a write.
     Request(Write),
     /// A message arrived.
     Message {
@@ -131,7 +131,7 @@ pub enum Output<M, R> {
         /// What was decided.
         decision: Decision,
     },
-    /// Answer the client that asked for this write.
+    /// Answer the client that requested this write.
     Reply {
         /// The client's write.
         write: Write,
@@ -186,7 +186,7 @@ pub trait Protocol: Clone + Debug + Eq + Hash + Sized {
     /// Starts a member with the records that its log has. All else that it knew is lost.
     fn start(config: MemberConfig, log: &[Self::Record], out: &mut Outbox<Self::Message, Self::Record>) -> Self;
 
-    /// A client asks for a write.
+    /// A client requests a write.
     fn request(&mut self, write: Write, out: &mut Outbox<Self::Message, Self::Record>);
 
     /// A message arrived. It may be late, and it may arrive twice.

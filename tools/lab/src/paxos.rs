@@ -132,7 +132,7 @@ pub struct Paxos {
     /// Requests that were proposed. Each is proposed in one slot only, so it is never chosen twice.
     proposed: BTreeMap<u64, Write>,
     ticks: u32,
-    /// The ticks since each member has said that it is alive.
+    /// The ticks since each member's last heartbeat.
     silence: BTreeMap<Id, u32>,
     // The acceptor.
     promised: Ballot,

@@ -1,6 +1,6 @@
 //! Raft: a leader orders all writes in its log, and the others copy it.
 //!
-//! 1. A member that hears no leader starts a new *term* and asks for votes. Each member has one vote in a term, and
+//! 1. A member that hears no leader starts a new *term* and requests votes. Each member has one vote in a term, and
 //!    gives it only to a candidate whose log is at least as new as its own. A majority makes a leader.
 //! 2. The leader appends each request to its log and sends it to the others. They accept it only if their logs agree
 //!    up to there, and they replace what conflicts with the leader's log.
@@ -30,7 +30,7 @@ struct EntryId {
 /// A message of Raft. The first field is always the sender's term.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
-    /// A candidate asks for a vote, with the term and the index of its last entry.
+    /// A candidate requests a vote, with the term and the index of its last entry.
     RequestVote(u32, (u32, u64)),
     /// The vote.
     Vote(u32, bool),

@@ -11,7 +11,7 @@ use std::fmt;
 pub enum SafetyProperty {
     /// No two members decide differently, and no member changes its mind, not even by a restart.
     Agreement,
-    /// Only what a client asked for is committed.
+    /// Only what a client requested is committed.
     Validity,
     /// A write is committed at most once, and the answer to the client is true.
     Integrity,
@@ -33,7 +33,7 @@ impl fmt::Display for SafetyProperty {
     }
 }
 
-/// Everything that was asked, decided and answered, and the safety properties that this broke.
+/// Everything that was requested, decided and answered, and the safety properties that this broke.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     requested: BTreeSet<Write>,
@@ -46,7 +46,7 @@ pub struct History {
 }
 
 impl History {
-    /// A client asks for a write.
+    /// A client requests a write.
     pub fn request(&mut self, write: Write) {
         self.requested.insert(write);
     }

@@ -155,7 +155,7 @@ pub struct Simulation<P: Protocol> {
     last_message: BTreeMap<(Id, Id), String>,
 }
 
-/// A client asks at most so many times for the leader.
+/// The maximum number of a client's attempts to reach the leader.
 const TRIES_MAX: u32 = 200;
 
 impl<P: Protocol> Simulation<P> {
@@ -221,7 +221,7 @@ impl<P: Protocol> Simulation<P> {
 
     // What a scenario does.
 
-    /// A client asks a member for a write. If the member does not lead, the client asks the leader.
+    /// A client sends a write to a member. If the member does not lead, the client retries at the leader.
     pub fn request(&mut self, to: Id, write: Write) {
         self.history.request(write);
         self.requests.insert(write, (self.now, None));

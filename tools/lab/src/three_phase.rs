@@ -26,7 +26,7 @@ use std::fmt;
 /// A message of three-phase commit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
-    /// The coordinator asks for a vote.
+    /// The coordinator requests a vote.
     Prepare(Write),
     /// The participant's vote.
     Vote(Write, bool),
@@ -36,7 +36,7 @@ pub enum Message {
     Acknowledge(Write),
     /// The decision.
     Decided(Write, bool),
-    /// A member without a coordinator asks for the others' states.
+    /// A member without a coordinator requests the others' states.
     Ask(Write),
     /// The participant has voted yes, and has seen the pre-commit or not.
     State(Write, Doubt),
@@ -93,7 +93,7 @@ enum Phase {
     /// The votes. These have voted yes.
     Voting(BTreeSet<Id>),
     /// The states of the participants, after the first coordinator fell silent.
-    Asking(BTreeMap<Id, Doubt>),
+    Terminating(BTreeMap<Id, Doubt>),
     /// The acknowledgements of the pre-commit.
     PreCommitting(BTreeSet<Id>),
     /// Its own disk, which writes the decision.
@@ -112,12 +112,12 @@ struct InDoubt {
     undo: Undo,
     doubt: Doubt,
     /// This member was down. Others may have decided without it, so its state does not count any more: it can only
-    /// ask for the decision.
+    /// request the decision.
     was_down: bool,
     ticks: u32,
 }
 
-/// One member: a participant, and a coordinator if its client asks or if it takes over.
+/// One member: a participant, and a coordinator if its client sends a request or if it takes over.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ThreePhase {
     config: MemberConfig,
@@ -149,7 +149,7 @@ impl Protocol for ThreePhase {
             match record {
                 Record::Prepared(write, undo) => {
                     member.registers.redo(*write);
-                    // The first tick makes it ask.
+                    // The first tick starts the termination protocol.
                     let in_doubt =
                         InDoubt { undo: *undo, doubt: Doubt::Uncertain, was_down: true, ticks: u32::MAX / 2 };
                     member.in_doubt.insert(*write, in_doubt);
@@ -183,7 +183,7 @@ impl Protocol for ThreePhase {
             Message::Decided(write, commit) => self.learn(from, write, commit, out),
             Message::Ask(write) => self.answer(from, write, out),
             Message::State(write, doubt) => {
-                if let Some(Coordination { phase: Phase::Asking(states), .. }) = self.coordinated.get_mut(&write) {
+                if let Some(Coordination { phase: Phase::Terminating(states), .. }) = self.coordinated.get_mut(&write) {
                     states.insert(from, doubt);
                     if states.len() == usize::from(self.config.members) {
                         self.terminate(write, out);
@@ -204,7 +204,7 @@ impl Protocol for ThreePhase {
             }
             match phase {
                 Phase::Voting(_) => self.decide(write, false, out),
-                Phase::Asking(_) => self.terminate(write, out),
+                Phase::Terminating(_) => self.terminate(write, out),
                 Phase::PreCommitting(_) => self.decide(write, true, out),
                 Phase::Deciding => {}
             }
@@ -217,7 +217,7 @@ impl Protocol for ThreePhase {
             if in_doubt.ticks > timeout_ticks * (1 + u32::from(me.0)) && !is_coordinated {
                 in_doubt.ticks = 0;
                 if !in_doubt.was_down {
-                    self.enter(write, Phase::Asking(BTreeMap::new()));
+                    self.enter(write, Phase::Terminating(BTreeMap::new()));
                 }
                 out.broadcast(self.config.all(), Message::Ask(write));
             }
@@ -351,7 +351,7 @@ impl ThreePhase {
     /// The termination rules of section 7.5, for when nobody has answered with a decision. If one member knows that
     /// all have voted yes, first all must know it. If none does, nobody can have committed.
     fn terminate(&mut self, write: Write, out: &mut Out) {
-        let Some(Coordination { phase: Phase::Asking(states), .. }) = self.coordinated.get(&write) else { return };
+        let Some(Coordination { phase: Phase::Terminating(states), .. }) = self.coordinated.get(&write) else { return };
         if states.values().any(|doubt| *doubt == Doubt::PreCommitted) {
             self.start_pre_commit(write, out);
         } else {

@@ -23,13 +23,13 @@ use std::fmt;
 /// A message of two-phase commit. A transaction is named by the value that it writes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
-    /// The coordinator asks for a vote.
+    /// The coordinator requests a vote.
     Prepare(Write),
     /// The participant's vote. Yes is a promise to commit if told so.
     Vote(Write, bool),
     /// The decision.
     Decided(Write, bool),
-    /// A participant in doubt asks for the decision.
+    /// A participant in doubt requests the decision.
     Ask(Write),
 }
 
@@ -77,7 +77,7 @@ struct InDoubt {
     ticks: u32,
 }
 
-/// One member: a participant, and the coordinator of what its own clients ask for.
+/// One member: a participant, and the coordinator of what its own clients request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TwoPhase {
     config: MemberConfig,

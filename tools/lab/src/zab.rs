@@ -327,7 +327,7 @@ impl Zab {
         }
     }
 
-    /// Gives the peer an input, and carries out what it asks for.
+    /// Gives the peer an input, and carries out the resulting actions.
     fn call(&mut self, out: &mut Out, input: impl FnOnce(&mut Peer, Duration, &mut Vec<Action>)) {
         let mut actions = Vec::new();
         input(&mut self.peer, self.now, &mut actions);
@@ -348,7 +348,7 @@ impl Zab {
         }
     }
 
-    /// Carries out one action. The peer may ask for `more`.
+    /// Carries out one action. The peer may append further actions to `more`.
     fn act(&mut self, action: Action, more: &mut Vec<Action>, out: &mut Out) {
         match action {
             Action::Notify(to, vote) => out.send_after(self.barrier, member(to), Message::Vote(vote)),

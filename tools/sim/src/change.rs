@@ -1,4 +1,4 @@
-//! The changes of members that the operator of a run wants, and the `reconfig` requests that ask for them.
+//! The changes of members that the operator of a run wants, and the `reconfig` requests for them.
 //!
 //! A plan names only the kind of a change. Which servers it concerns is drawn when the request is sent, from the
 //! configuration that is in force then.

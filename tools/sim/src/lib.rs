@@ -10,7 +10,7 @@
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.
-//! - [`change`]: the reconfigurations that an operator asks for. `configurations`: what all members must agree on about
+//! - [`change`]: the reconfigurations that an operator requests. `configurations`: what all members must agree on about
 //!   them.
 //! - [`enumeration`]: tries every crash point during one synchronization of a learner.
 //! - [`coverage`]: which coverage markers (*probes*) in the production code the runs have reached.

@@ -117,7 +117,7 @@ pub enum Kind {
     SlowDisk(usize),
     /// A member's disk hangs: it completes no write.
     HungDisk(usize),
-    /// A member's disk has no room for new files.
+    /// A member's disk has no free space for new files.
     FullDisk(usize),
     /// The network is slow and loses votes.
     SlowNetwork,
@@ -143,7 +143,7 @@ pub enum Kind {
     Growth(usize),
     /// A process dies, and something is wrong with its disks when it is restarted.
     BadStart(usize, StartFault),
-    /// The operator asks for a change of the members, at once or right after any member has taken a step.
+    /// The operator requests a change of the members, at once or right after any member has taken a step.
     Reconfigure(Change, Option<Step>),
 }
 

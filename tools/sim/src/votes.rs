@@ -28,6 +28,14 @@ pub(super) enum VoteCommand {
     Credentials(Credentials),
 }
 
+/// A member whose host name has been resolved.
+pub(super) struct ResolvedMember {
+    pub(super) to: ServerId,
+    pub(super) port: PeerPort,
+    /// The port numbers to try.
+    pub(super) numbers: Vec<u16>,
+}
+
 /// The thread's connections, and what waits for it.
 pub(super) struct VoteThread {
     pub(super) conns: VoteConns<Pipe>,
@@ -36,8 +44,7 @@ pub(super) struct VoteThread {
     pub(super) commands: VecDeque<VoteCommand>,
     pub(super) called: Vec<Pipe>,
     pub(super) events: Vec<usize>,
-    /// Members whose names were looked up, each with the numbers of the ports to try.
-    pub(super) found: Vec<(ServerId, PeerPort, Vec<u16>)>,
+    pub(super) resolved: Vec<ResolvedMember>,
     /// When its timer fires next.
     pub(super) wakes_at: Duration,
 }
@@ -57,7 +64,7 @@ impl VoteThread {
             commands: VecDeque::new(),
             called: Vec::new(),
             events: Vec::new(),
-            found: Vec::new(),
+            resolved: Vec::new(),
             wakes_at: Duration::MAX,
         }
     }

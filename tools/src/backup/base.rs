@@ -130,7 +130,7 @@ fn parse_position(text: &str) -> Option<Position> {
 /// Checks a whole snapshot. Returns its footer.
 ///
 /// # Errors
-/// When it is damaged or cannot be read.
+/// When it is corrupt or cannot be read.
 pub fn check(path: &Path) -> Result<Footer, StorageError> {
     read(path, |_| Ok(())).map(|summary| summary.footer)
 }

@@ -69,7 +69,7 @@ impl CopiedLog {
     /// Opens the log in `dir`. It follows a snapshot that was begun at `start`.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when its last segment is damaged, otherwise when a file cannot be read.
+    /// [`StorageError::Corrupt`] when its last segment is corrupt, otherwise when a file cannot be read.
     pub fn open(dir: &Path, start: Zxid) -> Result<CopiedLog, StorageError> {
         let is_closed = |path: &PathBuf| segment::parse_name(path).is_some_and(|(_, end)| end.is_some());
         let mut segments = segment::list(dir)?;
@@ -190,7 +190,7 @@ impl CopiedLog {
         Ok(())
     }
 
-    /// Writes a batch to the last segment, which has room for it.
+    /// Writes a batch to the last segment, which has space for it.
     fn write(&mut self, batch: SealedBatch) -> Result<(), Failure> {
         let tail = self.tail.as_mut().expect("a segment with room");
         let number = tail.header.number;

@@ -8,7 +8,7 @@
 //! members are a quorum before and after it. It names the version that it expects, so it can be repeated after a
 //! connection loss.
 //!
-//! **Not here**: starting and stopping servers ([`super::deployment`]), asking one ([`super::probe`]).
+//! **Not here**: starting and stopping servers ([`super::deployment`]), querying one ([`super::probe`]).
 
 use super::deployment::Deployment;
 use super::probe::{Access, Synchronized};
@@ -453,7 +453,7 @@ impl<'a> Change<'a> {
         Ok(Err(retry_reason))
     }
 
-    /// Asks all members of `configuration`.
+    /// Queries all members of `configuration`.
     fn poll_members(&self, configuration: &Configuration) -> MemberStates {
         let query =
             |id, spec| self.deployment.address(id, spec).and_then(|address| self.probe(id, &address, configuration));

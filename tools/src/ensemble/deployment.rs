@@ -70,7 +70,7 @@ impl Deployment {
     /// Where the member with this line serves clients.
     ///
     /// # Errors
-    /// Why there is nobody to ask, as a phrase that follows its name.
+    /// Why there is nobody to query, as a phrase that follows its name.
     pub(super) fn address(&self, id: ServerId, spec: &ServerSpec) -> Result<String, String> {
         match self {
             Deployment::Local { .. } => self.find(id).ok_or("has no directory here")?.address(),

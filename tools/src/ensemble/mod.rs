@@ -359,7 +359,7 @@ fn signal_members(which: &Which, signal: Signal, out: &mut dyn Write) -> Result<
     status(&all, out)
 }
 
-/// How the members of `--hosts` are asked. Members on this machine have a port without TLS.
+/// How the members of `--hosts` are queried. Members on this machine have a port without TLS.
 fn security(hosts: &[Host], client: &ClientOptions) -> Result<ClientSecurity, Failure> {
     if hosts.is_empty() && client.client_configuration.is_some() {
         return Err(Failure::Usage("--client-configuration requires --hosts".to_owned()));

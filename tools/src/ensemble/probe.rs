@@ -24,7 +24,7 @@ pub(super) struct Access {
     pub(super) auth: Option<String>,
 }
 
-/// A server that has applied everything that its leader had committed when it was asked.
+/// A server that has applied everything that its leader had committed when it was queried.
 pub(super) struct Synchronized {
     /// `leader`, `follower` or `observer`.
     pub(super) mode: String,
@@ -45,7 +45,7 @@ impl Synchronized {
 }
 
 impl Access {
-    /// Asks the server at `address` for its role, and for its configuration after a `sync`.
+    /// Queries the server at `address` for its role, and for its configuration after a `sync`.
     ///
     /// # Errors
     /// Why it is not synchronized, as a phrase that follows its name.

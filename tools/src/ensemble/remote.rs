@@ -77,7 +77,7 @@ pub(super) struct Remote {
     old: Option<Witness>,
 }
 
-/// Where the admin server of a member is, and who asks it.
+/// Where the admin server of a member is, and who queries it.
 #[derive(Clone, Debug)]
 pub(super) struct AdminEndpoint {
     pub(super) port: u16,
@@ -117,7 +117,7 @@ impl Target for Remote {
     }
 
     fn counts(&self) -> Counts {
-        // The address that answers to `srvr` is the one to ask.
+        // The address that answers to `srvr` is the one to query.
         let counts = self.first(|server| {
             View::query(server)?;
             Ok(Counts::query(server))
@@ -185,7 +185,7 @@ impl Drop for Remote {
 }
 
 /// Kills a process, and what it has started. A process group would be simpler, but it would be in the background, where
-/// ssh cannot ask for a password.
+/// ssh cannot prompt for a password.
 fn kill_with_children(id: u32) {
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
     if let Some(pid) = i32::try_from(id).ok().and_then(Pid::from_raw) {
@@ -198,7 +198,7 @@ fn kill_with_children(id: u32) {
 }
 
 /// A connection to a server's process, which ends with that process. A command may return before the old process has
-/// stopped. That one still serves, and would pass for the new one. Nothing is said on it, so it needs no TLS.
+/// stopped. That one still serves, and would pass for the new one. Nothing is sent on it, so it needs no TLS.
 struct Witness {
     address: SocketAddr,
     stream: TcpStream,

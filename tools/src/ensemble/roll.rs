@@ -18,13 +18,13 @@ pub(super) trait Target {
     /// Its name among the members.
     fn name(&self) -> &str;
 
-    /// Asks it for its role.
+    /// Queries its role.
     ///
     /// # Errors
     /// Why it does not serve.
     fn query(&self) -> Result<View, String>;
 
-    /// Asks it how many members it counts.
+    /// Queries how many members it counts.
     fn counts(&self) -> Counts;
 
     /// Returns true if a client can open a session on it.
@@ -153,7 +153,7 @@ fn warn_of_risks(ensemble: &Complete, leader: &str, out: &mut dyn Write) -> Resu
     Ok(())
 }
 
-/// Asks all members.
+/// Queries all members.
 pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, MemberError> {
     let mut views = Vec::new();
     let mut errors = Vec::new();
@@ -186,7 +186,7 @@ pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, Memb
     }
 }
 
-/// Restarts one member, and waits until the ensemble is complete. `before` is what the member said last.
+/// Restarts one member, and waits until the ensemble is complete. `before` is what the member reported last.
 ///
 /// # Errors
 /// A sentence that says what is missing.
@@ -230,14 +230,14 @@ fn restart(
     }
 }
 
-/// Sleeps between two questions. Servers log each question, so one that takes long is asked less often.
+/// Sleeps between two polls. Servers log each query, so a slow server is polled less often.
 pub(super) fn pause(waited: Duration, timeout: Duration) {
     let pause = (waited / 10).clamp(Duration::from_millis(20), Duration::from_millis(500));
     std::thread::sleep(pause.min(timeout - waited));
 }
 
 fn check_rejoined(members: &[Box<dyn Target>], member: usize, before: &View) -> Result<Complete, MemberError> {
-    // The others are not asked before there is news.
+    // The others are not queried before there is news.
     let current = members[member].query().map_err(|what| MemberError { member, what })?;
     if current.zxid < before.last_txn() {
         let what = format!("serves, but its zxid is {:#x}, and was {:#x} before", current.zxid, before.zxid);

@@ -27,7 +27,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Asks the server there.
+    /// Queries the server there.
     ///
     /// # Errors
     /// Why it is no serving member, as a phrase that follows its name.
@@ -53,7 +53,7 @@ impl View {
         let digits = zxid.trim_start_matches("0x");
         let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("reports an invalid zxid: {zxid:?}"))?;
         let clients = reply.field("Connections").and_then(|count| count.parse().ok());
-        // The connection over which it was asked is one of them.
+        // The connection over which it was queried is one of them.
         Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })
     }
 
@@ -87,7 +87,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Asks the member there. All is `None` if it does not say.
+    /// Queries the member there. All is `None` if it does not say.
     pub(super) fn query(member: impl Into<Endpoint>) -> Counts {
         four_letter_word(member, "mntr", QUERY_TIMEOUT)
             .map_or_else(|_| Counts::default(), |reply| Counts::parse(&reply))

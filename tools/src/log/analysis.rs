@@ -50,7 +50,7 @@ pub struct SegmentStats {
     pub times_ms: Option<(i64, i64)>,
     /// Bytes from the beginning of the file to the end of the last batch.
     pub used: u64,
-    /// True if a torn or damaged write follows the last batch.
+    /// True if a torn or corrupt write follows the last batch.
     pub trailing: bool,
     /// The highest position that a batch here names as durable.
     claim: Position,
@@ -67,13 +67,13 @@ pub struct Analysis {
     pub history: Vec<Extent>,
     /// The extents that a crash left over and that were never acknowledged.
     pub leftovers: Vec<Extent>,
-    /// The damage, by file and offset.
+    /// The corruption, by file and offset.
     pub faults: Vec<Fault>,
-    /// Damage that does not matter, because a snapshot holds everything that was there.
+    /// Corruption that does not matter, because a snapshot holds everything that was there.
     pub covered: Vec<Fault>,
 }
 
-/// The most passes over a log that seems damaged but looks different each time.
+/// The most passes over a log that seems corrupt but looks different each time.
 const PASSES_MAX: usize = 20;
 /// So many different segments may disappear besides.
 const DELETIONS_MAX: usize = 1_000;
@@ -82,8 +82,8 @@ impl Analysis {
     /// Analyzes the log in `dir`. With `after`, only those parts count that a server needs if its snapshot holds
     /// everything up to that transaction.
     ///
-    /// A write of a running server can look like damage for a moment, and it may delete a segment meanwhile. So the
-    /// analysis repeats until two in a row find the same damage, at most `PASSES_MAX` times.
+    /// A write of a running server can look like corruption for a moment, and it may delete a segment meanwhile. So the
+    /// analysis repeats until two in a row find the same corruption, at most `PASSES_MAX` times.
     ///
     /// # Errors
     /// When a file cannot be read, or transactions between `after` and the log are missing.
@@ -220,7 +220,7 @@ impl Analysis {
         for extent in extents.by_ref() {
             if let Some(broken) = &extent.broken {
                 // If older segments were deleted, recovery needs the first batch of the log. A broken
-                // first batch is then damage, even if it is only torn.
+                // first batch is then corruption, even if it is only torn.
                 let begins_purged_log = self.history.is_empty() && !self.begin.is_start();
                 if extent.at >= durable && !broken.as_written && !begins_purged_log {
                     self.leftovers.push(extent);
@@ -247,7 +247,7 @@ impl Analysis {
         self.leftovers.extend(extents);
     }
 
-    /// Finds damage behind the history, in a segment whose name says that the log was longer.
+    /// Finds corruption behind the history, in a segment whose name says that the log was longer.
     fn check_end(&mut self, segments: &[Segment]) -> Result<(), Failure> {
         let (BatchRef { at: end, .. }, after) = self.end();
         let first = segments.iter().position(|segment| segment.number() == end.segment).unwrap_or(0);

@@ -57,7 +57,7 @@ pub struct Options {
 /// Prints the selected transactions.
 ///
 /// # Errors
-/// See [`Failure`]. Damage in a log directory is an error.
+/// See [`Failure`]. Corruption in a log directory is an error.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.paths[..] {
         [dir] if dir.is_dir() => {
@@ -99,7 +99,7 @@ fn dump_chain(
         }
         let tail = inspect_tail(&walk, last)?;
 
-        // A running server may have written more since. If the chain goes on now, there was no damage.
+        // A running server may have written more since. If the chain goes on now, there was no corruption.
         walk.refresh()?;
         if let Some(found) = walk.next_batch()? {
             if dump_chain_batch(&found, &mut last, options, out)?.is_break() {
@@ -132,7 +132,7 @@ fn dump_chain(
 }
 
 /// Fails if a server deleted or recycled a segment during the dump, as it does after a snapshot. Then the log
-/// is not damaged, but the dump is incomplete.
+/// is not corrupt, but the dump is incomplete.
 fn check_not_recycled<'a>(segments: impl Iterator<Item = &'a Segment>) -> Result<(), Failure> {
     for segment in segments {
         let path = segment.open.path();

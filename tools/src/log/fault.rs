@@ -14,12 +14,12 @@ use corral_proto::Zxid;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Damage that makes a server refuse the log.
+/// Corruption that makes a server refuse the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The damaged file.
+    /// The corrupt file.
     pub file: PathBuf,
-    /// The offset of the damage in the file, in bytes.
+    /// The offset of the corruption in the file, in bytes.
     pub offset: u64,
     /// What is wrong there.
     pub why: String,
@@ -30,7 +30,7 @@ pub struct Fault {
 /// The transactions that are lost to a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// The header of a segment is damaged. Its batches may still be readable; if not, other faults name the
+    /// The header of a segment is corrupt. Its batches may still be readable; if not, other faults name the
     /// lost transactions.
     Header {
         /// Number of transactions in the segment that can be read.
@@ -65,7 +65,7 @@ pub enum Lost {
     },
 }
 
-/// Returns a fault for each segment with a damaged header.
+/// Returns a fault for each segment with a corrupt header.
 ///
 /// # Errors
 /// When a file cannot be read.

@@ -28,7 +28,7 @@ type Row = [String; HEADERS.len()];
 /// Prints the table for the log at `path`.
 ///
 /// # Errors
-/// See [`Failure`]. Damage is shown in the table, and is not an error.
+/// See [`Failure`]. Corruption is shown in the table, and is not an error.
 pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(path)?;
     let (segments, analysis) = Analysis::of(&dir, None)?;

@@ -247,7 +247,7 @@ impl<'a> Repair<'a> {
         })
     }
 
-    /// Copies the history: with `salvage` all of it, else up to the damage. With `cut`, it only counts what is
+    /// Copies the history: with `salvage` all of it, else up to the corruption. With `cut`, it only counts what is
     /// readable.
     fn copy(&mut self, analysis: &Analysis, salvage: bool, mut cut: bool) -> Result<(), Failure> {
         let mut end = analysis.begin.prev;

@@ -204,7 +204,7 @@ impl<'a> Create<'a> {
     }
 }
 
-/// Finds the number of a sequential node. The record does not say whether the client asked for a sequential
+/// Finds the number of a sequential node. The record does not say whether the client requested a sequential
 /// node. But such a name ends with the number of children that the parent had created before, in ten digits.
 /// A plain node whose name ends with exactly this number looks the same.
 fn sequence(path: &str, parent_cversion: i32) -> Option<i32> {

@@ -60,7 +60,7 @@ pub struct Flaw {
     pub offset: u64,
     /// What is wrong there.
     pub why: String,
-    /// The checksum is right, so the bytes are as they were written. This is damage, not a torn write,
+    /// The checksum is right, so the bytes are as they were written. This is corruption, not a torn write,
     /// whatever follows.
     pub as_written: bool,
 }
@@ -151,7 +151,7 @@ pub fn links(segments: &[Segment]) -> Result<Links, StorageError> {
         let at = FIRST_BATCH;
         let header = match segment.open.batch(at)? {
             Ok(batch) => Some(batch.header),
-            // Its records are damaged, but a later batch says that this batch was durable. So its link is
+            // Its records are corrupt, but a later batch says that this batch was durable. So its link is
             // valid.
             Err(Unreadable { partial: Some(partial), .. }) => {
                 segment.open.find_durable_beyond(at, segment.open.position(at))?.map(|_| partial.header)

@@ -9,7 +9,7 @@ use corral_proto::{Decoder, ErrorCode};
 use corral_server::requests::scheme::Scheme;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Nodes that are asked for at a time.
+/// The number of nodes that are requested at a time.
 const BATCH_NODES: usize = 64;
 
 /// A number of nodes, and one of them.

@@ -18,7 +18,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// One server, as it describes itself.
 #[derive(Debug, Default)]
 pub(super) struct ServerView {
-    /// The address under which it was asked.
+    /// The address under which it was queried.
     pub(super) name: String,
     /// Its reply to `srvr`. Empty if the server does not answer.
     pub(super) srvr: Srvr,
@@ -35,7 +35,7 @@ pub(super) struct ServerView {
 }
 
 impl ServerView {
-    /// Asks the server at `name` (`host:port`), with TLS if there is a configuration for it. `admin_port` is that of
+    /// Queries the server at `name` (`host:port`), with TLS if there is a configuration for it. `admin_port` is that of
     /// its admin server, if the user has named one.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl ServerView {
         Err(last.expect("a name has an address"))
     }
 
-    /// `port` is the key of the port at which the server was asked.
+    /// `port` is the key of the port at which the server was queried.
     fn at(name: &str, endpoint: &Endpoint, port: &str, srvr: Srvr, admin_port: Option<u16>) -> ServerView {
         let address = endpoint.address;
         let admin = SocketAddr::new(address.ip(), admin_port.unwrap_or(ADMIN_PORT));

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// ZooKeeper's port for clients.
 const PORT: u16 = 2181;
 
-/// What the user asked for.
+/// The parsed command line.
 #[derive(Debug)]
 pub struct Options {
     /// The text behind `-server`, for the prompt.
@@ -22,7 +22,7 @@ pub struct Options {
     pub read_only: bool,
     /// Whether to wait for a server up to the timeout, instead of trying each host once.
     pub waits: bool,
-    /// TLS and a login, if the settings file of the client or the flags of Java ask for it.
+    /// TLS and a login, if the settings file of the client or the flags of Java request it.
     pub security: ClientSecurity,
     /// Whether to print JSON.
     pub json: bool,

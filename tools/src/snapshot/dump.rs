@@ -37,7 +37,7 @@ pub(super) fn is_below(path: &str, root: &str) -> bool {
 /// Prints the selected sessions and nodes.
 ///
 /// # Errors
-/// See [`Failure`]. Damage is an error.
+/// See [`Failure`]. Corruption is an error.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
 

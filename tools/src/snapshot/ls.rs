@@ -20,7 +20,7 @@ pub struct Options {
 /// Lists the snapshots.
 ///
 /// # Errors
-/// See [`Failure`]. Damage is shown in the list, and is not an error.
+/// See [`Failure`]. Corruption is shown in the list, and is not an error.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let files = source::files(&options.paths)?;
     writeln!(

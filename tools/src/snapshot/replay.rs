@@ -49,7 +49,7 @@ fn is_deleted(error: &io::Error) -> bool {
 
 /// Returns true if the log has a readable transaction after `last`.
 fn continues_after(dir: &Path, last: Zxid) -> bool {
-    // If the log cannot be read here either, it is damaged.
+    // If the log cannot be read here either, it is corrupt.
     let Ok(mut log) = LiveLogReader::open(dir, last) else { return false };
 
     let mut found = false;

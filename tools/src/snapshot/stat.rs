@@ -37,7 +37,7 @@ struct Count {
 /// Counts and prints.
 ///
 /// # Errors
-/// See [`Failure`]. Damage is an error.
+/// See [`Failure`]. Corruption is an error.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
     let top = usize::from(options.top);

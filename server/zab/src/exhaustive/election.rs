@@ -47,7 +47,7 @@ struct Budget {
     /// A connection is made again, and the last message is sent again.
     repeats: u8,
     /// The maximum number of messages in flight from one member to another. Older ones are lost.
-    room: u8,
+    capacity: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,7 +235,7 @@ impl Model for Elections {
 
 /// No faults.
 const CALM: Budget =
-    Budget { elections: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, room: u8::MAX };
+    Budget { elections: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, capacity: u8::MAX };
 /// Not reachable with two servers, because a quorum needs both.
 const TWO: &str = "two members believe that they were elected";
 const KNOWN: &str = "all members know the new epoch";
@@ -261,8 +261,8 @@ fn two_servers_always_elect_a_leader() {
 
 #[test]
 fn three_servers_always_elect_a_leader() {
-    elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, room: 1, ..CALM }, &[]);
-    elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, capacity: 1, ..CALM }, &[]);
+    elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
@@ -284,23 +284,23 @@ fn larger_scope_three_servers_with_unbounded_queues() {
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_second_election() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { elections: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { elections: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_partition() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { partitions: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { partitions: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_lost_and_a_repeated_vote() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { losses: 1, repeats: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { losses: 1, repeats: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_an_epoch_and_a_crash() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { epochs: 1, crashes: 1, room: 1, ..CALM }, &[]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { epochs: 1, crashes: 1, capacity: 1, ..CALM }, &[]);
 }

@@ -69,7 +69,7 @@ impl State {
             // Sending the same message twice in a row equals sending it late.
             if is_open && wire.queue.back() != Some(&notification) {
                 // If the queue is full, the oldest message is dropped.
-                if wire.queue.len() == usize::from(self.left.room) {
+                if wire.queue.len() == usize::from(self.left.capacity) {
                     wire.queue.pop_front();
                 }
                 wire.queue.push_back(notification);

@@ -43,7 +43,7 @@ pub(crate) struct Claim {
     pub(crate) credentials: Credentials,
     /// Its `currentEpoch`, and the end of its log.
     pub(crate) history: (u32, Zxid),
-    /// It is empty or restored, and the operator has said that it counts all the same
+    /// It is empty or restored, and the operator has declared that it counts all the same
     /// ([`crate::election::BootstrapPolicy::IsNew`], [`crate::Peer::declare_seeded`]).
     pub(crate) is_declared_new: bool,
 }

@@ -386,7 +386,7 @@ impl Cluster {
 
         let from = self.members.get(&ballot.from).map_or(ballot.from, |sender| sender.options.me);
         self.call(ballot.to, run, |peer, out| {
-            peer.notified_from(now, (from, UNKNOWN_ADDRESS), &notification, &ballot.annex, out)
+            peer.on_notification(now, from, UNKNOWN_ADDRESS, &notification, &ballot.annex, out)
         });
     }
 
@@ -591,7 +591,7 @@ impl Cluster {
                 let mut first = vec![];
                 peer.snapshot_arrived(configuration.to_string().as_bytes(), &mut first);
 
-                // What the peer asks for now must be done before the snapshot is stored, so this action is repeated
+                // What the peer requests now must be done before the snapshot is stored, so this action is repeated
                 // after it.
                 if !first.is_empty() {
                     self.link(link).snapshot = Some((log, configuration));

@@ -8,7 +8,7 @@
 //! committed everything that it may have committed. If no synchronized quorum is left for that, the leader steps down,
 //! and the next epoch begins with those proposals.
 //!
-//! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has asked for it,
+//! **Invariants**: the leader acknowledges only what is durable, only to a synchronized voter that has requested it,
 //! and nothing while a reconfiguration is pending. An acknowledgement never overtakes the reply to an earlier `sync` on
 //! its link.
 //!
@@ -23,7 +23,7 @@ use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
 impl Leadership {
-    /// Lets this leader send its acknowledgements to the followers that ask for them.
+    /// Lets this leader send its acknowledgements to the followers that request them.
     pub(crate) fn enable_early_commit(&mut self) {
         self.offers_early_commit = true;
     }

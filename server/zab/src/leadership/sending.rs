@@ -113,7 +113,7 @@ impl Leadership {
             return (Sync::Snap, None);
         }
 
-        // A learner without history that still sends a checksum asks for a snapshot instead of transactions.
+        // A learner without history that still sends a checksum requests a snapshot instead of transactions.
         let wants_all = have == Zxid::ZERO && have_crc.is_some();
         let mode = if wants_all {
             Sync::Snap
@@ -230,7 +230,7 @@ impl Leadership {
         out.push(LeaderAction::SendLogRange(link, log_range));
 
         // New proposals wait in memory while the last range is sent, so it must be short.
-        let is_short = upto.epoch() == have.epoch() && self.history.has_room_for(upto.counter() - have.counter());
+        let is_short = upto.epoch() == have.epoch() && self.history.has_capacity_for(upto.counter() - have.counter());
         if is_short && self.has_in_memory_after(upto) {
             self.send_rest(link, upto, out);
         }

@@ -275,7 +275,7 @@ impl Peer {
         self.begin_at(end);
     }
 
-    /// The tree was compared as [`Action::Verify`] has asked.
+    /// The tree was compared as [`Action::Verify`] has requested.
     pub fn verified(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.follow(now, out, Learner::verified);
     }

@@ -69,7 +69,7 @@ pub struct PeerOptions {
     pub sync_limits: SyncLimits,
     /// True if the member has lost its history ([`corral_engine::history::epochs::Epochs::is_lost`]).
     pub is_lost: bool,
-    /// What the operator has said about this member, in case that it never had a leader's history.
+    /// What the operator has declared about this member, in case that it never had a leader's history.
     pub newcomer: BootstrapPolicy,
     /// Transactions in an epoch before a new leader must be elected. This is the whole range of the counter, except in
     /// simulations.
@@ -161,7 +161,7 @@ pub struct Peer {
     serving: bool,
     /// Its log has lost transactions that it had acknowledged. It does not vote until it has a leader's history.
     is_lost: bool,
-    /// Its tree differs from the leader's. It is no candidate, and asks its next leader for a snapshot.
+    /// Its tree differs from the leader's. It is no candidate, and requests a snapshot from its next leader.
     is_diverged: bool,
     /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the
     /// request hides the end of the log, and any other leader has yet to compare that with its own.

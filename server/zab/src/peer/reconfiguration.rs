@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A committed reconfiguration has changed the leader or this peer's role. The peer goes to the designated leader
-/// without an election, but only after it has applied the change, so that the client which has asked for it gets its
+/// without an election, but only after it has applied the change, so that the client which has requested it gets its
 /// reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Handover {
@@ -38,7 +38,7 @@ pub(super) struct Handover {
 }
 
 impl Peer {
-    /// Checks a client's request on the leader, and returns the configuration that it asks for.
+    /// Checks a client's request on the leader, and returns the target configuration.
     ///
     /// # Errors
     /// The request cannot be carried out.
@@ -289,7 +289,7 @@ impl Peer {
         self.set_membership(membership.with_pending(Some(next)), out);
     }
 
-    /// `NEWLEADER` has come with this configuration. It supersedes what the history has said, but not a proposal of
+    /// `NEWLEADER` has come with this configuration. It supersedes the one in the history, but not a proposal of
     /// this leader.
     pub(super) fn leaders_configuration(&mut self, text: &[u8], out: &mut Vec<Action>) -> Result<(), String> {
         let Role::Following(following) = &mut self.role else { return Ok(()) };

@@ -157,7 +157,7 @@ impl LearnerTimeouts {
         }
     }
 
-    /// A learner has read or said something. That is progress only if it takes the leader's history: a voter with a
+    /// A learner has read or sent data. That is progress only if it takes the leader's history: a voter with a
     /// newer one connects again and again, and would keep this leader for ever.
     fn progress(&mut self, leadership: &Leadership, link: LinkId, now: Duration) {
         if leadership.may_acknowledge(link) {

@@ -184,19 +184,33 @@ impl Peer {
         }
     }
 
-    /// Handles a notification without an annex ([`Peer::notified_from`]).
+    /// Handles a notification without an annex ([`Peer::on_notification`]).
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
-        self.notified_from(now, (from, UNKNOWN_ADDRESS), notification, &VoteAnnex::default(), out);
+        self.on_notification(now, from, UNKNOWN_ADDRESS, notification, &VoteAnnex::default(), out);
+    }
+
+    /// The former signature of [`Peer::on_notification`].
+    #[deprecated(note = "use `on_notification`")]
+    pub fn notified_from(
+        &mut self,
+        now: Duration,
+        (from, address): (ServerId, SocketAddr),
+        notification: &Notification<'_>,
+        annex: &VoteAnnex,
+        out: &mut Vec<Action>,
+    ) {
+        self.on_notification(now, from, address, notification, annex, out);
     }
 
     /// Handles a notification that arrived on the election port.
     ///
     /// A prospective leader gives up if a voter without which it has no quorum has started a later election round or
     /// has restarted, and the grace period for followers to connect (half a tick by default) is over.
-    pub fn notified_from(
+    pub fn on_notification(
         &mut self,
         now: Duration,
-        (from, address): (ServerId, SocketAddr),
+        from: ServerId,
+        address: SocketAddr,
         notification: &Notification<'_>,
         annex: &VoteAnnex,
         out: &mut Vec<Action>,

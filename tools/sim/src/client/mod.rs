@@ -18,7 +18,7 @@
 //! ephemeral node and then only send pings. In some runs, clients repeat the writes that a lost connection has left
 //! unanswered, or use the extensions of ClickHouse Keeper (`keeper`).
 //!
-//! The operator's client also changes the members. It must get the configuration that it has asked for, read no older
+//! The operator's client also changes the members. It must get the configuration that it has requested, read no older
 //! one afterwards, and be refused an invalid request.
 //!
 //! **Invariant**: the client's behaviour depends only on its random source and on what it receives.

@@ -5,15 +5,15 @@
 //! simulator compares that with what must be there ([`SimulatedMember::begin`]).
 //!
 //! **Not here**: how the simulator drives the state machines ([`super::world`]); how a member's disk is corrupted
-//! (`damage`); what a restart must find (`model`); its configuration files (`config_files`).
+//! (`corruption`); what a restart must find (`model`); its configuration files (`config_files`).
 
 mod config_files;
-mod damage;
+mod corruption;
 mod model;
 mod process;
 mod twins;
 
-pub(super) use damage::WrongTree;
+pub(super) use corruption::WrongTree;
 pub(super) use model::Replacement;
 pub(super) use process::{Life, ProcessState, Transfer, TransferSource};
 
@@ -340,14 +340,14 @@ impl SimulatedMember {
     ) {
         let is_lost = started.is_lost();
         let Started { history, restored, epochs, log_options, factory } = started;
-        let damage = restored.damage();
+        let corrupt_files = restored.damage();
         let Restored { mut tree, recovered, newest, .. } = restored;
 
         // The digest of an incomplete snapshot is not known.
         if let Some(how) = self.wrong_tree.take()
             && !self.is_incomplete
         {
-            tree = damage::with_wrong_value(&tree, how);
+            tree = corruption::with_wrong_value(&tree, how);
         }
 
         let is_alone = epochs.is_none();
@@ -388,7 +388,7 @@ impl SimulatedMember {
         let options = self.member_options(&log_options, &snapshots);
         let voter = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
-        voter.found_damage(damage);
+        voter.found_damage(corrupt_files);
         voter.identify(fingerprint((self.index, self.lives)));
         let machines = self.machines(cores, &exchange, voter, &access);
 

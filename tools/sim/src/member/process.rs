@@ -115,7 +115,7 @@ pub(in super::super) enum TransferSource {
 pub(in super::super) struct WakeUps {
     uptime_ns: AtomicU64,
     woken: AtomicU64,
-    /// With injected lock contention, how often a reader has asked whether it should yield.
+    /// With injected lock contention, how often a reader has checked whether it should yield.
     yield_checks: Option<AtomicU64>,
 }
 
@@ -163,10 +163,10 @@ impl Life {
         &self.cores[0].member.as_ref().expect("the first core has the member").replica
     }
 
-    /// True if a file that a restart could need is damaged.
-    pub(in super::super) fn has_damaged_files(&self) -> bool {
+    /// True if a file that a restart could need is corrupt.
+    pub(in super::super) fn has_corrupt_files(&self) -> bool {
         let log = self.cores[0].member.as_ref().expect("the first core has the member").log().durable_parts();
-        !self.process.damage(ScrubOrder { log, except: BTreeSet::new() }).is_empty()
+        !self.process.scrub(ScrubOrder { log, except: BTreeSet::new() }).is_empty()
     }
 
     /// The simulated time at which the clock of this process shows `uptime`.
@@ -183,11 +183,11 @@ impl ProcessState {
     }
 
     /// Checks files of the history, as a thread does in production.
-    pub(in super::super) fn damage(&self, order: ScrubOrder) -> Vec<Damage> {
+    pub(in super::super) fn scrub(&self, order: ScrubOrder) -> Vec<Damage> {
         let mut series = Series::new(0, Arc::default());
         let files = order.files(&self.snapshots.dir).expect("the disk can be read");
-        let damage = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");
-        files.iter().filter_map(damage).collect()
+        let check_file = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");
+        files.iter().filter_map(check_file).collect()
     }
 
     /// Ends the segment maker. It leaves the deletion of segments of more than `long_bytes` to the next process.

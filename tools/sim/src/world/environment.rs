@@ -195,16 +195,16 @@ impl SimulatedEnvironment<'_> {
     /// Checks files at once.
     fn scrub(&mut self, order: ScrubOrder) {
         let before = self.file_calls();
-        let damage = self.process.damage(order);
+        let corrupt_files = self.process.scrub(order);
         self.elsewhere += self.file_calls() - before;
 
         let member = &mut self.world.members[self.process.id.member];
-        if damage.is_empty() && member.repaired_before.take().is_some() {
-            // The damaged file was not needed any more.
+        if corrupt_files.is_empty() && member.repaired_before.take().is_some() {
+            // The corrupt file was not needed any more.
             member.is_lost = false;
         }
 
-        let found = damage.into_iter().map(ScrubEvent::Damaged).chain([ScrubEvent::Ended]);
+        let found = corrupt_files.into_iter().map(ScrubEvent::Damaged).chain([ScrubEvent::Ended]);
         self.process.job_events.extend(found.map(JobEvent::Scrub));
     }
 }

@@ -295,9 +295,9 @@ impl World {
             && self.clients.iter().all(|host| host.client.is_idle())
     }
 
-    /// True if the disk of a member has a damaged file that a restart could need.
-    pub(super) fn has_damaged_files(&self) -> bool {
-        self.members.iter().filter_map(|member| member.life.as_ref()).any(|life| life.has_damaged_files())
+    /// True if the disk of a member has a corrupt file that a restart could need.
+    pub(super) fn has_corrupt_files(&self) -> bool {
+        self.members.iter().filter_map(|member| member.life.as_ref()).any(|life| life.has_corrupt_files())
     }
 
     pub(super) fn check_end(&mut self) {

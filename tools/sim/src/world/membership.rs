@@ -1,7 +1,7 @@
 //! Follows the membership that each server stores, and checks the rules of [`corral_zab::membership`] against the
 //! transactions.
 //!
-//! **Not here**: the chain of configurations ([`super::super::configurations`]), and who asks for changes (`operator`).
+//! **Not here**: the chain of configurations ([`super::super::configurations`]), and who requests changes (`operator`).
 
 use super::super::aim::{Operation, Step};
 use super::super::coverage::Probe;

@@ -11,7 +11,7 @@
 //! - `clients`: connections between clients and members.
 //! - `sessions`: what clients may expect of their sessions.
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
-//! - `operator`: asks for changes of the members. `membership`: checks what the servers make of them.
+//! - `operator`: requests changes of the members. `membership`: checks what the servers make of them.
 //! - `drills`: lasting outages, replaced and cloned hosts, and edited files.
 //! - `script`: leads three members to a given synchronization.
 //!
@@ -78,7 +78,7 @@ const CLIENTS: Duration = Duration::from_secs(8);
 /// (`Settings::weight`).
 const NODE_SENT: Duration = Duration::from_micros(225);
 
-/// The longest time in which a running server finds and replaces a damaged file. It checks its files every second at
+/// The longest time in which a running server finds and replaces a corrupt file. It checks its files every second at
 /// least.
 const REPAIR: Duration = Duration::from_secs(4);
 
@@ -404,7 +404,7 @@ impl World {
     fn await_repairs(&mut self) {
         let timeout = self.plan.settings.scaled(REPAIR);
         let deadline = self.now + timeout;
-        while self.has_damaged_files() {
+        while self.has_corrupt_files() {
             assert!(self.now < deadline, "repair: a file is still damaged after {} s", timeout.as_secs());
 
             // To read all files after every step would take long.

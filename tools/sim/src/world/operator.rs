@@ -1,7 +1,7 @@
 //! The operator of a run with reconfiguration: it sends the requests for the planned changes through a client of its
 //! own, and after the faults it helps servers that can find no member any more.
 //!
-//! **Not here**: what a request asks for ([`super::super::change`]), and the checks of its effect (`membership`).
+//! **Not here**: the content of a request ([`super::super::change`]), and the checks of its effect (`membership`).
 
 use super::super::aim::Step;
 use super::super::change::{Change, Situation};
@@ -14,7 +14,7 @@ const WAITING_MAX: usize = 3;
 /// The interval between two checks for stranded servers.
 const INSPECTION: Duration = Duration::from_millis(200);
 
-/// The changes that the operator has yet to ask for.
+/// The changes that the operator has yet to request.
 #[derive(Default)]
 pub(super) struct Operator {
     due: VecDeque<Change>,
@@ -22,7 +22,7 @@ pub(super) struct Operator {
 }
 
 impl World {
-    /// Asks for a change now, or right after any member has taken a step.
+    /// Requests a change now, or right after any member has taken a step.
     pub(super) fn plan_change(&mut self, change: Change, after: Option<Step>) {
         match after {
             Some(step) if self.operator.aimed.len() < WAITING_MAX => self.operator.aimed.push((step, change)),

@@ -196,7 +196,7 @@ impl World {
         }
     }
 
-    /// A process stops with an error, which is allowed only if its disk is full or damaged. It is restarted later.
+    /// A process stops with an error, which is allowed only if its disk is full or corrupt. It is restarted later.
     fn stops(&mut self, index: usize, why: &TurnError) {
         let member = &self.members[index];
         assert!(member.sim_disk.is_full() || member.is_lost, "R5: server {} cannot go on: {why}", index + 1);

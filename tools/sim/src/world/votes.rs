@@ -5,7 +5,7 @@
 
 use super::super::member::ProcessState;
 use super::super::network::{LifeId, Pipe, Purpose};
-use super::super::votes::{VoteCommand, VoteThread};
+use super::super::votes::{ResolvedMember, VoteCommand, VoteThread};
 
 use super::*;
 use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
@@ -61,7 +61,7 @@ impl VoteEnvironment<Pipe> for Calls<'_> {
 impl World {
     /// A name was looked up for the thread.
     pub(super) fn found(&mut self, id: LifeId, to: ServerId, port: PeerPort, numbers: Vec<u16>) {
-        self.votes_of(id).found.push((to, port, numbers));
+        self.votes_of(id).resolved.push(ResolvedMember { to, port, numbers });
         self.votes_turn(id);
     }
 
@@ -102,7 +102,7 @@ impl World {
             }
         }
 
-        for (to, port, numbers) in std::mem::take(&mut votes.found) {
+        for ResolvedMember { to, port, numbers } in std::mem::take(&mut votes.resolved) {
             let attempt = calls.open(to, port, numbers);
             votes.conns.looked_up(now, to, port, attempt, &mut calls);
         }

@@ -70,7 +70,7 @@ pub(crate) fn with_small_volumes(seed: u64) -> Plan {
     Plan { settings, ..in_rounds(seed, Size { servers, steps: 16_000, ..SIZE }, 150, round) }.with_production_timeouts()
 }
 
-/// A plan in which the operator asks for `changes` in turn, each after the faults that `round` returns.
+/// A plan in which the operator requests `changes` in turn, each after the faults that `round` returns.
 fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
     let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: false });
     let change = |count: usize| (Kind::Reconfigure(changes[count % changes.len()], None), 0);
@@ -106,7 +106,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         restart,
     };
 
-    // With small bounds, the formulas for memory and disk space leave little room.
+    // With small bounds, the formulas for memory and disk space leave little margin.
     let small = |value_max: usize| {
         let learner = 8 * (value_max + (6 << 10));
         let bounds = Bounds { learner, recent_txns: learner / 2, backlog: 4 * value_max + 1024, ..Settings::NARROW };
@@ -208,7 +208,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             let round = |count| if count == 1 { vec![(Kind::SlowLink(3, 5_000), 60_000)] } else { Vec::new() };
             in_rounds(seed, Size { observers: 1, steps: 16_000, ..SIZE }, 200, round)
         }
-        // No periodic snapshot covers the damaged log.
+        // No periodic snapshot covers the corrupt log.
         Mutation::DamagedFilesStay | Mutation::DamagedLogsAreDeletedWithoutASnapshot => {
             let round =
                 |count| vec![if count % 3 == 1 { (Kind::BitRot(member(0)), 0) } else { (Kind::Death(member(0)), 5) }];
