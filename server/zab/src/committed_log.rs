@@ -89,9 +89,15 @@ impl CommittedLog {
     }
 
     /// Returns true if `count` more transactions of the present size would take less than a quarter of its limit.
-    pub fn has_room_for(&self, count: u32) -> bool {
+    pub fn has_capacity_for(&self, count: u32) -> bool {
         let bytes = self.bytes / self.entries.len().max(1) * count as usize;
         bytes < self.bytes_max / 4
+    }
+
+    /// The former name of [`CommittedLog::has_capacity_for`].
+    #[deprecated(note = "renamed to `has_capacity_for`")]
+    pub fn has_room_for(&self, count: u32) -> bool {
+        self.has_capacity_for(count)
     }
 
     /// All transactions, oldest first.
@@ -124,6 +130,7 @@ mod tests {
         for zxid in 1..=2600 {
             history.push(Zxid(zxid), &zxid.to_be_bytes());
         }
+
         let zxids: Vec<i64> = history.iter().map(|(zxid, _)| zxid.0).collect();
         assert!(zxids.len() >= KEEP);
         assert!(zxids.len() < 2 * KEEP);
@@ -131,8 +138,9 @@ mod tests {
         assert!(zxids.ends_with(&[2599, 2600]));
         assert!(history.iter().all(|(zxid, record)| **record == zxid.0.to_be_bytes()));
         assert_eq!(history.bytes, 8 * zxids.len());
-        assert!(history.has_room_for(1 << 20), "of 8 bytes each");
-        assert!(!history.has_room_for(2 << 20), "of 8 bytes each");
+        assert!(history.has_capacity_for(1 << 20), "of 8 bytes each");
+        assert!(!history.has_capacity_for(2 << 20), "of 8 bytes each");
+
         history.cut(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));
         history.forget();
@@ -144,8 +152,12 @@ mod tests {
         let mut history = CommittedLog::new();
         let record = vec![7; 1 << 20];
         // The large transactions follow many small ones.
-        (1..=900).for_each(|zxid| history.push(Zxid(zxid), &record[..64 << 10]));
-        (901..=1100).for_each(|zxid| history.push(Zxid(zxid), &record));
+        for zxid in 1..=900 {
+            history.push(Zxid(zxid), &record[..64 << 10]);
+        }
+        for zxid in 901..=1100 {
+            history.push(Zxid(zxid), &record);
+        }
         assert!(history.bytes <= BYTES_MAX);
         assert!(history.iter().count() == 64);
     }

@@ -8,7 +8,7 @@
 //! members are a quorum before and after it. It names the version that it expects, so it can be repeated after a
 //! connection loss.
 //!
-//! **Not here**: starting and stopping servers ([`super::deployment`]), asking one ([`super::probe`]).
+//! **Not here**: starting and stopping servers ([`super::deployment`]), querying one ([`super::probe`]).
 
 use super::deployment::Deployment;
 use super::probe::{Access, Synchronized};
@@ -453,7 +453,7 @@ impl<'a> Change<'a> {
         Ok(Err(retry_reason))
     }
 
-    /// Asks all members of `configuration`.
+    /// Queries all members of `configuration`.
     fn poll_members(&self, configuration: &Configuration) -> MemberStates {
         let query =
             |id, spec| self.deployment.address(id, spec).and_then(|address| self.probe(id, &address, configuration));
@@ -618,7 +618,8 @@ mod tests {
 
     #[test]
     fn a_member_is_an_id_or_a_line_with_a_client_port() {
-        let parse = |text: &str| text.parse::<Named>().map(|it| (it.id.0, it.spec.map(|spec| spec.to_string())));
+        let parse =
+            |text: &str| text.parse::<Named>().map(|named| (named.id.0, named.spec.map(|spec| spec.to_string())));
         assert_eq!(parse("4"), Ok((4, None)));
         assert_eq!(parse("server.4=a:1:2:observer;3"), Ok((4, Some("a:1:2:observer;0.0.0.0:3".to_owned()))));
         // A shell cuts a line without quotes at the semicolon.

@@ -47,7 +47,7 @@ struct Budget {
     /// A connection is made again, and the last message is sent again.
     repeats: u8,
     /// The maximum number of messages in flight from one member to another. Older ones are lost.
-    room: u8,
+    capacity: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,9 @@ impl Elections {
                 state.left.partitions -= 1;
                 state.cut_off = Some(member);
                 let cut = state.wires.iter_mut().filter(|((from, to), _)| *from == member || *to == member);
-                cut.for_each(|(_, wire)| wire.queue.clear());
+                for (_, wire) in cut {
+                    wire.queue.clear();
+                }
             }
             Step::Heal => state.heal(),
             Step::Lose { from, to } => {
@@ -143,9 +145,9 @@ impl Model for Elections {
         if state.broken.is_some() {
             return;
         }
+
         let left = state.left;
-        for ((from, to), wire) in &state.wires {
-            let (from, to) = (*from, *to);
+        for (&(from, to), wire) in &state.wires {
             if !wire.queue.is_empty() {
                 steps.push(Step::Deliver { from, to });
                 if left.losses > 0 {
@@ -156,22 +158,32 @@ impl Model for Elections {
                 steps.push(Step::Repeat { from, to });
             }
         }
+
         for (index, member) in state.members.iter().enumerate() {
             let Some(election) = &member.election else {
                 steps.push(Step::Start(index));
                 continue;
             };
-            let may = [
-                (left.crashes > 0, Step::Crash(index)),
-                (left.partitions > 0 && state.cut_off.is_none(), Step::CutOff(index)),
-                (election.state == PeerState::Looking, Step::TimeOut(index)),
-                (election.state != PeerState::Looking && left.elections > 0, Step::RestartElection(index)),
-                (left.epochs > 0 && state.has_quorum(index), Step::Establish { leader: index }),
-            ];
-            steps.extend(may.into_iter().filter(|(may, _)| *may).map(|(_, step)| step));
+
+            if left.crashes > 0 {
+                steps.push(Step::Crash(index));
+            }
+            if left.partitions > 0 && state.cut_off.is_none() {
+                steps.push(Step::CutOff(index));
+            }
+            if election.state == PeerState::Looking {
+                steps.push(Step::TimeOut(index));
+            } else if left.elections > 0 {
+                steps.push(Step::RestartElection(index));
+            }
+            if left.epochs > 0 && state.has_quorum(index) {
+                steps.push(Step::Establish { leader: index });
+            }
+
             let leaders = (0..state.members.len()).filter(|leader| state.may_adopt(index, *leader));
             steps.extend(leaders.map(|leader| Step::Adopt { follower: index, leader }));
         }
+
         if state.cut_off.is_some() {
             steps.push(Step::Heal);
         }
@@ -190,6 +202,7 @@ impl Model for Elections {
         fn leaders(state: &State) -> usize {
             (0..state.members.len()).filter(|leader| state.leads(*leader)).count()
         }
+
         vec![
             Property::always("no rule of the election is violated", |_, state: &State| state.broken.is_none()),
             Property::always("a quiet network ends with one leader", |model: &Elections, state: &State| {
@@ -222,7 +235,7 @@ impl Model for Elections {
 
 /// No faults.
 const CALM: Budget =
-    Budget { elections: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, room: u8::MAX };
+    Budget { elections: 0, epochs: 0, crashes: 0, partitions: 0, losses: 0, repeats: 0, capacity: u8::MAX };
 /// Not reachable with two servers, because a quorum needs both.
 const TWO: &str = "two members believe that they were elected";
 const KNOWN: &str = "all members know the new epoch";
@@ -248,8 +261,8 @@ fn two_servers_always_elect_a_leader() {
 
 #[test]
 fn three_servers_always_elect_a_leader() {
-    elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, room: 1, ..CALM }, &[]);
-    elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, capacity: 1, ..CALM }, &[]);
+    elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
@@ -271,23 +284,23 @@ fn larger_scope_three_servers_with_unbounded_queues() {
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_second_election() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { elections: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { elections: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_partition() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { partitions: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { partitions: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_a_lost_and_a_repeated_vote() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { losses: 1, repeats: 1, room: 1, ..CALM }, &[KNOWN, JOINED]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { losses: 1, repeats: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_three_servers_with_an_epoch_and_a_crash() {
-    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { epochs: 1, crashes: 1, room: 1, ..CALM }, &[]);
+    elections(DepthFirst, &[&[OLD, OLD, OLD]], Budget { epochs: 1, crashes: 1, capacity: 1, ..CALM }, &[]);
 }
