@@ -24,11 +24,11 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 /// Upper bound on the size of a frame or packet, in bytes.
-const MAX: usize = 1 << 16;
+const MESSAGE_BYTES_MAX: usize = 1 << 16;
 
 /// Decodes a value, reads its parts with `$touch` and encodes it. The encoded bytes must decode to a value that
 /// encodes to the same bytes. (They may differ from the input, which can be in an older or unusual form.)
-macro_rules! same {
+macro_rules! round_trip {
     ($bytes:expr, $decode:expr, $touch:expr) => {
         if let Ok(value) = $decode($bytes) {
             $touch(&value);
@@ -39,6 +39,9 @@ macro_rules! same {
     };
 }
 
+/// Chooses the decoders for certificates and distinguished names.
+const CERTIFICATE: u8 = u8::MAX;
+
 /// Chooses the decoders for SASL.
 const LOGIN: u8 = u8::MAX - 1;
 
@@ -46,49 +49,53 @@ const LOGIN: u8 = u8::MAX - 1;
 const KEEPER: u8 = u8::MAX - 2;
 
 /// For a record that has no parts to read.
-fn nothing<T>(_: &T) {}
+fn touch_nothing<T>(_: &T) {}
 
 /// Decodes an input. Its first byte chooses the decoder. The second one chooses the operation, if the decoder needs
 /// one. The rest is what is decoded.
 pub(crate) fn decode(bytes: &[u8]) {
     let [which, second, rest @ ..] = bytes else { return };
     match *which {
-        u8::MAX => return certificate(&bytes[1..]),
+        CERTIFICATE => return certificate(&bytes[1..]),
         LOGIN => return login(&bytes[1..]),
         KEEPER => return keeper(&bytes[1..]),
         _ => {}
     }
+
     let op = OpCode::ALL[usize::from(*second) % OpCode::ALL.len()];
     match which % 12 {
-        0 => same!(rest, |bytes| Request::decode(op, bytes), touch_request),
-        1 => same!(rest, |bytes| Response::decode(op, &mut Decoder::new(bytes)), touch_response),
-        2 => same!(rest, TxnEntry::decode, |entry: &TxnEntry<'_>| touch_txn(&entry.txn)),
+        0 => round_trip!(rest, |bytes| Request::decode(op, bytes), touch_request),
+        1 => round_trip!(rest, |bytes| Response::decode(op, &mut Decoder::new(bytes)), touch_response),
+        2 => round_trip!(rest, TxnEntry::decode, |entry: &TxnEntry<'_>| touch_txn(&entry.txn)),
         3 => {
-            same!(rest, ConnectRequest::decode, nothing);
-            same!(rest, ConnectResponse::decode, nothing);
+            round_trip!(rest, ConnectRequest::decode, touch_nothing);
+            round_trip!(rest, ConnectResponse::decode, touch_nothing);
         }
         4 => {
-            same!(rest, |bytes: &[u8]| RequestHeader::decode(&mut Decoder::new(bytes)), nothing);
-            same!(rest, |bytes: &[u8]| ReplyHeader::decode(&mut Decoder::new(bytes)), nothing);
-            same!(rest, |bytes| WatcherEvent::decode(&mut Decoder::new(bytes)), nothing);
+            round_trip!(rest, |bytes: &[u8]| RequestHeader::decode(&mut Decoder::new(bytes)), touch_nothing);
+            round_trip!(rest, |bytes: &[u8]| ReplyHeader::decode(&mut Decoder::new(bytes)), touch_nothing);
+            round_trip!(rest, |bytes| WatcherEvent::decode(&mut Decoder::new(bytes)), touch_nothing);
         }
         5 => frames(rest, usize::from(*second)),
         6 => packets(rest),
         7 => {
-            same!(rest, LearnerInfo::decode, nothing);
-            same!(rest, ForwardedRequest::decode, nothing);
-            same!(rest, Revalidated::decode, nothing);
-            same!(rest, ActiveSession::decode, nothing);
+            round_trip!(rest, LearnerInfo::decode, touch_nothing);
+            round_trip!(rest, ForwardedRequest::decode, touch_nothing);
+            round_trip!(rest, Revalidated::decode, touch_nothing);
+            round_trip!(rest, ActiveSession::decode, touch_nothing);
             assert!(ActiveSession::list(rest).count() <= rest.len());
         }
-        8 => same!(rest, Notification::decode, nothing),
-        9 => _ = (Hello::parse(rest), AuthPacket::parse(rest)),
+        8 => round_trip!(rest, Notification::decode, touch_nothing),
+        9 => {
+            let _ = Hello::parse(rest);
+            let _ = AuthPacket::parse(rest);
+        }
         10 => snapshot(rest),
         _ => records(rest),
     }
 }
 
-/// What a client shows, and what it writes into an access control list.
+/// Parses a client certificate, and a distinguished name as it appears in an ACL.
 fn certificate(bytes: &[u8]) {
     if let Some(certificate) = Certificate::parse(bytes) {
         assert_eq!(*certificate.der, *bytes);
@@ -96,11 +103,14 @@ fn certificate(bytes: &[u8]) {
     let _ = distinguished_name::is_valid(&String::from_utf8_lossy(bytes));
 }
 
-/// What a client sends to log in, and the files and settings that say who may.
+/// Parses a SASL token, a JAAS file, and the rules that map principals to names.
 fn login(bytes: &[u8]) {
     if let Ok(found) = directives(bytes) {
-        assert!(found.iter().map(|it| it.name.len() + it.value.len()).sum::<usize>() <= bytes.len());
+        assert!(
+            found.iter().map(|directive| directive.name.len() + directive.value.len()).sum::<usize>() <= bytes.len()
+        );
     }
+
     let text = String::from_utf8_lossy(bytes);
     let jaas = Jaas::parse(Path::new("jaas.conf"), &text, &|name| (name.len() == 1).then(|| "value".to_owned()));
     let users = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=b; };";
@@ -110,6 +120,7 @@ fn login(bytes: &[u8]) {
         acceptor.step(bytes).expect("the first token does not matter");
         assert!(acceptor.step(bytes).is_err());
     }
+
     // The first line is a principal, and the others are rules.
     let (principal, rules) = text.split_once('\n').unwrap_or((&text, "DEFAULT"));
     if let Ok(rules) = NameRules::parse(rules) {
@@ -127,6 +138,7 @@ fn keeper(bytes: &[u8]) {
     if let Some(written) = reencode::<Read<'_>>(bytes) {
         assert_eq!(reencode::<Read<'_>>(&written).as_ref(), Some(&written));
     }
+
     if let Ok(results) = OpResult::decode_all(&mut Decoder::new(bytes)) {
         let mut written: Vec<u8> = results.iter().flat_map(Jute::to_vec).collect();
         assert_eq!(written.len(), results.iter().map(Jute::encoded_len).sum::<usize>());
@@ -139,6 +151,11 @@ fn reencode<'a, T: Operation<'a>>(bytes: &'a [u8]) -> Option<Vec<u8>> {
     Batch::<T>::decode(bytes).ok().map(|batch| Batch::encode(&batch.iter().collect::<Vec<_>>()))
 }
 
+/// Reads every element of a list that is decoded lazily.
+fn touch_all(elements: impl Iterator) {
+    for _ in elements {}
+}
+
 fn touch_request(request: &Request<'_>) {
     if let Request::Multi(multi) = request {
         assert_eq!(multi.iter().count(), multi.len());
@@ -147,9 +164,9 @@ fn touch_request(request: &Request<'_>) {
 
 fn touch_response(response: &Response<'_>) {
     match response {
-        Response::Children(names) => names.iter().for_each(drop),
-        Response::Acl(acl, _) => acl.iter().for_each(drop),
-        Response::WhoAmI(ids) => ids.iter().for_each(drop),
+        Response::Children(names) => touch_all(names.iter()),
+        Response::Acl(acl, _) => touch_all(acl.iter()),
+        Response::WhoAmI(ids) => touch_all(ids.iter()),
         _ => {}
     }
 }
@@ -158,14 +175,14 @@ fn touch_txn(txn: &Txn<'_>) {
     match txn {
         Txn::Multi(parts) => {
             let mut raw = Vec::new();
-            parts.iter().for_each(|part| {
+            for part in parts.iter() {
                 touch_txn(&part);
                 SubTxns::push(&mut raw, &part);
-            });
+            }
             parts.failed();
         }
-        Txn::CloseSession { paths: Some(paths) } => paths.iter().for_each(drop),
-        Txn::SetAcl { acl, .. } => acl.iter().for_each(drop),
+        Txn::CloseSession { paths: Some(paths) } => touch_all(paths.iter()),
+        Txn::SetAcl { acl, .. } => touch_all(acl.iter()),
         _ => {}
     }
 }
@@ -173,35 +190,41 @@ fn touch_txn(txn: &Txn<'_>) {
 /// The stream gives the same frames, whatever pieces it arrives in.
 fn frames(bytes: &[u8], cut: usize) {
     let read = |size: usize| {
-        let (mut frames, mut seen) = (Frames::new(MAX), Vec::new());
-        let result = bytes.chunks(size.max(1)).try_for_each(|chunk| {
+        let mut frames = Frames::new(MESSAGE_BYTES_MAX);
+        let mut seen = Vec::new();
+        for chunk in bytes.chunks(size.max(1)) {
             let each = |frame: &[u8]| {
                 seen.push(frame.to_vec());
                 ControlFlow::Continue(())
             };
-            frames.feed(chunk, each).map(drop)
-        });
-        (seen, result.is_ok())
+            if frames.feed(chunk, each).is_err() {
+                return (seen, false);
+            }
+        }
+        (seen, true)
     };
     assert_eq!(read(bytes.len()), read(cut));
 }
 
 fn packets(bytes: &[u8]) {
     let mut rest = bytes;
-    while let Ok(Parsed::Complete(packet, len)) = Packet::parse(rest, MAX) {
+    while let Ok(Parsed::Complete(packet, len)) = Packet::parse(rest, MESSAGE_BYTES_MAX) {
         assert!(len > 0 && len <= rest.len());
-        packet.auth.into_iter().for_each(|ids| ids.iter().for_each(drop));
+        if let Some(ids) = packet.auth {
+            touch_all(ids.iter());
+        }
         rest = &rest[len..];
     }
 }
 
 /// Parses a snapshot from another member until it ends or is invalid.
 fn snapshot(bytes: &[u8]) {
-    let (mut parser, mut rest) = (Parser::new(MAX), bytes);
+    let mut parser = Parser::new(MESSAGE_BYTES_MAX);
+    let mut rest = bytes;
     while !parser.is_done() {
-        let Ok(Parsed::Complete(piece, len)) = parser.next(rest) else { return };
-        if let SnapshotRecord::Acl(_, acl) = piece {
-            acl.iter().for_each(drop);
+        let Ok(Parsed::Complete(record, len)) = parser.next(rest) else { return };
+        if let SnapshotRecord::Acl(_, acl) = record {
+            touch_all(acl.iter());
         }
         rest = &rest[len..];
     }
@@ -209,13 +232,17 @@ fn snapshot(bytes: &[u8]) {
 
 /// Decodes the records in a block of a snapshot.
 fn records(bytes: &[u8]) {
-    let _ = AclList::from_encoded(bytes).map(|acl| acl.iter().for_each(drop));
-    let _ =
-        IdList::decode(&mut Decoder::new(bytes)).map(|ids| ids.into_iter().for_each(|ids| ids.iter().for_each(drop)));
-    let mut d = Decoder::new(bytes);
-    while !d.is_empty() {
+    if let Ok(acl) = AclList::from_encoded(bytes) {
+        touch_all(acl.iter());
+    }
+    if let Ok(Some(ids)) = IdList::decode(&mut Decoder::new(bytes)) {
+        touch_all(ids.iter());
+    }
+
+    let mut decoder = Decoder::new(bytes);
+    while !decoder.is_empty() {
         let mut again = Vec::new();
-        match get_record(&mut d) {
+        match get_record(&mut decoder) {
             Ok(NodeRecord::Acl(acl)) => put_acl(&mut again, acl),
             Ok(NodeRecord::Node { path, image, acl }) => put_node(&mut again, path, &image, acl),
             Err(_) => return,

@@ -27,6 +27,7 @@ fn write_and_restore(c: &mut Criterion, shape: &Shape) {
     let tree = RwLock::new(shape.grow().tree);
     let mut group = c.benchmark_group(format!("{}/snapshot", shape.name));
     group.sample_size(10).throughput(Throughput::Elements(LEAVES as u64));
+
     for compression in Compression::ALL {
         let dir = std::env::var("CORRAL_BENCH_DIR")
             .map_or_else(|_| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);
@@ -37,9 +38,11 @@ fn write_and_restore(c: &mut Criterion, shape: &Shape) {
             compression,
             rate_limit: 0,
         };
+
         let write =
             || take(&options, &tree, 1, &AtomicBool::new(false)).expect("the disk works").expect("it was not stopped");
         group.bench_function(BenchmarkId::new("write", compression.name()), |b| b.iter(write));
+
         let path = write().path;
         group.bench_function(BenchmarkId::new("restore", compression.name()), |b| {
             b.iter(|| load(&path, 1, |_| ()).expect("the snapshot is intact"));

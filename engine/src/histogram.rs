@@ -177,7 +177,9 @@ mod tests {
     #[test]
     fn the_difference_of_two_readings_holds_the_values_in_between() {
         let mut histogram = Histogram::default();
-        (0..1000).for_each(|_| histogram.record(5));
+        for _ in 0..1000 {
+            histogram.record(5);
+        }
         let earlier = Histogram::parse(&histogram.to_string()).unwrap();
         histogram.record_n(123_456, 10);
         let later = Histogram::parse(&histogram.to_string()).unwrap();

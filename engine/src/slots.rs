@@ -185,7 +185,9 @@ mod tests {
 
     #[test]
     fn values_keep_their_indices_while_the_slab_grows_and_shrinks() {
-        let (mut random, mut slots, mut used) = (SmallRng::seed_from_u64(1), Slots::<Value>::default(), Vec::new());
+        let mut random = SmallRng::seed_from_u64(1);
+        let mut slots = Slots::<Value>::default();
+        let mut used = Vec::new();
         for target in [3 * PER_CHUNK + 1, 2, 4 * PER_CHUNK, PER_CHUNK, 0, 2 * PER_CHUNK] {
             while used.len() != target {
                 if used.is_empty() || random.random_bool(if used.len() < target { 0.8 } else { 0.2 }) {
@@ -206,8 +208,11 @@ mod tests {
 
     #[test]
     fn values_in_every_chunk_are_dropped_with_the_slab() {
-        let (counted, mut slots) = (std::rc::Rc::new(()), Slots::default());
-        (0..3 * PER_CHUNK).for_each(|_| _ = slots.insert(|_| (counted.clone(), [0u64; 2000])));
+        let counted = std::rc::Rc::new(());
+        let mut slots = Slots::default();
+        for _ in 0..3 * PER_CHUNK {
+            slots.insert(|_| (counted.clone(), [0u64; 2000]));
+        }
         drop(slots);
         assert_eq!(std::rc::Rc::strong_count(&counted), 1);
     }
@@ -216,7 +221,9 @@ mod tests {
     fn empty_chunks_are_freed_and_the_lowest_is_filled_first() {
         let mut slots = Slots::<Value>::default();
         let last = (0..5 * PER_CHUNK).map(|_| slots.insert(|_| [0; 2000])).max().unwrap();
-        (1..last).for_each(|index| _ = slots.remove(index));
+        for index in 1..last {
+            slots.remove(index);
+        }
         assert_eq!((chunks_with_memory(&slots), slots.end()), (2, 5 * PER_CHUNK));
         assert!((slots.insert(|_| [0; 2000]) as usize) < PER_CHUNK);
         slots.remove(last);

@@ -197,7 +197,9 @@ mod tests {
         ) {
             let mut stream = Vec::new();
             for body in bodies.iter() { put_frame(&mut stream, |out| out.extend_from_slice(body)); }
-            let (mut frames, mut seen, mut rest) = (Frames::new(40), vec![], &stream[..]);
+            let mut frames = Frames::new(40);
+            let mut seen = vec![];
+            let mut rest = &stream[..];
             for cut in cuts.iter().cycle() {
                 if rest.is_empty() { break }
                 let (chunk, tail) = rest.split_at((*cut).min(rest.len()));

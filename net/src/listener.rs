@@ -110,15 +110,24 @@ impl Listener {
 
 impl Source for Listener {
     fn register(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
-        self.0.iter_mut().try_for_each(|socket| socket.register(registry, token, interests))
+        for socket in &mut self.0 {
+            socket.register(registry, token, interests)?;
+        }
+        Ok(())
     }
 
     fn reregister(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
-        self.0.iter_mut().try_for_each(|socket| socket.reregister(registry, token, interests))
+        for socket in &mut self.0 {
+            socket.reregister(registry, token, interests)?;
+        }
+        Ok(())
     }
 
     fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        self.0.iter_mut().try_for_each(|socket| socket.deregister(registry))
+        for socket in &mut self.0 {
+            socket.deregister(registry)?;
+        }
+        Ok(())
     }
 }
 
@@ -192,8 +201,8 @@ mod tests {
     #[test]
     fn a_port_is_free_although_a_child_process_has_inherited_the_socket() {
         let listener = Listener::new(&["127.0.77.1:0".parse().unwrap()], false, -1).unwrap();
-        let (address, _inherited) =
-            (listener.local_addr().unwrap(), SockRef::from(&listener.0[0]).try_clone().unwrap());
+        let address = listener.local_addr().unwrap();
+        let _inherited = SockRef::from(&listener.0[0]).try_clone().unwrap();
         drop(listener);
         Listener::new(&[address], false, -1).unwrap();
     }

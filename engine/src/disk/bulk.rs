@@ -104,7 +104,8 @@ mod tests {
     fn a_file_for_a_measurement_is_filled_as_a_segment_is() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let segment = BulkFile::create(&RealFiles, &dir.path().join("segment")).unwrap();
-        let (zeros, mut ones) = (AlignedBuf::zeroed(8192), AlignedBuf::zeroed(4096));
+        let zeros = AlignedBuf::zeroed(8192);
+        let mut ones = AlignedBuf::zeroed(4096);
         ones.as_mut_slice().fill(1);
         let path = dir.path().join("file");
         let file = make_like_segment(&path, [&zeros, &ones]).unwrap();

@@ -63,7 +63,8 @@ mod tests {
     use super::*;
 
     fn system(kind: &str, options: &str) -> FileSystem {
-        let (dir, device) = ("/x".to_owned(), "/dev/x".to_owned());
+        let dir = "/x".to_owned();
+        let device = "/dev/x".to_owned();
         FileSystem { dir, kind: kind.to_owned(), device, options: options.to_owned() }
     }
 

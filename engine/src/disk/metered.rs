@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_block_stays_on_the_account_that_allocated_it() {
-        let (account, layout) = (Account::open(), Layout::from_size_align(8192, 4096).unwrap());
+        let account = Account::open();
+        let layout = Layout::from_size_align(8192, 4096).unwrap();
         let scope = account.enter();
         // SAFETY: each block is resized and freed once, with its layout.
         unsafe {

@@ -400,7 +400,8 @@ mod tests {
     /// Regression test: `auto` took `dsync` on file systems that ignore it.
     #[test]
     fn auto_is_durable() {
-        let (works, refused) = (|| Ok(()), || Err::<(), _>(io::Error::from(io::ErrorKind::Unsupported)));
+        let works = || Ok(());
+        let refused = || Err::<(), _>(io::Error::from(io::ErrorKind::Unsupported));
         assert_eq!(auto_io(&works(), &works(), None).0, LogIo::UringDirect);
         assert_eq!(auto_io(&works(), &works(), Some("it ignores dsync")), (LogIo::Pwrite, "it ignores dsync".into()));
         assert_eq!(auto_io(&works(), &refused(), None).0, LogIo::Pwrite);

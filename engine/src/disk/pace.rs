@@ -47,7 +47,9 @@ mod tests {
     fn a_series_takes_as_long_as_its_limit_says() {
         let began = Instant::now();
         let mut pace = Pace::new(1 << 20);
-        (0..4).for_each(|_| pace.after(16 << 10));
+        for _ in 0..4 {
+            pace.after(16 << 10);
+        }
         assert!(began.elapsed() >= Duration::from_micros(62_500));
         assert!(pace.bytes() == 64 << 10);
         Pace::new(0).after(u64::MAX);

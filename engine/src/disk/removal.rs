@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn a_file_is_cut_off_in_pieces_unless_it_has_another_name() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (path, copy) = (dir.path().join("file"), dir.path().join("copy"));
+        let path = dir.path().join("file");
+        let copy = dir.path().join("copy");
         let file = File::create(&path).unwrap();
         file.set_len(2 * PIECE + 5).unwrap();
         let mut lens = Vec::new();
@@ -184,7 +185,8 @@ mod tests {
     #[test]
     fn a_file_with_another_name_stays_whole_under_it() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (path, copy) = (dir.path().join("large"), dir.path().join("copy"));
+        let path = dir.path().join("large");
+        let copy = dir.path().join("copy");
         File::create(&path).unwrap().set_len(2 * PIECE).unwrap();
         fs::hard_link(&path, &copy).unwrap();
         remove(&RealFiles, &path).unwrap();

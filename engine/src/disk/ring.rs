@@ -490,9 +490,10 @@ mod tests {
             assert!(!ring.wait(epoll.as_raw_fd(), timeout).unwrap());
             let mut events = Vec::new();
             ring.take_events(&mut events);
-            events.into_iter().map(|it| (it.number, it.is_readable, it.is_closed)).collect::<Vec<_>>()
+            events.into_iter().map(|event| (event.number, event.is_readable, event.is_closed)).collect::<Vec<_>>()
         };
-        let (long, none) = (Duration::from_secs(60), Duration::ZERO);
+        let long = Duration::from_secs(60);
+        let none = Duration::ZERO;
         let id = ring.watch(near.as_raw_fd(), 7).unwrap();
         assert_eq!(events(&mut ring, long), [(7, false, false)]);
         assert_eq!(events(&mut ring, none), []);

@@ -548,7 +548,8 @@ mod tests {
     /// The data directory is put back to an old copy, or a member gets the directory of another one.
     #[test]
     fn the_newer_of_two_files_counts_and_only_its_own_member_may_use_it() {
-        let (dir, log) = (tempfile::tempdir_in(".").unwrap(), tempfile::tempdir_in(".").unwrap());
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let log = tempfile::tempdir_in(".").unwrap();
         let open = || Epochs::open_with_copy(real(), dir.path(), log.path(), Zxid::new(3, 9));
         let mut epochs = open().unwrap();
         epochs.claim(ServerId(2));
@@ -582,7 +583,8 @@ mod tests {
     /// Otherwise a promise would be forgotten when the file beside it is damaged.
     #[test]
     fn a_copy_that_cannot_be_written_is_deleted() {
-        let (dir, log) = (tempfile::tempdir_in(".").unwrap(), tempfile::tempdir_in(".").unwrap());
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let log = tempfile::tempdir_in(".").unwrap();
         let open = || Epochs::open_with_copy(real(), dir.path(), log.path(), Zxid::new(3, 9));
         let mut epochs = open().unwrap();
         let copy = log.path().join(FILE);

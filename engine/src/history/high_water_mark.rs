@@ -127,7 +127,9 @@ mod tests {
         assert_eq!(HighWaterMark::read(dir.path()).unwrap(), Some(note));
         fs::write(dir.path().join(FILE), "damaged").unwrap();
         assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
-        (0..2).for_each(|_| HighWaterMark::forget(&RealFiles, dir.path()).unwrap());
+        for _ in 0..2 {
+            HighWaterMark::forget(&RealFiles, dir.path()).unwrap();
+        }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 

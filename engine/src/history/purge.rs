@@ -215,16 +215,19 @@ mod tests {
     use super::*;
 
     /// How many of three snapshots stay. Each has 100 bytes and `log` bytes of log, and the log needs 20 bytes.
-    fn kept((snapshots, free_for_log): (u64, u64), log: u64, is_shared: bool) -> usize {
-        let (free, needed) = (Space { snapshots, log: free_for_log }, Space { snapshots: 100, log: 20 });
+    fn kept(free: Space, log: u64, is_shared: bool) -> usize {
+        let needed = Space { snapshots: 100, log: 20 };
         let freed = |keep| Space { snapshots: (3 - keep as u64) * 100, log: (3 - keep as u64) * log };
         affordable(3, |keep| balance(free, freed(keep), needed, is_shared))
     }
 
     #[test]
     fn no_more_snapshots_are_purged_than_the_space_requires() {
-        assert_eq!([u64::MAX, 120, 119, 10, 9].map(|free| kept((free, free), 10, true)), [3, 3, 2, 2, 1]);
-        assert_eq!([(100, 20), (99, 20), (100, 10), (100, 0)].map(|free| kept(free, 10, false)), [3, 2, 2, 1]);
-        assert_eq!(kept((100, 0), 0, false), 3, "deleting snapshots would not help the log");
+        let shared = |free| kept(Space { snapshots: free, log: free }, 10, true);
+        assert_eq!([u64::MAX, 120, 119, 10, 9].map(shared), [3, 3, 2, 2, 1]);
+
+        let separate = |snapshots, log| kept(Space { snapshots, log }, 10, false);
+        assert_eq!([separate(100, 20), separate(99, 20), separate(100, 10), separate(100, 0)], [3, 2, 2, 1]);
+        assert_eq!(kept(Space { snapshots: 100, log: 0 }, 0, false), 3, "deleting snapshots would not help the log");
     }
 }

@@ -149,7 +149,8 @@ mod tests {
         for start in 7..10 {
             std::fs::write(dir.path().join(snapshot::file_name(Zxid(start))), "").unwrap();
         }
-        let (files, compression) = (crate::disk::files::real(), snapshot::format::Compression::None);
+        let files = crate::disk::files::real();
+        let compression = snapshot::format::Compression::None;
         let options = SnapshotOptions { files, dir: dir.path().to_owned(), compression, rate_limit: 0 };
         let tree = RwLock::new(Tree::new(1));
         let outcome = take_snapshot(&options, &tree, |_| true, &[], Some(3), 0, &AtomicBool::new(false));

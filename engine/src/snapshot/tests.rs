@@ -167,7 +167,8 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
     let tree = RwLock::new(grown(10));
     let dir = tempfile::tempdir_in(".").unwrap();
     let options = options(&dir, Compression::None);
-    let (asked, cancel) = (std::cell::Cell::new(0), AtomicBool::new(false));
+    let asked = std::cell::Cell::new(0);
+    let cancel = AtomicBool::new(false);
     let is_durable = |upto: Zxid| {
         assert_eq!(upto, tree.read().last_applied());
         assert_eq!(list(dir.path()).unwrap(), [], "it has no name yet");
@@ -189,8 +190,10 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
 /// Regression: a job that began after its leader had stepped down named the snapshot after an uncommitted transaction.
 #[test]
 fn no_snapshot_begins_on_a_tentative_tree() {
-    let (tree, dir) = (RwLock::new(grown(10)), tempfile::tempdir_in(".").unwrap());
-    let (options, cancel) = (options(&dir, Compression::None), AtomicBool::new(false));
+    let tree = RwLock::new(grown(10));
+    let dir = tempfile::tempdir_in(".").unwrap();
+    let options = options(&dir, Compression::None);
+    let cancel = AtomicBool::new(false);
     tree.write().set_tentative(true);
     assert!(take(&options, &tree, 1, &cancel).unwrap().is_none());
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);

@@ -164,9 +164,12 @@ mod tests {
                 (1, name) => format!("{above}/{name}/below"),
                 (_, name) => format!("{above}/{name}"),
             };
-            (0..2 * names).for_each(|_| drop(toggle(&mut tree, &any(&mut random))));
+            for _ in 0..2 * names {
+                toggle(&mut tree, &any(&mut random));
+            }
             let id = tree.find(parent).unwrap();
-            let (mut wanted, mut listed) = (Vec::new(), Vec::new());
+            let mut wanted = Vec::new();
+            let mut listed = Vec::new();
             let count = tree.children(id, &mut wanted);
             let mut list = ChildList::new(&tree, id);
             loop {
@@ -189,8 +192,11 @@ mod tests {
     fn a_step_lists_fewer_children_if_their_names_are_long() {
         let mut tree = Tree::new(1);
         toggle(&mut tree, "/p");
-        (0..5).for_each(|number| drop(toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)))));
-        let (mut list, mut names) = (ChildList::new(&tree, tree.find("/p").unwrap()), Vec::new());
+        for number in 0..5 {
+            toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)));
+        }
+        let mut list = ChildList::new(&tree, tree.find("/p").unwrap());
+        let mut names = Vec::new();
         let steps = [(); 3].map(|()| (list.step(&tree, 9, &mut names), names.len() / (STEP_BYTES / 2)));
         assert_eq!(steps, [(Progress::Partial, 2), (Progress::Partial, 4), (Progress::Complete, 5)]);
     }

@@ -74,15 +74,20 @@ mod tests {
         for seed in 0..200 {
             let mut random = SmallRng::seed_from_u64(seed);
             let mut tree = Tree::new(seed);
-            let (mut zxid, mut created) = (0, 0);
+            let mut zxid = 0;
+            let mut created = 0;
             let mut change = |tree: &mut Tree, txn: &dyn Fn(i32) -> Txn<'static>| {
-                (zxid, created) = (zxid + 1, created + 1);
+                zxid += 1;
+                created += 1;
                 apply(tree, zxid, txn(created));
             };
             let name = |number: usize| -> &'static str { format!("/p/{number}").leak() };
             change(&mut tree, &|_| create("/p", 1));
-            (0..30).for_each(|number| change(&mut tree, &|created| create(name(number), created)));
-            let (mut here, mut stayed): (BTreeSet<usize>, BTreeSet<usize>) = ((0..30).collect(), (0..30).collect());
+            for number in 0..30 {
+                change(&mut tree, &|created| create(name(number), created));
+            }
+            let mut here: BTreeSet<usize> = (0..30).collect();
+            let mut stayed: BTreeSet<usize> = (0..30).collect();
             let mut walk = ChildWalk::new(&tree, tree.find("/p").unwrap());
             let mut visited = Vec::new();
             while let Some((id, found)) = walk.next(&tree) {

@@ -236,7 +236,9 @@ mod tests {
     #[test]
     fn the_newest_of_every_128_transactions_are_remembered() {
         let mut digests = DigestHistory::default();
-        (1..=EVERY * 2000).for_each(|zxid| digests.record(Zxid(zxid), TreeDigest(zxid as u64), None));
+        for zxid in 1..=EVERY * 2000 {
+            digests.record(Zxid(zxid), TreeDigest(zxid as u64), None);
+        }
         let past: Vec<_> = digests.past().collect();
         assert_eq!(
             (past.len(), past[0].0, past.last().unwrap().0),

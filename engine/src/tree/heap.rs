@@ -371,9 +371,13 @@ mod tests {
     #[test]
     fn memory_use_follows_the_stored_data() {
         let mut owners = Owners::default();
-        (0..4000).for_each(|_| owners.put(vec![1; 100]));
+        for _ in 0..4000 {
+            owners.put(vec![1; 100]);
+        }
         for len in (200..900).step_by(100) {
-            (0..4000).filter(|owner| owner % 50 != len / 100).for_each(|owner| owners.replace(owner, &vec![2; len]));
+            for owner in (0..4000).filter(|owner| owner % 50 != len / 100) {
+                owners.replace(owner, &vec![2; len]);
+            }
             owners.check();
             let strings = owners.heap.bytes() as usize + 4000 * (OWNER + UNIT);
             assert!(owners.heap.chunk_bytes() < 2 * strings, "{}", owners.heap.chunk_bytes());
@@ -384,11 +388,17 @@ mod tests {
     fn a_row_grows_into_huge_chunks_and_frees_them() {
         let mut owners = Owners::default();
         let count = (SMALL_CHUNKS + 2) * Chunk::<u8>::CAPACITY / SHORT_MAX;
-        (0..count).for_each(|owner| owners.put(vec![owner as u8; SHORT_MAX]));
+        for owner in 0..count {
+            owners.put(vec![owner as u8; SHORT_MAX]);
+        }
         assert!(matches!(owners.heap.rows.last().unwrap().chunks.last(), Some(Chunk::Huge(_))));
-        (0..count).step_by(2).for_each(|owner| owners.remove(owner));
+        for owner in (0..count).step_by(2) {
+            owners.remove(owner);
+        }
         owners.check();
-        (2..count).for_each(|owner| owners.remove(owner));
+        for owner in 2..count {
+            owners.remove(owner);
+        }
         owners.check();
         assert!(owners.heap.chunk_bytes() < 16 << 10, "{}", owners.heap.chunk_bytes());
     }

@@ -350,13 +350,17 @@ mod tests {
 
     /// Everything observable about a tree, in an order that does not depend on the slots.
     fn dump(tree: &Tree) -> (Vec<(String, String)>, String) {
-        let (mut nodes, mut digest) = (Vec::new(), TreeDigest::default());
+        let mut nodes = Vec::new();
+        let mut digest = TreeDigest::default();
         tree.walk(0, usize::MAX, |path, image| {
             digest = digest.exchange(0, number(path, image.data, &image.stat));
             let id = tree.find(path).unwrap();
-            let (mut listed, mut linked) = (Vec::new(), Vec::new());
+            let mut listed = Vec::new();
+            let mut linked = Vec::new();
             tree.children(id, &mut listed);
-            tree.nodes.children(id).for_each(|child| put_string(&mut linked, tree.nodes.name(child)));
+            for child in tree.nodes.children(id) {
+                put_string(&mut linked, tree.nodes.name(child));
+            }
             assert_eq!(listed, linked, "the list of children is the same from both ends");
             nodes.push((path.to_owned(), format!("{image:?} {:?} {}", tree.stat(id), tree.descendant_count(id))));
             true
@@ -538,7 +542,7 @@ mod tests {
                     walk = Some(Walk { start: tree.last_applied(), sessions, nodes: vec![], next: Some(0), siblings });
                 }
                 match wish {
-                    Wish::Walk(limit) => walk.iter_mut().for_each(|walk| walk.advance(&tree, *limit)),
+                    Wish::Walk(limit) => { if let Some(walk) = &mut walk { walk.advance(&tree, *limit); } }
                     Wish::Both(one, two) => {
                         // Like a multi: the second request is decided on a tree that already has the first.
                         if let Some((session, first, op)) = decide(&tree, one) {
@@ -566,7 +570,7 @@ mod tests {
                 walk.advance(&tree, 1);
             }
             let mut restored = Builder::new(2);
-            walk.sessions.iter().for_each(|(id, timeout)| restored.session(*id, *timeout));
+            for (id, timeout) in &walk.sessions { restored.session(*id, *timeout); }
             for (path, owned) in &walk.nodes {
                 let acl = AclList::from_encoded(&owned.acl).unwrap();
                 let image = NodeImage { data: owned.data.as_deref(), acl, ..owned.image };
@@ -589,7 +593,8 @@ mod tests {
         for (zxid, path) in (1..).zip(["/a", "/b", "/c"].map(String::from).into_iter().chain(leaves)) {
             super::super::tests::apply(&mut tree, zxid, super::super::tests::create(&path, -1));
         }
-        let (mut walk, mut passed) = (SiblingWalk::new(&tree), Vec::new());
+        let mut walk = SiblingWalk::new(&tree);
+        let mut passed = Vec::new();
         let mut each = |path: &str, _: NodeImage<'_>| {
             passed.push(path.to_owned());
             true

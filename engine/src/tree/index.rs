@@ -168,7 +168,8 @@ mod tests {
     /// Regression test: the search for any node of a part began in the same 256th of its slots.
     #[test]
     fn the_entries_of_a_part_are_spread_over_the_whole_part() {
-        let (index, mut part) = (Index::new(1), Part::default());
+        let index = Index::new(1);
+        let mut part = Part::default();
         part.resize(1024);
         let hashes = (0..).map(|number| index.hash(format!("/a/{number}").as_bytes())).filter(|hash| hash.part() == 7);
         let homes: std::collections::BTreeSet<usize> = hashes.take(1000).map(|hash| part.home(hash)).collect();
@@ -178,7 +179,9 @@ mod tests {
     /// The hashes are few, and mostly at the two ends of one part, so runs of entries are long and wrap around.
     #[test]
     fn entries_are_found_while_colliding_ones_come_and_go() {
-        let (mut random, mut index, mut entries) = (SmallRng::seed_from_u64(1), Index::new(1), Vec::new());
+        let mut random = SmallRng::seed_from_u64(1);
+        let mut index = Index::new(1);
+        let mut entries = Vec::new();
         for number in 0..3000 {
             if entries.is_empty() || random.random_bool(if number % 1500 < 600 { 0.8 } else { 0.25 }) {
                 let hash = PathHash((random.random_range(-20..20i32) << random.random_range(22..27)) as u32);
@@ -197,8 +200,12 @@ mod tests {
     fn a_part_shrinks_with_its_entries() {
         let mut index = Index::new(1);
         let hash = |number: u32| PathHash(number.wrapping_mul(0x9e37_79b9) << PART_BITS);
-        (0..10_000).for_each(|number| index.insert(hash(number), NodeId(number)));
-        (1..10_000).for_each(|number| index.remove(hash(number), NodeId(number)));
+        for number in 0..10_000 {
+            index.insert(hash(number), NodeId(number));
+        }
+        for number in 1..10_000 {
+            index.remove(hash(number), NodeId(number));
+        }
         assert_eq!((index.parts[0].slots.len(), index.find(hash(0), |_| true)), (KEPT_SLOTS, Some(NodeId(0))));
     }
 }

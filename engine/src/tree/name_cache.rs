@@ -237,10 +237,14 @@ mod tests {
 
     /// Compares the list of `/p` with a walk. Returns true if it came from the cache.
     fn check_list(tree: &Tree) -> bool {
-        let (id, mut listed, mut walked) = (tree.find("/p").unwrap(), vec![7], vec![7]);
+        let id = tree.find("/p").unwrap();
+        let mut listed = vec![7];
+        let mut walked = vec![7];
         let is_cached = tree.cached_children(id).is_some();
         assert_eq!(tree.children(id, &mut listed), tree.num_children(id) as u32);
-        tree.nodes.children(id).for_each(|child| put_string(&mut walked, tree.nodes.name(child)));
+        for child in tree.nodes.children(id) {
+            put_string(&mut walked, tree.nodes.name(child));
+        }
         assert_eq!(listed, walked);
         let cached = tree.cached_children(id).map_or(0, |_| walked.len() - 1);
         assert!((cached..=2 * cached + 1).contains(&tree.name_cache_bytes()));
@@ -249,9 +253,12 @@ mod tests {
 
     #[test]
     fn a_cached_list_equals_a_walk_after_any_creations_and_deletions() {
-        let (mut random, mut tree, mut hits) = (SmallRng::seed_from_u64(1), Tree::new(1), 0);
+        let mut random = SmallRng::seed_from_u64(1);
+        let mut tree = Tree::new(1);
+        let mut hits = 0;
         for _ in 0..100 {
-            let (count, padding) = (random.random_range(1..60), [0, 1, 300][random.random_range(0..3)]);
+            let count = random.random_range(1..60);
+            let padding = [0, 1, 300][random.random_range(0..3)];
             let path = |number: usize| format!("/p/{number}{}", "n".repeat(number % 20 * padding));
             toggle(&mut tree, "/p");
             for _ in 0..200 {
@@ -299,9 +306,13 @@ mod tests {
     fn only_names_that_are_read_stay_cached() {
         let mut tree = Tree::new(1);
         toggle(&mut tree, "/p");
-        (0..20).for_each(|number| toggle(&mut tree, &format!("/p/{number}")));
+        for number in 0..20 {
+            toggle(&mut tree, &format!("/p/{number}"));
+        }
         let mut is_cached_after = |updates: u8| {
-            (0..updates).for_each(|_| toggle(&mut tree, "/p/3"));
+            for _ in 0..updates {
+                toggle(&mut tree, "/p/3");
+            }
             check_list(&tree)
         };
         let updates = [0, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX, 0];

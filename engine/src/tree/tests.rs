@@ -42,7 +42,9 @@ fn a_new_tree_is_the_same_as_in_apache() {
 fn a_node_is_found_by_its_exact_path_only() {
     let mut tree = Tree::new(1);
     let paths = ["/", "/a", "/ab", "/ab/b", "/a/b", "/a/b/b"];
-    (1..).zip(&paths[1..]).for_each(|(zxid, path)| _ = apply(&mut tree, zxid, create(path, 1)));
+    for (zxid, path) in (1..).zip(&paths[1..]) {
+        apply(&mut tree, zxid, create(path, 1));
+    }
     for (zxid, path) in (10..).zip(paths.iter().chain(paths.iter().rev())) {
         apply(&mut tree, zxid, Txn::SetData { path, data: None, version: 1 });
         assert_eq!(paths.map(|path| tree.path(tree.find(path).unwrap())), paths, "after {path}");
@@ -99,7 +101,8 @@ fn cversion_counts_both_and_the_sequence_only_creations() {
 /// noticed by the first write that is checked.
 #[test]
 fn a_leader_takes_over_its_own_digests_and_checks_some() {
-    let (mut counted, mut taken) = (Tree::new(1), Tree::new(1));
+    let mut counted = Tree::new(1);
+    let mut taken = Tree::new(1);
     let set = |path| Txn::SetData { path, data: Some(b"y"), version: 1 };
     for zxid in 1..=CHECKED + 1 {
         let txn =
@@ -121,9 +124,15 @@ fn one_step_of_a_walk_is_short_even_if_most_slots_are_free() {
     const MADE: i64 = 20_000;
     let mut tree = Tree::new(1);
     let path = |number: i64| format!("/{number}");
-    (1..=MADE).for_each(|number| _ = apply(&mut tree, number, create(&path(number), number as i32)));
-    (1..MADE).for_each(|number| _ = apply(&mut tree, MADE + number, Txn::Delete { path: &path(number) }));
-    let (mut seen, mut steps, mut next) = (0, Vec::new(), Some(0));
+    for number in 1..=MADE {
+        apply(&mut tree, number, create(&path(number), number as i32));
+    }
+    for number in 1..MADE {
+        apply(&mut tree, MADE + number, Txn::Delete { path: &path(number) });
+    }
+    let mut seen = 0;
+    let mut steps = Vec::new();
+    let mut next = Some(0);
     while let Some(from) = next {
         next = tree.walk(from, 64, |_, _| {
             seen += 1;

@@ -483,7 +483,8 @@ mod tests {
     #[test]
     fn a_failed_segment_is_completed_without_further_writes() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (mut factory, away) = (factory(&dir.path().join("log")), dir.path().join("away"));
+        let mut factory = factory(&dir.path().join("log"));
+        let away = dir.path().join("away");
         let (mut allocator, maker) = SegmentAllocator::new(100_000, 1);
         let mut work = |allocator: &mut SegmentAllocator, now| {
             while maker.step(&mut factory) {}
@@ -496,7 +497,9 @@ mod tests {
         work(&mut allocator, Duration::ZERO);
         assert!(allocator.shortage().is_some());
         fs::rename(&away, dir.path().join("log")).unwrap();
-        (0..2).for_each(|_| work(&mut allocator, RETRY));
+        for _ in 0..2 {
+            work(&mut allocator, RETRY);
+        }
         assert!(allocator.shortage().is_none());
         assert!(allocator.room() > 0);
     }

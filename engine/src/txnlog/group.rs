@@ -400,10 +400,13 @@ mod tests {
     fn small_batches_share_a_chunk_and_their_memory_adds_up() {
         for block in BlockSize::ALL {
             let mut group = GroupCommit::new(Zxid(0), block, Duration::ZERO);
-            let (at, block) = (Position { segment: 1, offset: 4096 }, block.bytes());
+            let at = Position { segment: 1, offset: 4096 };
+            let block = block.bytes();
             let mut placed = Vec::new();
             for zxid in [1, 10, 20] {
-                (zxid..zxid + 3).for_each(|zxid| group.append(&set(zxid, b"small"), Duration::ZERO));
+                for zxid in zxid..zxid + 3 {
+                    group.append(&set(zxid, b"small"), Duration::ZERO);
+                }
                 assert!(group.bytes() > 0);
                 placed.push(group.take(Duration::ZERO).unwrap().place(9, at, Position::START, 0, Position::START));
                 assert_eq!(group.bytes(), 0);
@@ -459,7 +462,8 @@ mod tests {
             }
         }
         assert_eq!(cut.iter().map(|record| record.zxid.0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
-        let (mut placed, mut offset) = (Vec::new(), 4096);
+        let mut placed = Vec::new();
+        let mut offset = 4096;
         while let Some(sealed) = group.take(Duration::ZERO) {
             let at = Position { segment: 1, offset };
             offset += sealed.padded_len() as u32;
@@ -475,8 +479,8 @@ mod tests {
         for (record, (zxid, bytes)) in cut.iter().zip(&written) {
             assert_eq!((record.zxid, record.bytes.as_ptr_range()), (*zxid, bytes.as_ptr_range()), "the same memory");
         }
-        let (held, all): (usize, usize) =
-            (cut.iter().map(|record| record.held).sum(), placed.iter().map(|batch| batch.bytes.len()).sum());
+        let held: usize = cut.iter().map(|record| record.held).sum();
+        let all: usize = placed.iter().map(|batch| batch.bytes.len()).sum();
         assert!(held <= all, "only the last padding may be missing: {held} of {all}");
         assert!(held + 4096 > all, "only the last padding may be missing: {held} of {all}");
     }
@@ -497,7 +501,9 @@ mod tests {
     #[test]
     fn the_bytes_that_wait_are_known_up_to_a_transaction() {
         let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
-        (1..=3).for_each(|zxid| group.append(&set(zxid, &vec![1; BATCH_BYTES]), Duration::ZERO));
+        for zxid in 1..=3 {
+            group.append(&set(zxid, &vec![1; BATCH_BYTES]), Duration::ZERO);
+        }
         let upto = [0, 1, 2, 3].map(|zxid| group.bytes_upto(Zxid(zxid)) / BATCH_BYTES);
         assert_eq!((upto, group.bytes()), ([0, 1, 2, 3], group.bytes_upto(Zxid(3))));
     }

@@ -381,7 +381,8 @@ mod tests {
     /// Returns the zxid before the first transaction, and the zxids of all transactions after it.
     fn read(dir: &Path, from: i64) -> Result<(i64, Vec<i64>), StorageError> {
         let mut excerpt = LiveLogReader::open(dir, Zxid(from))?;
-        let (before, mut zxids) = (excerpt.last().0, Vec::new());
+        let before = excerpt.last().0;
+        let mut zxids = Vec::new();
         while excerpt.next_batch(|record| zxids.push(record.entry.header.zxid.0))?.is_continue() {}
         assert_eq!(excerpt.last().0, zxids.last().copied().unwrap_or(before));
         Ok((before, zxids))
@@ -506,7 +507,8 @@ mod tests {
         assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(end(3), 2 * BLOCK as u64)));
         for (batch, at) in (0..5).flat_map(|batch| [0, 5, 25, 70, 200].map(|at| (batch, at))) {
             let path = end(1 + batch / 2);
-            let (intact, first) = (std::fs::read(&path).unwrap(), (1 + batch as usize % 2) * BLOCK);
+            let intact = std::fs::read(&path).unwrap();
+            let first = (1 + batch as usize % 2) * BLOCK;
             let mut damaged = intact.clone();
             damaged[first + at] ^= 1;
             std::fs::write(&path, damaged).unwrap();
@@ -547,7 +549,9 @@ mod tests {
     fn a_long_log_is_read_with_few_open_files() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rig = open(dir.path(), Zxid::ZERO);
-        (0..100).for_each(|batch| rig.append(2 * batch + 1..2 * batch + 3));
+        for batch in 0..100 {
+            rig.append(2 * batch + 1..2 * batch + 3);
+        }
         let own = dir.path().canonicalize().unwrap();
         let open_files = || {
             let links = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
@@ -555,7 +559,8 @@ mod tests {
         };
         let before = open_files();
         let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
-        let (mut most, mut read) = (open_files(), 0);
+        let mut most = open_files();
+        let mut read = 0;
         while reader.next_batch(|_| read += 1).unwrap().is_continue() {
             most = most.max(open_files());
         }

@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn reports_are_a_step_apart() {
-        let (used, step) = (Share::of(5, 10), Share::of(1, 1000));
+        let used = Share::of(5, 10);
+        let step = Share::of(1, 1000);
         assert!(!used.is_step_after(used, step));
         assert!(Share::ALL.is_step_after(used, step));
         assert!(Share(used.0 + step.0).is_step_after(used, step));

@@ -553,7 +553,8 @@ mod tests {
         let recycled = [&SegmentHeader { number: 9, ..HEADER }.encode()[..], &intact[BLOCK..]].concat();
         for later in [&recycled[..], &intact[..2 * BLOCK], &[]] {
             fs::write(&path, &intact).unwrap();
-            let (file, renamed) = (File::open(&path).unwrap(), dir.path().join("log-0000000009"));
+            let file = File::open(&path).unwrap();
+            let renamed = dir.path().join("log-0000000009");
             fs::rename(&path, &renamed).unwrap();
             fs::write(&renamed, later).unwrap();
             let error = OpenSegment::examine(1, path.clone(), file).unwrap_err();

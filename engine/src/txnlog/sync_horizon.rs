@@ -74,7 +74,9 @@ mod tests {
     fn small_writes_and_older_ones_in_the_same_segment_do_not_count() {
         let mut reach = SyncHorizon::default();
         assert_eq!(reach.oldest_within(u64::MAX), None);
-        (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, 250));
+        for zxid in 0..100_000 {
+            reach.add(Zxid(zxid), 1, 250);
+        }
         let lacks = |limit| 100_000 - reach.oldest_within(limit).unwrap().0 as u64;
         for limit in [1 << 20, 10 << 20] {
             assert!(lacks(limit) * 250 <= limit, "{limit}");
@@ -90,7 +92,9 @@ mod tests {
     #[test]
     fn the_notes_are_bounded() {
         let mut reach = SyncHorizon::default();
-        (0..100_000).for_each(|zxid| reach.add(Zxid(zxid), 1, STEP));
+        for zxid in 0..100_000 {
+            reach.add(Zxid(zxid), 1, STEP);
+        }
         assert_eq!(reach.checkpoints.len() as u64, REACH_MAX / STEP);
     }
 }

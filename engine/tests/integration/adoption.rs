@@ -26,11 +26,14 @@ fn theirs() -> RwLock<Tree> {
 
 /// A member with a log of 12 txns and a snapshot of the first 6.
 fn own() -> (TempDir, TempDir) {
-    let (snapshots, log) = (tempdir(), tempdir());
+    let snapshots = tempdir();
+    let log = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::None);
     for _ in 0..2 {
         let mut life = LogRun::on_device(log.path(), &mode, 32 << 10, 1);
-        (0..6).for_each(|_| life.append(3000));
+        for _ in 0..6 {
+            life.append(3000);
+        }
         life.settle();
         drop(life);
         let restored = restored(snapshots.path(), log.path());
@@ -94,7 +97,8 @@ fn zookeeper_2872_a_crash_leaves_the_old_history_or_the_new_one() {
     std::fs::create_dir(&room).unwrap();
     snapshot_of(&room, &theirs());
     // First case: the new snapshot did not have its final name yet.
-    let (unfinished, their_log) = (tempdir(), copy(log.path()));
+    let unfinished = tempdir();
+    let their_log = copy(log.path());
     for (_, path) in snapshot::list(snapshots.path()).unwrap() {
         std::fs::copy(&path, unfinished.path().join(path.file_name().unwrap())).unwrap();
     }

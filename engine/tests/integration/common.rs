@@ -1,4 +1,4 @@
-//! Shared code of the log tests: [`Life`] runs a log on a real device or on [`Held`], and other functions
+//! Shared code of the log tests: [`LogRun`] runs a log on a real device or on [`ManualDisk`], and other functions
 //! inspect the files that the log leaves.
 //!
 //! A *life* is one run of a log: recovery, then appends, then a crash or a normal end. Every record of a life
@@ -18,6 +18,7 @@ use corral_engine::disk::files::real;
 use corral_engine::disk::{BlockSize, Completion, Disk, LogIo, LogSync, Write, WriteMode, WriteTimes};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::format::{Batch, BatchHeader, FIRST_BATCH, SegmentHeader};
 use corral_engine::txnlog::{Durable, GroupCommit, Log, LogOptions, Position, Recovered, recover_after, segment};
 use corral_proto::{Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
@@ -64,7 +65,7 @@ pub(crate) fn seeded() -> SmallRng {
     SmallRng::seed_from_u64(seed)
 }
 
-/// The mode of a log on [`Held`]. The test itself decides when a write is durable.
+/// The mode of a log on [`ManualDisk`]. The test itself decides when a write is durable.
 pub(crate) fn held_mode() -> WriteMode {
     mode(LogIo::Pwrite, LogSync::None)
 }
@@ -100,12 +101,12 @@ pub(crate) fn foreign_batch(
     len: usize,
     salt: u64,
     at: Position,
-    (prev, prev_crc): (Position, u32),
+    prev: BatchRef,
     durable: Position,
 ) -> Vec<u8> {
     let mut group = GroupCommit::new(Zxid(zxid - 1), BlockSize::MAX, Duration::ZERO);
     with_entry(u32::MAX, 1, zxid, len, |entry| group.append(entry, NOW));
-    group.take(NOW).unwrap().place(salt, at, prev, prev_crc, durable).bytes.to_vec()
+    group.take(NOW).unwrap().place(salt, at, prev.at, prev.crc, durable).bytes.to_vec()
 }
 
 /// Snapshots in `dir` without compression and as fast as possible.
@@ -175,6 +176,7 @@ impl<D: Disk> LogRun<D> {
         depth: usize,
     ) -> LogRun<D> {
         let (history, recovered) = read_back_after(dir, from).unwrap();
+
         let (wake, ready) = channel();
         let options = LogOptions {
             files: corral_engine::disk::files::real(),
@@ -187,6 +189,7 @@ impl<D: Disk> LogRun<D> {
         // The receiver is already gone if the last segment becomes ready after the log was dropped.
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
         let log = Log::open(&options, disk, &recovered, wake).unwrap();
+
         let durable = history.len();
         // This number is different in each life, because every start creates a segment.
         let id = recovered.next_segment;

@@ -28,7 +28,9 @@ fn series() -> Series {
 /// compacted.
 fn write(dir: &Path, sizes: impl IntoIterator<Item = usize>) -> (Vec<Vec<u8>>, Vec<DurablePart>) {
     let mut run = LogRun::on_device(dir, &held_mode(), SEGMENT_BYTES, 1);
-    sizes.into_iter().for_each(|len| run.commit_one(len));
+    for len in sizes {
+        run.commit_one(len);
+    }
     let (finished, _) = run.log.finished_segments(0).unwrap();
     let parts = run.log.durable_parts().into_iter().filter(|part| finished.contains(&part.path)).collect();
     (run.history.clone(), parts)
@@ -48,8 +50,8 @@ fn single_writes_take_less_than_twice_their_size_and_read_back_the_same() {
     let (history, parts) = write(dir.path(), [100; 500]);
     assert_eq!(parts.len(), 3);
     assert!(compact_all(&parts) > 0);
-    let (records, stored) =
-        (3 * (SEGMENT_BYTES / 4096 - 1), parts.iter().map(|part| part.path.metadata().unwrap().len()));
+    let records = 3 * (SEGMENT_BYTES / 4096 - 1);
+    let stored = parts.iter().map(|part| part.path.metadata().unwrap().len());
     assert!(stored.sum::<u64>() < 2 * records * history[0].len() as u64);
     assert_same(&read_back(dir.path()).unwrap().0, &history, "after the compaction");
     assert!(parts.iter().all(is_intact));
@@ -95,7 +97,8 @@ fn a_reader_continues_while_its_segments_are_compacted() {
     let dir = memory_dir();
     // There are more segments than a reader keeps open, so it finds some of them in each form.
     let (history, parts) = write(dir.path(), [100; 3200]);
-    let (mut reader, mut found) = (LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap(), Vec::new());
+    let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
+    let mut found = Vec::new();
     while reader.next_batch(|record| found.push(record.bytes.to_vec())).unwrap().is_continue() {
         if found.len() == 10 {
             assert!(compact_all(&parts) > 0);
@@ -106,7 +109,8 @@ fn a_reader_continues_while_its_segments_are_compacted() {
 
 #[test]
 fn the_log_can_be_truncated_within_a_compacted_segment() {
-    let (dir, snapshots) = (memory_dir(), memory_dir());
+    let dir = memory_dir();
+    let snapshots = memory_dir();
     let (history, parts) = write(dir.path(), [100; 400]);
     compact_all(&parts);
     let options = LogOptions {
@@ -128,7 +132,8 @@ fn corruption_of_a_compacted_segment_is_never_a_shorter_log() {
     let dir = memory_dir();
     let (history, parts) = write(dir.path(), [20; 160]);
     compact_all(&parts);
-    let (path, intact) = (&parts[0].path, fs::read(&parts[0].path).unwrap());
+    let path = &parts[0].path;
+    let intact = fs::read(&parts[0].path).unwrap();
     let flipped = |at: usize| [&intact[..at], &[intact[at] ^ 0x10], &intact[at + 1..]].concat();
     let offsets = || (0..70).chain((70..intact.len()).step_by(97));
     let mut reported = 0;
@@ -154,7 +159,8 @@ fn one_flipped_bit_costs_at_most_one_chunk() {
     let dir = memory_dir();
     let (_, parts) = write(dir.path(), [20; 160]);
     compact_all(&parts);
-    let (path, intact) = (&parts[0].path, fs::read(&parts[0].path).unwrap());
+    let path = &parts[0].path;
+    let intact = fs::read(&parts[0].path).unwrap();
     for at in (0..200).chain((200..intact.len()).step_by(97)) {
         fs::write(path, [&intact[..at], &[intact[at] ^ 1 << (at % 8)], &intact[at + 1..]].concat()).unwrap();
         let (segment, _) = OpenSegment::open_unchecked(parts[0].number, path.clone()).unwrap();

@@ -20,10 +20,12 @@ fn an_adoption_that_a_restart_finds_complete_stays_complete() {
     for calls in 0.. {
         for seed in 0..8 {
             let root = memory_dir();
-            let (snapshots, log) = (root.path().join("snapshots"), root.path().join("log"));
+            let snapshots = root.path().join("snapshots");
+            let log = root.path().join("log");
             fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
             let disk = SimulatedDisk::new(root.path(), seed);
-            let (files, dir) = (Arc::new(disk.clone()), snapshots.clone());
+            let files = Arc::new(disk.clone());
+            let dir = snapshots.clone();
             let options = SnapshotOptions { files, dir, compression: Compression::None, rate_limit: 0 };
             disk.cut_power_after(Some(calls));
             if adoption::adopt(&options, &log, &RwLock::new(Tree::new(1)), 0).is_ok() {
@@ -50,11 +52,13 @@ fn tree_at(zxid: Zxid) -> RwLock<Tree> {
 /// power loss then left neither.
 #[test]
 fn a_restart_deletes_the_old_history_only_when_the_adopted_one_is_durable() {
-    let (old, new) = (Zxid(1), Zxid(2));
+    let old = Zxid(1);
+    let new = Zxid(2);
     // Returns whether the adoption, and whether its completion, had ended before it was interrupted.
     let interrupted = |killed_after: u32, power_lost_after: u32, seed: u64| {
         let root = memory_dir();
-        let (snapshots, log) = (root.path().join("snapshots"), root.path().join("log"));
+        let snapshots = root.path().join("snapshots");
+        let log = root.path().join("log");
         fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
         let options =
             SnapshotOptions { files: real(), dir: snapshots.clone(), compression: Compression::None, rate_limit: 0 };

@@ -9,6 +9,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode, round_up};
+use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::format::SegmentHeader;
 use corral_engine::txnlog::group::BATCH_BYTES;
 use corral_engine::txnlog::segment::file_name;
@@ -46,7 +47,8 @@ fn modes_in(dir: &Path, blocks: &[BlockSize]) -> Vec<WriteMode> {
 /// without a shutdown. The records on the disk must then be those that were reported durable, and the batches
 /// must form the chain that the format defines.
 fn live_on(mode: &WriteMode, segment_bytes: u64, depth: usize, lives: usize, size: impl Fn(&mut SmallRng) -> usize) {
-    let (dir, mut rng) = (tempdir(), seeded());
+    let dir = tempdir();
+    let mut rng = seeded();
     let mut history: Vec<Vec<u8>> = Vec::new();
     for life in 0..lives {
         let what = format!("life {life} of {}/{}/{}, segments of {segment_bytes}", mode.io, mode.sync, mode.block);
@@ -153,7 +155,9 @@ fn a_log_continues_in_another_mode_and_with_another_block_size() {
     for mode in modes.iter().chain(modes.iter().rev()) {
         let mut log = LogRun::on_device(dir.path(), mode, SMALL, 1);
         assert_same(&log.history, &wanted, "after a change of the mode");
-        (0..12).for_each(|n| log.commit_one(if n % 2 == 0 { 10 } else { 12_000 }));
+        for n in 0..12 {
+            log.commit_one(if n % 2 == 0 { 10 } else { 12_000 });
+        }
         wanted = log.history;
     }
     assert_same(&read_back(dir.path()).unwrap().0, &wanted, "at the end");
@@ -161,7 +165,8 @@ fn a_log_continues_in_another_mode_and_with_another_block_size() {
     for block in BlockSize::ALL {
         assert!(found.iter().any(|batch| batch.block == block && batch.end() - batch.at == block.bytes()), "{block}");
     }
-    let (mut excerpt, mut read) = (LiveLogReader::open(dir.path(), Zxid(20)).unwrap(), Vec::new());
+    let mut excerpt = LiveLogReader::open(dir.path(), Zxid(20)).unwrap();
+    let mut read = Vec::new();
     let first = excerpt.last().0 as usize;
     while excerpt.next_batch(|record| read.push(record.bytes.to_vec())).unwrap().is_continue() {}
     assert_same(&read, &wanted[first..], "an excerpt");
@@ -184,7 +189,9 @@ fn restarts_without_writes_leave_no_segments_behind() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    (0..10).for_each(|_| log.commit_one(9000));
+    for _ in 0..10 {
+        log.commit_one(9000);
+    }
     let wanted = log.history.clone();
     drop(log);
     let held = batches(dir.path()).last().unwrap().segment;
@@ -202,7 +209,8 @@ fn restarts_without_writes_leave_no_segments_behind() {
 /// any content.
 #[test]
 fn an_unfinished_segment_is_ignored_and_replaced() {
-    let (dir, mut rng) = (tempdir(), seeded());
+    let dir = tempdir();
+    let mut rng = seeded();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut wanted = Vec::new();
     for len in [0, 1, BLOCK, SMALL as usize, 3 * SMALL as usize] {
@@ -212,7 +220,9 @@ fn an_unfinished_segment_is_ignored_and_replaced() {
         assert_eq!(read_back(dir.path()).unwrap().1, recovered);
         let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
         assert_same(&log.history, &wanted, "with an unfinished segment");
-        (0..3).for_each(|_| log.commit_one(9000));
+        for _ in 0..3 {
+            log.commit_one(9000);
+        }
         wanted = log.history.clone();
         drop(log);
         assert!(!unnamed.exists(), "the new segment replaced it");
@@ -235,8 +245,12 @@ fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
     held.finish(0);
     log.complete().unwrap();
     // Each of these batches fills a segment. The first one is lost, and the others reach the disk.
-    (0..4).for_each(|_| log.submit_one(data_len(15, 0)));
-    held.take()[1..].iter().for_each(land);
+    for _ in 0..4 {
+        log.submit_one(data_len(15, 0));
+    }
+    for write in &held.take()[1..] {
+        land(write);
+    }
     let wanted = log.history[..1].to_vec();
     drop(log);
     let (_, recovered) = read_back(dir.path()).unwrap();
@@ -253,7 +267,9 @@ fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
         assert_eq!((again.end, again.last), (recovered.end, recovered.last));
         if left % 5 == 0 {
             let mut log = LogRun::on_device(crashed.path(), &mode, SMALL, 1);
-            (0..3).for_each(|_| log.commit_one(data_len(15, 0)));
+            for _ in 0..3 {
+                log.commit_one(data_len(15, 0));
+            }
             let wanted = log.history.clone();
             drop(log);
             assert_same(&read_back(crashed.path()).unwrap().0, &wanted, "after some deletions and new records");
@@ -269,16 +285,19 @@ fn batches_from_an_earlier_use_of_a_segment_are_ignored() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    (0..3).for_each(|_| log.commit_one(100));
+    for _ in 0..3 {
+        log.commit_one(100);
+    }
     let mut wanted = log.history.clone();
     drop(log);
     let (_, recovered) = read_back(dir.path()).unwrap();
     let path = dir.path().join(file_name(recovered.end.segment));
     let salt = SegmentHeader::parse(&fs::read(&path).unwrap()).unwrap().salt;
-    let (end, next) = (recovered.end, wanted.len() as i64 + 1);
+    let end = recovered.end;
+    let next = wanted.len() as i64 + 1;
     let further = |blocks: usize| Position { offset: end.offset + (blocks * BLOCK) as u32, ..end };
-    let batch = |salt, at| foreign_batch(next, 100, salt, at, (end, recovered.end_crc), end);
-    let claim = |salt, at| foreign_batch(next + 1, 100, salt, at, (further(1), 0), further(1));
+    let batch = |salt, at| foreign_batch(next, 100, salt, at, BatchRef { at: end, crc: recovered.end_crc }, end);
+    let claim = |salt, at| foreign_batch(next + 1, 100, salt, at, BatchRef { at: further(1), crc: 0 }, further(1));
 
     // The control: with the right salt and in the right place, recovery accepts the same bytes.
     let control = copy(dir.path());
@@ -308,7 +327,9 @@ fn batches_from_an_earlier_use_of_a_segment_are_ignored() {
     // Now the rest of the file comes from another segment: everything behind the end of the log is stale.
     let other = tempdir();
     let mut log = LogRun::on_device(other.path(), &mode, SMALL, 1);
-    (0..13).for_each(|_| log.commit_one(100));
+    for _ in 0..13 {
+        log.commit_one(100);
+    }
     drop(log);
     let mut bytes = fs::read(&path).unwrap();
     let end = end.offset as usize;
@@ -329,14 +350,18 @@ fn a_recycled_segment_does_not_bring_its_old_records_back() {
     let dir = tempdir();
     for mode in main_modes(dir.path()) {
         let dir = tempdir();
-        let (mut snapshot, mut history, mut stale) = (0, Vec::new(), 0);
+        let mut snapshot = 0;
+        let mut history = Vec::new();
+        let mut stale = 0;
         // The last lives need one segment each, and find one that was full of batches.
         for records in [20, 20, 2, 2] {
             let mut log = LogRun::after(dir.path(), snapshot, Device::open(&mode).unwrap(), &mode, SMALL, 1);
             assert_same(&log.history[snapshot..], &history[snapshot..], "after the snapshot");
             log.history.splice(..snapshot, history[..snapshot].iter().cloned());
             for _ in 0..3 {
-                (0..records).for_each(|_| log.commit_one(5000));
+                for _ in 0..records {
+                    log.commit_one(5000);
+                }
                 // The oldest snapshot that is kept ends 15 records before the log.
                 snapshot = log.history.len() - 15;
                 log.log.release(Zxid(snapshot as i64), Released::Reused);
@@ -365,7 +390,8 @@ fn pages_not_on_disk(path: &Path) -> io::Result<u64> {
     let file = fs::File::open(path)?;
     // `range` is an offset and a length, where length 0 means up to the end. `counts` are the pages that are
     // cached, dirty, under writeback, evicted and recently evicted.
-    let (range, mut counts) = ([0u64; 2], [0u64; 5]);
+    let range = [0u64; 2];
+    let mut counts = [0u64; 5];
     // SAFETY: both arrays have the layout that the kernel expects, and both live until the call returns.
     let result = unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0) };
     if result == 0 { Ok(counts[1] + counts[2]) } else { Err(io::Error::last_os_error()) }
@@ -381,7 +407,9 @@ fn recovered_records_are_synced_before_the_log_continues() {
     let held = ManualDisk::default();
     let mut life = LogRun::start(dir.path(), held.clone(), &held_mode(), SMALL, 1);
     life.submit_one(10_000);
-    held.take().iter().for_each(land);
+    for write in &held.take() {
+        land(write);
+    }
     drop(life);
     let path = dir.path().join(file_name(1));
     assert!(pages_not_on_disk(&path).unwrap() > 0, "the record is only in the page cache");

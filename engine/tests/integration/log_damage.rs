@@ -33,9 +33,12 @@ fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec
         let mut log = LogRun::on_device(dir.path(), &plain(block), SEGMENT, 1);
         for _ in 0..12 {
             log.append(rng.random_range(4000..9000));
-            (0..rng.random_range(0..3)).for_each(|_| log.append(rng.random_range(0..3000)));
+            for _ in 0..rng.random_range(0..3) {
+                log.append(rng.random_range(0..3000));
+            }
             log.settle();
         }
+
         if life == 1 {
             for len in last.iter() {
                 log.append(*len);
@@ -75,7 +78,8 @@ fn check_torn(dir: &Path, history: &[Vec<u8>], last: &FoundBatch, whole: bool, w
     assert_same(&records, &history[..kept], what);
     assert_eq!(recovered.end, if whole { last.end_position() } else { last.header.prev }, "{what}");
     let path = moved(&last.path, dir);
-    let (end, beyond) = (if whole { last.end() } else { last.at }, &before[&path]);
+    let end = if whole { last.end() } else { last.at };
+    let beyond = &before[&path];
     if beyond[end..].iter().take(last.block.bytes()).any(|byte| *byte != 0) {
         assert_eq!(recovered.torn, Some((path, end as u64)), "{what}: recovery reports the torn tail");
     } else if beyond[end..].iter().all(|byte| *byte == 0) {
@@ -100,16 +104,20 @@ fn tear(size: BlockSize, last: &[usize], rng: &mut SmallRng) {
     assert_eq!(last.block, size);
     assert!(last.at == BLOCK || last.header.len < 14 * BLOCK as u32 - 100);
     let intact = fs::read(&last.path).unwrap();
+
     let mut offsets: Vec<usize> = (last.at..last.end()).step_by(BLOCK).collect();
     let blocks = offsets.len();
     offsets.extend((0..24).map(|_| rng.random_range(last.at..last.data_end())));
     offsets.extend((0..24).map(|_| rng.random_range(last.at..last.data_end()) / size.bytes() * size.bytes()));
     offsets.extend([last.end(), last.at + 1, last.at + BatchHeader::LEN, last.data_end() - 1]);
+
     for (index, from) in offsets.into_iter().enumerate() {
         if from == intact.len() {
             continue;
         }
-        let (block, end) = ((from + 1).next_multiple_of(size.bytes()), last.end().max(from));
+
+        let block = (from + 1).next_multiple_of(size.bytes());
+        let end = last.end().max(from);
         let until = rng.random_range(from..intact.len()) + 1;
         let ways = [
             (end, true, "zeros from here to the end of the batch"),
@@ -120,14 +128,17 @@ fn tear(size: BlockSize, last: &[usize], rng: &mut SmallRng) {
             (until, false, "a range of garbage"),
             (from + 1, false, "a byte"),
         ];
+
         for (way, (to, zeros, what)) in ways.into_iter().enumerate() {
             let what = format!("{what}, {} of {} bytes", from - last.at, last.header.len);
             let mut torn = intact.clone();
             torn[from..to].copy_from_slice(&if zeros { vec![0; to - from] } else { garbage(rng, to - from) });
             fs::write(&last.path, &torn).unwrap();
+
             let data = last.at..last.data_end();
             let whole = torn[data.clone()] == intact[data];
             let records = check_torn(dir.path(), &history, &last, whole, &what);
+
             // A restart is slow, because it syncs. So there is one at every block, but not for every kind of
             // damage.
             if (index < blocks || index % 16 == 0) && (index + way) % 3 == 0 {
@@ -204,17 +215,20 @@ fn flip_in(block: BlockSize, first_of_segment: bool) {
     let (dir, history) = sample(rng, block, &[100, 200]);
     let found = batches(dir.path());
     let last = found.len() - 1;
+
     let mut tried = 0;
     for (index, batch) in found[..last].iter().enumerate() {
         if (index > 0 && found[index - 1].segment != batch.segment) != first_of_segment {
             continue;
         }
         tried += 1;
+
         let mut offsets: Vec<usize> = (batch.at..batch.at + BatchHeader::LEN).collect();
         for (head, len) in &batch.heads {
             offsets.extend((0..8).map(|byte| batch.at + head + byte));
             offsets.extend((0..8).map(|_| batch.at + head + 8 + rng.random_range(0..*len)));
         }
+
         let intact = fs::read(&batch.path).unwrap();
         for offset in offsets {
             let mut damaged = intact.clone();
@@ -225,6 +239,7 @@ fn flip_in(block: BlockSize, first_of_segment: bool) {
         }
         fs::write(&batch.path, &intact).unwrap();
     }
+
     assert!(tried > 1, "the sample has several such batches");
     assert_same(&read_back(dir.path()).unwrap().0, &history, "after the repair");
 }
@@ -360,7 +375,9 @@ fn a_segment_of_another_log_is_damage() {
         let dir = memory_dir();
         let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::MAX), SEGMENT, 1);
         log.cxid = cxid;
-        (0..40).for_each(|_| log.commit_one(5000));
+        for _ in 0..40 {
+            log.commit_one(5000);
+        }
         dir
     });
     let last = batches(logs[0].path()).last().unwrap().segment;
@@ -381,7 +398,9 @@ fn damage_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
     let dir = memory_dir();
     let mode = plain(BlockSize::MIN);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    (0..6).for_each(|_| log.commit_one(100));
+    for _ in 0..6 {
+        log.commit_one(100);
+    }
     let history = log.history.clone();
     drop(log);
     let first = batches(dir.path()).remove(0);
@@ -401,7 +420,9 @@ fn damage_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
 
 #[test]
 fn damage_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
-    (1..=3).for_each(damage_the_last_of);
+    for batches in 1..=3 {
+        damage_the_last_of(batches);
+    }
 }
 
 /// The same for a log of this number of batches. With a single one, nothing of the log can be read.
@@ -409,8 +430,11 @@ fn damage_the_last_of(batches: usize) {
     let dir = memory_dir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut life = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    (0..batches).for_each(|_| life.commit_one(100));
+    for _ in 0..batches {
+        life.commit_one(100);
+    }
     drop(life);
+
     let at = batches * BLOCK + 100;
     let flip = |dir: &Path, path: &Path| {
         let path = moved(path, dir);
@@ -418,10 +442,12 @@ fn damage_the_last_of(batches: usize) {
         overwrite(&path, at, &[byte ^ 1]);
         path
     };
+
     let (_, open) = segment::list(dir.path()).unwrap().remove(0);
     let before = copy(dir.path());
     flip(before.path(), &open);
     assert_eq!(read_back(before.path()).unwrap().0.len(), batches - 1, "the last batch looks like a torn tail");
+
     drop(LogRun::on_device(dir.path(), &mode, SEGMENT, 1));
     let (_, closed) = segment::list(dir.path()).unwrap().remove(0);
     let path = flip(dir.path(), &closed);

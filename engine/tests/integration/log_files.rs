@@ -87,10 +87,13 @@ fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
 /// A copy made with hard links, for example before an upgrade, is not changed by what the server does later.
 #[test]
 fn a_copy_made_with_hard_links_stays_as_it_is() {
-    let (dir, copy) = (tempdir(), tempdir());
+    let dir = tempdir();
+    let copy = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    (0..100).for_each(|_| log.commit_one(9000));
+    for _ in 0..100 {
+        log.commit_one(9000);
+    }
     let history = log.history.clone();
     drop(log);
     for path in contents(dir.path()).keys() {
@@ -99,7 +102,9 @@ fn a_copy_made_with_hard_links_stays_as_it_is() {
     let before = contents(copy.path());
     for _ in 0..3 {
         let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-        (0..100).for_each(|_| log.commit_one(9000));
+        for _ in 0..100 {
+            log.commit_one(9000);
+        }
     }
     assert!(contents(copy.path()) == before);
     assert_same(&read_back(copy.path()).unwrap().0, &history, "the copy");
@@ -139,7 +144,9 @@ fn a_log_that_ends_during_a_release_loses_nothing() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    (0..200).for_each(|_| log.commit_one(9000));
+    for _ in 0..200 {
+        log.commit_one(9000);
+    }
     log.log.release(Zxid(100), Released::Deleted);
     let history = log.history.clone();
     drop(log);
@@ -154,7 +161,9 @@ fn a_snapshot_of_the_beginning_of_an_epoch_releases_the_log_before_it() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    (0..100).for_each(|_| log.commit_one(9000));
+    for _ in 0..100 {
+        log.commit_one(9000);
+    }
     assert!(log.log.segment_numbers().len() > 1);
     log.log.release(Zxid::new(7, 0), Released::Reused);
     assert_eq!(log.log.segment_numbers().len(), 1);
@@ -166,7 +175,9 @@ fn a_start_does_not_sync_every_segment_of_a_long_log() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::None);
     let mut log = LogRun::on_device(dir.path(), &mode, 3 * BLOCK as u64, 1);
-    (0..100).for_each(|_| log.commit_one(6000));
+    for _ in 0..100 {
+        log.commit_one(6000);
+    }
     drop(log);
     let (_, mut recovered) = read_back(dir.path()).unwrap();
     assert!(recovered.used.len() >= 100);

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 const SEGMENT: u64 = 64 << 10;
 
-/// Starts a life on a [`Held`] disk.
+/// Starts a life on a [`ManualDisk`].
 fn start(dir: &Path, depth: usize) -> (LogRun<ManualDisk>, ManualDisk) {
     start_in(dir, BlockSize::MAX, depth)
 }
@@ -43,7 +43,9 @@ fn commit_one(life: &mut LogRun<ManualDisk>, held: &ManualDisk, len: usize) {
 fn hole(before: usize, blocks: usize, reaches: impl Fn(usize) -> bool) -> (TempDir, Vec<Vec<u8>>, [Write; 2]) {
     let dir = tempdir();
     let (mut life, held) = start(dir.path(), 2);
-    (0..before).for_each(|_| commit_one(&mut life, &held, data_len(1, 10)));
+    for _ in 0..before {
+        commit_one(&mut life, &held, data_len(1, 10));
+    }
     life.submit_one(data_len(blocks, 10));
     life.submit_one(data_len(2, 10));
     let writes: [Write; 2] = held.take().try_into().expect("both are in flight");
@@ -58,6 +60,7 @@ fn check_hole(dir: &Path, wanted: &[Vec<u8>], blocks: usize) {
     let (records, recovered) = read_back(dir).unwrap();
     assert_same(&records, wanted, "before the hole");
     assert_eq!(read_back(dir).unwrap().1, recovered, "a second recovery agrees");
+
     let mut wanted = wanted.to_vec();
     for sizes in [vec![blocks], vec![], vec![1, blocks, 2], vec![2, blocks], vec![15, blocks, 15]] {
         let (mut life, held) = start(dir, 2);
@@ -66,11 +69,15 @@ fn check_hole(dir: &Path, wanted: &[Vec<u8>], blocks: usize) {
             commit_one(&mut life, &held, data_len(*blocks, 10));
         }
         wanted = life.history.clone();
+
         // Then the same crash again, in every life.
         life.submit_one(data_len(blocks, 10));
         life.submit_one(data_len(2, 10));
-        held.take()[1..].iter().for_each(land);
+        for write in &held.take()[1..] {
+            land(write);
+        }
     }
+
     assert_same(&read_back(dir).unwrap().0, &wanted, "at the end");
 }
 
@@ -120,7 +127,9 @@ fn a_lost_first_batch_is_no_damage_if_the_log_begins_in_a_later_segment() {
     let (mut life, held) = start(dir.path(), 2);
     life.submit_one(data_len(15, 10));
     life.submit_one(data_len(1, 10));
-    held.take()[1..].iter().for_each(land);
+    for write in &held.take()[1..] {
+        land(write);
+    }
     drop(life);
     check_hole(dir.path(), &[], 15);
 }
@@ -203,7 +212,9 @@ fn the_number_of_writes_in_flight_is_bounded() {
     for depth in 1..4 {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), depth);
-        (0..depth + 2).for_each(|_| life.append(data_len(1, 0)));
+        for _ in 0..depth + 2 {
+            life.append(data_len(1, 0));
+        }
         life.submit();
         assert_eq!(held.len(), 1, "records that are appended before the submit make one batch");
         for _ in 0..4 {
@@ -226,11 +237,15 @@ fn a_failed_write_is_final_and_names_the_file_and_the_error() {
     for (before, failing, code) in [(0, 0, libc::EIO), (3, 0, libc::EROFS), (3, 1, libc::EIO), (14, 1, libc::EIO)] {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), 3);
-        (0..before).for_each(|_| commit_one(&mut life, &held, data_len(1, 10)));
+        for _ in 0..before {
+            commit_one(&mut life, &held, data_len(1, 10));
+        }
         for _ in 0..3 {
             life.submit_one(data_len(1, 10));
         }
-        (0..failing).for_each(|_| held.finish(0));
+        for _ in 0..failing {
+            held.finish(0);
+        }
         life.complete().unwrap();
         let durable = life.durable;
         assert_eq!(durable, before + failing);
@@ -339,17 +354,23 @@ fn a_late_write_of_a_dead_process_does_not_replace_acknowledged_records() {
     for (before, blocks, later) in [(3, 1, 1), (3, 1, 2), (3, 2, 5), (0, 1, 1), (14, 1, 3)] {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), 1);
-        (0..before).for_each(|_| commit_one(&mut life, &held, data_len(1, 10)));
+        for _ in 0..before {
+            commit_one(&mut life, &held, data_len(1, 10));
+        }
         life.submit_one(data_len(blocks, 10));
         let late = held.take();
         drop(life);
 
         let (mut life, held) = start(dir.path(), 1);
         assert_eq!(life.history.len(), before);
-        (0..later).for_each(|_| commit_one(&mut life, &held, data_len(blocks, 10)));
+        for _ in 0..later {
+            commit_one(&mut life, &held, data_len(blocks, 10));
+        }
         let wanted = life.history.clone();
         assert_eq!(life.durable, wanted.len());
-        late.iter().for_each(land);
+        for write in &late {
+            land(write);
+        }
         drop(life);
 
         let what = format!("{before} batches, a late one of {blocks} blocks, {later} acknowledged ones");
@@ -396,7 +417,10 @@ fn step(late: bool) -> impl Strategy<Value = Step> {
 fn run(depth: usize, block: BlockSize, steps: Vec<Step>) -> Result<(), TestCaseError> {
     let dir = tempdir();
     let (mut life, mut held) = start_in(dir.path(), block, depth);
-    let (mut lives, mut late, mut landed): (Vec<Vec<Vec<u8>>>, Vec<Write>, bool) = Default::default();
+    let mut lives: Vec<Vec<Vec<u8>>> = Vec::new();
+    let mut late: Vec<Write> = Vec::new();
+    let mut landed = false;
+
     for step in steps.into_iter().chain([Step::Crash(u64::MAX / 3)]) {
         match step {
             Step::Append(len) => life.append(len),
@@ -415,14 +439,18 @@ fn run(depth: usize, block: BlockSize, steps: Vec<Step>) -> Result<(), TestCaseE
                     before += write.data.len() / block.bytes();
                     late.push(write);
                 }
-                let (appended, durable) = (life.history.clone(), life.durable);
+
+                let appended = life.history.clone();
+                let durable = life.durable;
                 drop(life);
+
                 let (found, recovered) =
                     read_back(dir.path()).map_err(|error| TestCaseError::fail(error.to_string()))?;
                 prop_assert!(found.len() >= durable, "{} of {durable} durable records", found.len());
                 prop_assert!(found[..durable] == appended[..durable], "the durable records have changed");
                 let other = landed && lives.iter().any(|history| history.starts_with(&found));
                 prop_assert!(other || appended.starts_with(&found), "not a prefix of the appended records");
+
                 lives.push(appended);
                 prop_assert_eq!(&read_back(dir.path()).unwrap().1, &recovered, "a second recovery agrees");
                 (life, held) = start_in(dir.path(), block, depth);

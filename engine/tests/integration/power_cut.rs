@@ -87,7 +87,9 @@ impl Home {
         let (snapshots, log) = home.options(real());
         for (life, count) in [3, 3, 6].into_iter().enumerate() {
             let mut life_of = LogRun::on_device(&home.log(), &log.mode, SEGMENT_BYTES, 1);
-            (0..count).for_each(|_| life_of.commit_one(6000));
+            for _ in 0..count {
+                life_of.commit_one(6000);
+            }
             drop(life_of);
             if life < 2 {
                 let tree = restore(&home.snapshots(), &home.log(), 1, |_| ()).unwrap().tree;
@@ -142,6 +144,7 @@ fn at_every_step(
             let sim_disk = SimulatedDisk::new(home.0.path(), draw);
             sim_disk.set_physical(home.1);
             sim_disk.cut_power_after(Some(steps));
+
             is_done = work(&home, Arc::new(sim_disk.clone())).is_ok();
             assert!(is_done || !sim_disk.has_power(), "only the power failure stops the work");
             sim_disk.lose_power();
@@ -150,11 +153,13 @@ fn at_every_step(
         steps += 1;
     }
     assert!(steps > 3, "the work has too few steps");
+
     for step in 0..steps {
         for kind in [ErrorKind::Other, ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
             let home = home.copy();
             let sim_disk = SimulatedDisk::new(home.0.path(), 1);
             sim_disk.set_fault(Some((step, kind)));
+
             let outcome = work(&home, Arc::new(sim_disk.clone()));
             if let Err(error) = &outcome {
                 let is_full = matches!(error, StorageError::Full { .. });
@@ -162,16 +167,19 @@ fn at_every_step(
                 assert!(is_full || matches!(error, StorageError::Io { .. }), "a refused call is not damage: {error}");
             }
             check(&home, outcome.is_ok());
+
             // Then the power fails too.
             sim_disk.set_fault(None);
             sim_disk.lose_power();
             check(&home, outcome.is_ok());
         }
+
         // Another attempt finds what the first one has left, and that need not be durable.
         for draw in 0..DRAWS / 2 {
             let home = home.copy();
             let sim_disk = SimulatedDisk::new(home.0.path(), draw);
             sim_disk.set_fault(Some((step, ErrorKind::StorageFull)));
+
             let attempt = || work(&home, Arc::new(sim_disk.clone())).is_ok();
             let is_done = attempt() || attempt();
             sim_disk.lose_power();
@@ -207,7 +215,9 @@ fn a_snapshot_does_not_change_the_history() {
 fn a_compaction_does_not_change_the_history() {
     let home = Home::empty();
     let mut run = LogRun::on_device(&home.log(), &home.options(real()).1.mode, SEGMENT_BYTES, 1);
-    (0..OLD.0).for_each(|_| run.commit_one(100));
+    for _ in 0..OLD.0 {
+        run.commit_one(100);
+    }
     drop(run);
     let oldest = |home: &Home| segment::list(&home.log()).unwrap().remove(0).1;
     let compaction = |home: &Home, files: Arc<dyn Files>| {
@@ -397,7 +407,9 @@ fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
     let mut epochs = Epochs::open(Arc::new(sim_disk.clone()), &dir, Zxid::new(3, 1)).unwrap();
     let mut lead = |epoch| epochs.promise(epoch).and_then(|()| epochs.take_over(epoch));
     sim_disk.set_room(0);
-    (4..8).for_each(|epoch| lead(epoch).unwrap());
+    for epoch in 4..8 {
+        lead(epoch).unwrap();
+    }
     for entry in fs::read_dir(&dir).unwrap() {
         let entry = entry.unwrap();
         fs::hard_link(entry.path(), copy.join(entry.file_name())).unwrap();
@@ -405,7 +417,9 @@ fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
     sim_disk.settle();
     assert!(matches!(lead(8), Err(StorageError::Full { .. })), "the room belongs to the copy, too");
     sim_disk.set_room(u64::MAX);
-    (8..10).for_each(|epoch| lead(epoch).unwrap());
+    for epoch in 8..10 {
+        lead(epoch).unwrap();
+    }
     sim_disk.set_room(0);
     lead(10).expect("there is a spare again");
     let current = |dir| Epochs::open(real(), dir, Zxid::new(3, 1)).unwrap().current();
@@ -441,7 +455,8 @@ fn the_note_of_the_logs_end_is_deleted_before_the_history_is_cut_back() {
         HighWaterMark { history: Identity(7), logged: Zxid(9) }.write(&*files, home.0.path())
     };
     at_every_step(&home, cut, |home, _| {
-        let (known, end) = (HighWaterMark::read(home.0.path()).unwrap(), home.end());
+        let known = HighWaterMark::read(home.0.path()).unwrap();
+        let end = home.end();
         assert!(known.is_none_or(|known| !known.is_missing_from(end)), "{known:?}, but the history ends with {end}");
     });
 }

@@ -56,6 +56,7 @@ impl Case {
         let sim_disk = SimulatedDisk::new(dir.path(), rng.random());
         let physical = BlockSize::ALL[rng.random_range(0..4)];
         sim_disk.set_physical(physical);
+
         let options = LogOptions {
             files: Arc::new(sim_disk.clone()),
             dir: dir.path().to_owned(),
@@ -64,9 +65,12 @@ impl Case {
             pipeline_depth: rng.random_range(1..=8),
             group_commit_delay: Duration::ZERO,
         };
-        let (size, depth) = (options.segment_bytes, options.pipeline_depth);
+
+        let size = options.segment_bytes;
+        let depth = options.pipeline_depth;
         let events = vec![format!("physical blocks of {physical}, segments of {size}, depth {depth}")];
-        let (history, batch_ends) = (Vec::new(), Vec::new());
+        let history = Vec::new();
+        let batch_ends = Vec::new();
         Case {
             dir,
             rng,
@@ -115,14 +119,17 @@ impl Case {
         let blocks: Vec<BlockSize> = BlockSize::ALL.into_iter().filter(|block| *block >= self.physical).collect();
         self.options.mode.block = blocks[self.rng.random_range(0..blocks.len())];
         self.events.push(format!("a life in blocks of {}", self.options.mode.block));
+
         let salts = SmallRng::seed_from_u64(self.rng.random());
         let mut factory = SegmentFactory::new(&self.options, salts);
         self.sim_disk.cut_power_after(self.rng.random_bool(0.4).then(|| self.rng.random_range(0..24)));
+
         let mut recovered = recovered.clone();
         let adopted = factory.adopt(&recovered);
         if adopted.is_ok() {
             self.durable = self.history.len();
         }
+
         if adopted.and_then(|()| factory.close(&mut recovered)).is_ok() {
             let (supply, maker) = SegmentAllocator::new(self.options.segment_bytes, recovered.next_segment);
             let mut log = Log::with_allocator(&self.options, self.sim_disk.clone(), &recovered, supply);
@@ -144,7 +151,8 @@ impl Case {
                         self.snapshot = self.rng.random_range(self.snapshot..=self.durable);
                         self.released = self.rng.random_range(self.released..=self.snapshot);
                         if self.rng.random() {
-                            (self.snapshot, self.released) = (self.durable, self.durable);
+                            self.snapshot = self.durable;
+                            self.released = self.durable;
                         }
                         self.events.push(format!("snapshot {}, released {}", self.snapshot, self.released));
                         log.release(Zxid(self.released as i64), Released::Reused);
@@ -153,6 +161,7 @@ impl Case {
                 }
             }
         }
+
         if self.sim_disk.has_power() && self.rng.random_bool(0.3) {
             self.events.push("the process dies".to_owned());
             self.sim_disk.kill();
@@ -175,7 +184,8 @@ impl Case {
     }
 
     fn submit(&mut self, log: &mut Log<SimulatedDisk>) {
-        let (ends, events) = (&mut self.batch_ends, &mut self.events);
+        let ends = &mut self.batch_ends;
+        let events = &mut self.events;
         let submitted = log.submit(NOW, |batch| {
             events.push(format!("submit {:?}", batch.header));
             ends.push(batch.header.last.0 as usize);
@@ -199,6 +209,7 @@ impl Case {
         if files.is_empty() {
             return;
         }
+
         let path = &files[self.rng.random_range(0..files.len())];
         let mut bytes = fs::read(path).unwrap();
         let block = self.rng.random_range(0..bytes.len().div_ceil(BLOCK)) * BLOCK;
@@ -207,6 +218,7 @@ impl Case {
         bytes[at] ^= 1 << self.rng.random_range(0..8);
         fs::write(path, bytes).unwrap();
         self.events.push(format!("flip a bit at {at} of {}", path.display()));
+
         match read(self.dir.path(), self.snapshot) {
             Ok((records, _)) => {
                 let vouched = self.batch_ends.iter().rev().nth(self.options.pipeline_depth).copied().unwrap_or(0);
@@ -258,7 +270,11 @@ fn all_durable_records_survive_any_power_loss() {
             let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
             std::thread::scope(|scope| {
                 for first in 0..threads {
-                    scope.spawn(move || (first..cases).step_by(threads as usize).for_each(|seed| run(seed, false)));
+                    scope.spawn(move || {
+                        for seed in (first..cases).step_by(threads as usize) {
+                            run(seed, false);
+                        }
+                    });
                 }
             });
         }

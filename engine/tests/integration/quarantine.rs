@@ -54,12 +54,15 @@ fn at_every_step(work: impl Fn(&Path, Arc<dyn Files>) -> Result<(), StorageError
             let home = member();
             let sim_disk = SimulatedDisk::new(home.path(), draw);
             sim_disk.cut_power_after(Some(steps));
+
             is_done = work(home.path(), Arc::new(sim_disk.clone())).is_ok();
             assert!(is_done || !sim_disk.has_power(), "only the power cut may make it fail");
             sim_disk.lose_power();
+
             let found = contents(home.path());
             let all: Vec<&String> = found.iter().flat_map(|(_, names)| names).collect();
             assert_eq!(all.len(), 3, "each file must exist exactly once: {found:?}");
+
             let epochs = Epochs::open(real(), home.path(), Zxid::ZERO).unwrap();
             let is_moved = found.iter().any(|(dir, names)| dir.contains(".") && !names.is_empty());
             assert!(epochs.is_lost() || (!is_moved && !is_done), "step {steps}: {found:?}");
@@ -68,6 +71,7 @@ fn at_every_step(work: impl Fn(&Path, Arc<dyn Files>) -> Result<(), StorageError
         }
         steps += 1;
     }
+
     assert!(steps > 6, "the work took too few steps to prove anything");
 }
 

@@ -31,7 +31,8 @@ struct Store {
 
 impl Store {
     fn new() -> Store {
-        let (snapshots, log) = (tempdir(), tempdir());
+        let snapshots = tempdir();
+        let log = tempdir();
         let life = LogRun::on_device(log.path(), &mode(LogIo::Pwrite, LogSync::Fdatasync), 16 << 10, 1);
         Store { snapshots, log, life, tree: RwLock::new(Tree::new(1)), applied: 0 }
     }
@@ -75,7 +76,8 @@ fn refused(result: Result<Restored, StorageError>, words: &[&str]) {
 
 #[test]
 fn empty_directories_give_an_empty_tree() {
-    let (snapshots, log) = (tempdir(), tempdir());
+    let snapshots = tempdir();
+    let log = tempdir();
     let restored = restore(snapshots.path(), log.path(), 1, |_| ()).unwrap();
     assert_eq!((restored.tree.last_applied(), restored.snapshot), (Zxid::ZERO, None));
 }
@@ -136,7 +138,9 @@ fn a_damaged_snapshot_leaves_nothing_in_the_tree() {
     // Only the damaged snapshot has these sessions. They are at the beginning of the file, so they are read
     // before the damage is found.
     let mut other = Builder::new(1);
-    (0..1000).for_each(|id| other.session(SessionId(id), 1000));
+    for id in 0..1000 {
+        other.session(SessionId(id), 1000);
+    }
     *store.tree.write() = other.finish(Zxid(6), Zxid(6), None);
     let newest = store.snapshot();
     let mut bytes = fs::read(&newest).unwrap();
@@ -167,7 +171,9 @@ fn if_all_snapshots_are_damaged_the_newest_of_them_is_named() {
         snapshots.push(store.snapshot());
     }
     store.write(1);
-    store.segments()[..2].iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in &store.segments()[..2] {
+        fs::remove_file(path).unwrap();
+    }
     for path in snapshots.iter() {
         damage(path);
     }
@@ -196,7 +202,9 @@ fn a_gap_between_the_snapshot_and_the_log_is_refused() {
     store.snapshot();
     store.write(20);
     let segments = store.segments();
-    segments[..3].iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in &segments[..3] {
+        fs::remove_file(path).unwrap();
+    }
     refused(store.restore(), &["log-", "but the snapshot holds only those up to 0x3"]);
 }
 
@@ -206,7 +214,9 @@ fn a_snapshot_that_needs_more_txns_than_the_log_has_is_refused() {
     store.write(3);
     // It takes a while to write these sessions, and the walk over the nodes begins only after that.
     let mut large = Builder::new(1);
-    (0..100_000).for_each(|id| large.session(SessionId(id), 1000));
+    for id in 0..100_000 {
+        large.session(SessionId(id), 1000);
+    }
     *store.tree.write() = large.finish(Zxid(3), Zxid(3), None);
     let dir = store.snapshots.path().to_owned();
     let options = SnapshotOptions {
@@ -257,7 +267,9 @@ fn a_restore_that_ends_before_a_damaged_snapshot_is_refused() {
     store.write(1);
     damage(&snapshot);
     assert_eq!(store.restore().unwrap().tree.last_applied(), Zxid(8), "the log has the whole history");
-    store.segments().iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in store.segments() {
+        fs::remove_file(path).unwrap();
+    }
     refused(
         store.restore(),
         &["snapshot-0000000000000007", "without this snapshot the data ends with transaction 0x0"],
@@ -284,7 +296,8 @@ fn files_of_a_newer_version_are_not_reported_as_damaged() {
     store.write(7);
     store.snapshot();
     store.write(1);
-    let (snapshot, segment) = (store.snapshot(), store.segments()[0].clone());
+    let snapshot = store.snapshot();
+    let segment = store.segments()[0].clone();
     for (path, checked) in [(snapshot, 32), (segment, 36)] {
         let good = fs::read(&path).unwrap();
         let mut newer = good.clone();
@@ -301,9 +314,12 @@ fn files_of_a_newer_version_are_not_reported_as_damaged() {
 /// 500 txns of 1 MiB each would take 500 MiB of memory.
 #[test]
 fn the_txns_that_a_restore_keeps_in_memory_are_bounded_in_bytes() {
-    let (snapshots, log) = (tempdir(), tempdir());
+    let snapshots = tempdir();
+    let log = tempdir();
     let mut life = LogRun::on_device(log.path(), &mode(LogIo::Pwrite, LogSync::None), 4 << 20, 1);
-    (0..80).for_each(|_| life.commit_one(1 << 20));
+    for _ in 0..80 {
+        life.commit_one(1 << 20);
+    }
     drop(life);
     let restored = restore(snapshots.path(), log.path(), 1, |_| ()).unwrap();
     let bytes: usize = restored.newest.iter().map(|(_, record)| record.len()).sum();

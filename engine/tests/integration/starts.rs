@@ -49,14 +49,18 @@ fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), Stor
 
 fn write(layout: &DataLayout, count: u32) {
     let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
-    (0..count).for_each(|_| run.commit_one(100));
+    for _ in 0..count {
+        run.commit_one(100);
+    }
 }
 
 /// A member with four transactions.
 fn member() -> TempDir {
     let home = memory_dir();
     let layout = layout(home.path());
-    layout.homes().into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+    for dir in layout.homes() {
+        fs::create_dir(dir).unwrap();
+    }
     start(real(), layout.clone()).unwrap();
     write(&layout, 4);
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
@@ -166,7 +170,8 @@ fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
 #[test]
 fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
     let home = member();
-    let (layout, theirs) = (layout(home.path()), Zxid::new(7, 0));
+    let layout = layout(home.path());
+    let theirs = Zxid::new(7, 0);
     lose_history(&layout);
     let mut epochs = layout.epochs(&real(), Zxid::ZERO).unwrap();
     epochs.promise(7).unwrap();

@@ -60,7 +60,9 @@ impl Store {
         assert_same(&life.history[self.from..], &self.history[self.from..], "at the start of a life");
         life.history = std::mem::take(&mut self.history);
         for (records, len) in batches {
-            (0..*records).for_each(|_| life.append(*len));
+            for _ in 0..*records {
+                life.append(*len);
+            }
             life.settle();
         }
         self.history = std::mem::take(&mut life.history);
@@ -68,7 +70,9 @@ impl Store {
 
     fn snapshot(&self) {
         let mut tree = Tree::new(1);
-        self.history.iter().for_each(|bytes| drop(tree.apply(&TxnEntry::decode(bytes).unwrap(), None)));
+        for bytes in &self.history {
+            drop(tree.apply(&TxnEntry::decode(bytes).unwrap(), None));
+        }
         let options = snapshots_in(self.snapshots.path());
         take(&options, &RwLock::new(tree), 0, &AtomicBool::new(false)).unwrap().unwrap();
     }
@@ -161,7 +165,9 @@ fn a_snapshot_of_the_beginning_of_an_epoch_covers_everything_before_it() {
     store.write(&[(1, 100); 4]);
     // The leader's history replaces the member's log. It has the same four txns, and then a new epoch without txns.
     let mut tree = Tree::new(1);
-    store.history.iter().for_each(|record| drop(tree.apply(&TxnEntry::decode(record).unwrap(), None)));
+    for record in &store.history {
+        drop(tree.apply(&TxnEntry::decode(record).unwrap(), None));
+    }
     let beginning = Zxid::new(5, 0);
     tree.begin_epoch(beginning);
     let options = snapshots_in(store.snapshots.path());
@@ -212,7 +218,9 @@ fn a_leaders_snapshot_is_not_deleted_by_a_truncation_below_it() {
     let mut store = Store::new();
     store.write(&[(1, 100); 4]);
     let mut tree = Tree::new(1);
-    store.history.iter().for_each(|record| drop(tree.apply(&TxnEntry::decode(record).unwrap(), None)));
+    for record in &store.history {
+        drop(tree.apply(&TxnEntry::decode(record).unwrap(), None));
+    }
     adopt(&snapshots_in(store.snapshots.path()), store.log.path(), &RwLock::new(tree), 0).unwrap();
     let before = (contents(store.log.path()), store.snapshots());
     let refused = truncate(store.snapshots.path(), &store.options(), Zxid(3)).unwrap_err();
@@ -321,7 +329,8 @@ proptest! {
 #[test]
 fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
     let store = Store::new();
-    let (snapshots, log) = (store.snapshots.path(), store.log.path());
+    let snapshots = store.snapshots.path();
+    let log = store.log.path();
     let options = snapshots_in(snapshots);
     let mut tree = Tree::new(1);
     let data = vec![7; 8000];
@@ -338,7 +347,9 @@ fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
     assert!(path.metadata().unwrap().len() > 10 << 20);
     let device = Device::open(&store.mode).unwrap();
     let mut life = LogRun::after(log, 1500, device, &store.mode, SEGMENT_BYTES, 1);
-    (0..3).for_each(|_| life.commit_one(100));
+    for _ in 0..3 {
+        life.commit_one(100);
+    }
     drop(life);
     let cut = truncate(snapshots, &store.options(), Zxid(1500)).unwrap();
     assert_eq!(cut.records, 3);

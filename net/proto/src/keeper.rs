@@ -397,7 +397,8 @@ mod tests {
         let keepers = OpResult::failure(OpCode::Exists.code(), ErrorCode::NoNode);
         assert_eq!(keepers.to_vec(), b"\0\0\0\x03\0\xff\xff\xff\x9b");
         let standard = [MultiResult::Error(Some(ErrorCode::NoNode))];
-        let (mut expected, zookeepers) = (Vec::new(), OpResult::from(&standard[0]));
+        let mut expected = Vec::new();
+        let zookeepers = OpResult::from(&standard[0]);
         MultiResult::encode_all(&standard, &mut expected);
         assert_eq!([&zookeepers.to_vec(), END].concat(), expected);
         let both = [keepers.to_vec(), expected].concat();

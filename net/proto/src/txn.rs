@@ -402,7 +402,8 @@ mod tests {
 
     #[test]
     fn the_changed_paths_are_found_without_decoding() {
-        let (set, mut parts) = (Txn::SetData { path: "/a", data: None, version: 1 }, Vec::new());
+        let set = Txn::SetData { path: "/a", data: None, version: 1 };
+        let mut parts = Vec::new();
         for part in [Txn::Check(PathVersion { path: "/c", version: 0 }), set, Txn::Delete { path: "/b" }] {
             SubTxns::push(&mut parts, &part);
         }

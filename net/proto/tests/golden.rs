@@ -72,15 +72,18 @@ fn check_link(name: &str) -> BTreeMap<PacketKind, usize> {
                 check_snapshot(&bytes);
                 continue;
             }
+
             let Ok(Parsed::Complete(packet, used)) = Packet::parse(&bytes, DATA_MAX) else {
                 panic!("{name}: {message}")
             };
             assert_eq!(used, bytes.len(), "{name}: {message}");
             assert_eq!(packet.to_vec(), bytes, "{name}: {message}");
+
             let words = format!("{:?}", packet.kind).to_uppercase();
             assert_eq!(words, text(&message, "type"), "{name}");
             let zxid = i64::from_str_radix(text(&message, "zxid").trim_start_matches("0x"), 16);
             assert!(zxid.is_err() || zxid == Ok(packet.zxid.0), "{name}: {message}");
+
             check_data(&packet, direction == "learner->leader");
             *seen.entry(packet.kind).or_default() += 1;
         }
@@ -91,7 +94,10 @@ fn check_link(name: &str) -> BTreeMap<PacketKind, usize> {
 /// Checks the snapshot between the packets: it must contain the built-in nodes, and nothing may follow its
 /// end.
 fn check_snapshot(bytes: &[u8]) {
-    let (mut parser, mut at, mut again, mut paths) = (Parser::new(DATA_MAX), 0, Vec::new(), Vec::new());
+    let mut parser = Parser::new(DATA_MAX);
+    let mut at = 0;
+    let mut again = Vec::new();
+    let mut paths = Vec::new();
     while !parser.is_done() {
         let Ok(Parsed::Complete(piece, used)) = parser.next(&bytes[at..]) else { panic!("byte {at}") };
         at += used;
@@ -107,6 +113,7 @@ fn check_snapshot(bytes: &[u8]) {
 fn check_data(packet: &Packet<'_>, to_leader: bool) {
     let data = packet.data.unwrap_or_default();
     let same = |again: Vec<u8>| assert_eq!(again, data, "{packet:?}");
+
     match packet.kind {
         PacketKind::FollowerInfo | PacketKind::ObserverInfo => {
             let info = LearnerInfo::decode(data).unwrap();
@@ -123,7 +130,8 @@ fn check_data(packet: &Packet<'_>, to_leader: bool) {
             Ok(entry) => {
                 assert_eq!(entry.header.zxid, packet.zxid);
                 // A digest follows the txn, except after an error txn.
-                let (again, rest) = (entry.to_vec(), data.len() - entry.encoded_len());
+                let again = entry.to_vec();
+                let rest = data.len() - entry.encoded_len();
                 assert_eq!(again, data[..again.len()]);
                 assert!(rest == 12 || rest == 0, "{packet:?}: {rest} bytes after the txn");
             }

@@ -125,7 +125,10 @@ fn wrong_passwords_and_unknown_users_are_refused_alike() {
 fn directives_may_have_quotes_and_spaces() {
     let all = |text: &str| {
         let found = directives(text.as_bytes())?;
-        Ok(found.into_iter().map(|it| format!("{}:{}", it.name, String::from_utf8(it.value).unwrap())).collect())
+        Ok(found
+            .into_iter()
+            .map(|directive| format!("{}:{}", directive.name, String::from_utf8(directive.value).unwrap()))
+            .collect())
     };
     let some: Vec<String> = vec!["a:1".into(), "b:, \"x\"".into(), "c:".into(), "d:2".into()];
     assert_eq!(all(" A=1 ,, b = \", \\\"x\\\"\",c=,d=2"), Ok(some));

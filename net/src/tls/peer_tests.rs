@@ -21,7 +21,8 @@ fn member(key_store: &str, hosts: &[&str]) -> PeerOptions {
 
 /// Lets one member dial the other at `host`.
 fn dial(from: &PeerOptions, to: &PeerOptions, host: &str) -> Result<(), String> {
-    let (from, to) = (from.load(NOW).unwrap().config, to.load(NOW).unwrap().config);
+    let from = from.load(NOW).unwrap().config;
+    let to = to.load(NOW).unwrap().config;
     meet(&to.accepts, &from.dials, host).map(drop)
 }
 
@@ -58,7 +59,8 @@ fn revoked_certificates_are_refused_on_both_sides() {
 #[test]
 fn strangers_are_refused() {
     // Another CA has signed this one.
-    let (stranger, member) = (member("bob.pem", LOCAL), member("ann.pem", LOCAL));
+    let stranger = member("bob.pem", LOCAL);
+    let member = member("ann.pem", LOCAL);
     for (from, to) in [(&stranger, &member), (&member, &stranger)] {
         let error = dial(from, to, "localhost").unwrap_err();
         assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
@@ -103,7 +105,8 @@ fn a_member_need_not_know_its_own_host_or_pin_itself() {
 fn new_revocations_count_although_the_member_rejects_its_own_certificate() {
     let hosts = MemberHosts { own: Some("localhost".into()), others: vec!["127.0.0.1".into(); 2] };
     let before = PeerOptions { member: Some(hosts), ..member("ann.pem", LOCAL) };
-    let (old, options) = (before.load(NOW).unwrap(), PeerOptions { revoked: Some(store("revoked.pem")), ..before });
+    let old = before.load(NOW).unwrap();
+    let options = PeerOptions { revoked: Some(store("revoked.pem")), ..before };
     assert!(options.load(NOW).is_err());
     let careless = PeerOptions { trust_store: store("ann.pem"), ..member("ann.pem", LOCAL) }.load(NOW).unwrap().config;
     let accepts = options.load_revocations(&old, NOW).unwrap().config.accepts;

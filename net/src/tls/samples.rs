@@ -57,7 +57,8 @@ pub(super) fn server(options: &ServerOptions) -> Arc<ServerConfig> {
 
 /// The options of a client with a key store and a trust store.
 pub(super) fn client_options(key_store: Option<&str>, trust_store: &str) -> ClientOptions {
-    let (key_store, trust_store) = (key_store.map(store), store(trust_store));
+    let key_store = key_store.map(store);
+    let trust_store = store(trust_store);
     ClientOptions { key_store, trust_store, checks_name: true, offer: Offer::default() }
 }
 

@@ -34,7 +34,9 @@ fn bytes_count_as_written_when_the_socket_has_them() {
     let (mut server, mut client) = connected();
     server.socket_mut().capacity = 1_000;
     let bytes: Vec<u8> = (0..50_000).map(|n: u32| (n % 251) as u8).collect();
-    let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 777]);
+    let mut written = 0;
+    let mut received = Vec::<u8>::new();
+    let mut buffer = [0; 777];
     while received.len() < bytes.len() {
         match server.write(&bytes[written..]) {
             Ok(size) => written += size,
@@ -61,7 +63,9 @@ fn parts_are_written_together_and_go_on_where_they_stopped() {
     server.socket_mut().capacity = 1_000;
     let parts: Vec<Vec<u8>> = (0..60).map(|n: usize| vec![n as u8; n * n % 7 * 1_000 + n % 3]).collect();
     let expected = parts.concat();
-    let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 5_000]);
+    let mut written = 0;
+    let mut received = Vec::<u8>::new();
+    let mut buffer = [0; 5_000];
     while received.len().min(written) < expected.len() {
         let mut before = written;
         let rest = parts.iter().filter_map(|part| {
@@ -95,7 +99,8 @@ fn each_frame_has_a_record_of_its_own() {
     while written < frames.len() {
         written += server.write_frames(&frames[written..]).unwrap();
     }
-    let (mut bytes, mut records) = (vec![0; 100_000], Vec::new());
+    let mut bytes = vec![0; 100_000];
+    let mut records = Vec::new();
     let size = client.socket_mut().read(&mut bytes).unwrap();
     let mut rest = &bytes[..size];
     while let [_, _, _, high, low, after @ ..] = rest {
@@ -113,8 +118,11 @@ fn frames_reach_a_client_that_reads_slowly() {
     let (mut server, mut client) = connected();
     server.socket_mut().capacity = 500;
     let frame = |n: u32| [&(n % 90).to_be_bytes()[..], &vec![n as u8; n as usize % 90]].concat();
-    let (first, frames) = ((0..1500).flat_map(frame).count(), (0..3000).flat_map(frame).collect::<Vec<u8>>());
-    let (mut written, mut received, mut buffer) = (0, Vec::<u8>::new(), [0; 333]);
+    let first = (0..1500).flat_map(frame).count();
+    let frames = (0..3000).flat_map(frame).collect::<Vec<u8>>();
+    let mut written = 0;
+    let mut received = Vec::<u8>::new();
+    let mut buffer = [0; 333];
     while received.len() < frames.len() {
         // Later frames join those that wait.
         let end = if written < first / 2 { first } else { frames.len() };

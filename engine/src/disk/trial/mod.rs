@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn the_times_are_kept_for_the_device_on_which_they_were_measured() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (dir, file) = (dir.path(), dir.path().join(FILE));
+        let dir = dir.path();
+        let file = dir.join(FILE);
         assert_eq!(Trial::kept(dir, dir), None);
         let trial = trial(dir, modes());
         trial.keep(&RealFiles, dir).unwrap();

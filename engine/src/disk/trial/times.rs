@@ -147,7 +147,8 @@ mod tests {
 
     impl Simulated {
         fn new(us: [f64; 3], seed: u64) -> Simulated {
-            let (random, spent) = (SmallRng::seed_from_u64(seed), Duration::ZERO);
+            let random = SmallRng::seed_from_u64(seed);
+            let spent = Duration::ZERO;
             Simulated { us, jitter: 0.2, neighbour: 1.0, stalls: 0.002, random, last: None, factor: 1.0, spent }
         }
     }

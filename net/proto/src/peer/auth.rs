@@ -104,7 +104,9 @@ mod tests {
         let packet = AuthPacket { status: AuthStatus::InProgress, token: Some(b"token") };
         let bytes = [packet.to_vec(), b"more".to_vec()].concat();
         assert_eq!(AuthPacket::parse(&bytes), Ok(Parsed::Complete(packet, 21)));
-        (0..21).for_each(|len| assert_eq!(AuthPacket::parse(&bytes[..len]), Ok(Parsed::Incomplete), "{len}"));
+        for len in 0..21 {
+            assert_eq!(AuthPacket::parse(&bytes[..len]), Ok(Parsed::Incomplete), "{len}");
+        }
         for (at, value) in [(0, 0), (11, 7), (12, 0x7f), (12, 0xff)] {
             let mut other = bytes[..16].to_vec();
             other[at] = value;

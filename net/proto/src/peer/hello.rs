@@ -95,7 +95,9 @@ mod tests {
             let bytes = hello.to_vec();
             assert_eq!(bytes.len(), hello.encoded_len());
             assert_eq!(Hello::parse(&bytes), Ok(Parsed::Complete(hello, bytes.len())));
-            (0..bytes.len()).for_each(|len| assert_eq!(Hello::parse(&bytes[..len]), Ok(Parsed::Incomplete), "{len}"));
+            for len in 0..bytes.len() {
+                assert_eq!(Hello::parse(&bytes[..len]), Ok(Parsed::Incomplete), "{len}");
+            }
         }
     }
 

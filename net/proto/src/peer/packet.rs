@@ -181,7 +181,9 @@ mod tests {
             let mut bytes = packet.to_vec();
             let len = bytes.len();
             assert_eq!(len, packet.encoded_len());
-            (0..len).for_each(|len| assert_eq!(Packet::parse(&bytes[..len], 100), Ok(Parsed::Incomplete), "{len}"));
+            for len in 0..len {
+                assert_eq!(Packet::parse(&bytes[..len], 100), Ok(Parsed::Incomplete), "{len}");
+            }
             bytes.extend(b"the next one");
             assert_eq!(Packet::parse(&bytes, 100), Ok(Parsed::Complete(packet, len)));
         }

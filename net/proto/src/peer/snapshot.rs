@@ -218,7 +218,10 @@ mod tests {
     fn a_stream_survives_a_round_trip_in_chunks_of_any_size() {
         let stream: Vec<u8> = pieces().iter().flat_map(Jute::to_vec).collect();
         for chunk in 1..=stream.len() {
-            let (mut parser, mut read, mut at, mut have) = (Parser::new(100), vec![], 0, 0);
+            let mut parser = Parser::new(100);
+            let mut read = vec![];
+            let mut at = 0;
+            let mut have = 0;
             while !parser.is_done() {
                 match parser.next(&stream[at..have]).unwrap() {
                     Parsed::Complete(piece, used) => {

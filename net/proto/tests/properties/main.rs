@@ -95,10 +95,16 @@ fn walk_request(request: &Request<'_>) {
         Request::Create(request) | Request::Create2(request) => walk_acl(&request.acl),
         Request::SetAcl(request) => walk_acl(&request.acl),
         Request::Multi(request) => {
-            request.iter().for_each(walk_op);
+            for op in request.iter() {
+                walk_op(op);
+            }
             assert_eq!(request.iter().count(), request.len());
         }
-        Request::SetWatches(request) => [request.data, request.exist, request.child].iter().for_each(walk_names),
+        Request::SetWatches(request) => {
+            for names in &[request.data, request.exist, request.child] {
+                walk_names(names);
+            }
+        }
         _ => {}
     }
 }
@@ -125,7 +131,9 @@ fn walk_txn(txn: &Txn<'_>) {
         Txn::SetAcl { acl, .. } => walk_acl(acl),
         Txn::CloseSession { paths: Some(paths) } => walk_names(paths),
         Txn::Multi(parts) => {
-            parts.iter().for_each(|part| walk_txn(&part));
+            for part in parts.iter() {
+                walk_txn(&part);
+            }
             let failed = parts.iter().any(|part| matches!(part, Txn::Error(_)));
             assert_eq!(parts.failed(), failed);
         }
@@ -159,6 +167,7 @@ fn read_as_everything(bytes: &[u8]) {
     read_as!("a connect response", bytes, ConnectResponse::decode, leaf);
     let names = |b| StrList::decode(&mut Decoder::new(b)).and_then(|names| names.ok_or(JuteError::Null("the names")));
     read_as!("a list of strings", bytes, names, walk_names);
+
     for op in OpCode::ALL {
         read_as!(op, bytes, |b| Request::decode(op, b), walk_request);
         if matches!(op, OpCode::Multi | OpCode::MultiRead) {
@@ -173,6 +182,7 @@ fn read_as_everything(bytes: &[u8]) {
             read_as!(op, bytes, |b| Response::decode(op, &mut Decoder::new(b)), walk_response);
         }
     }
+
     read_as!("a transaction", bytes, TxnEntry::decode, |entry: &TxnEntry<'_>| walk_txn(&entry.txn));
 }
 
@@ -370,7 +380,9 @@ fn a_count_of_two_billion_elements_is_refused_without_an_allocation() {
     SubTxns::push(&mut one_part, &Txn::Delete { path: "/a" });
     for copies in [0, 1, 1000] {
         let claim = |element: &[u8]| [&i32::MAX.to_be_bytes()[..], &element.repeat(copies)].concat();
-        let (names, acls, parts) = (claim(&one_name), claim(&one_acl), claim(&one_part));
+        let names = claim(&one_name);
+        let acls = claim(&one_acl);
+        let parts = claim(&one_part);
         let set_watches = [&[0; 8][..], &names].concat();
         let children_of_a_closed_session = entry(OpCode::CloseSession, &names);
         let multi = entry(OpCode::Multi, &parts);

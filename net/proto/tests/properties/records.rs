@@ -91,7 +91,10 @@ pub(crate) fn fields() -> impl Strategy<Value = Fields> {
 
 pub(crate) fn parts() -> impl Strategy<Value = Parts> {
     (fields(), prop::collection::vec(fields(), 0..6)).prop_map(|(one, more)| {
-        let (mut names, mut ops, mut subs, mut reads) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut ops = Vec::new();
+        let mut subs = Vec::new();
+        let mut reads = Vec::new();
         for fields in &more {
             put_string(&mut names, &fields.path);
             fields.op().encode_into(&mut ops);
@@ -147,8 +150,10 @@ impl Fields {
     }
 
     pub(crate) fn txns(&self) -> [Txn<'_>; 13] {
-        let (path, data) = (self.path.as_str(), self.data.as_deref());
+        let path = self.path.as_str();
+        let data = self.data.as_deref();
         let create = CreateTxn { path, data, acl: self.acl(), ephemeral: self.flag, parent_cversion: self.int };
+
         [
             Txn::Create(create),
             Txn::Create2(create),
@@ -174,10 +179,14 @@ impl Parts {
 
     pub(crate) fn requests(&self) -> Vec<Request<'_>> {
         let one = &self.one;
-        let (path, data, version) = (one.path.as_str(), one.data.as_deref(), one.int);
+        let path = one.path.as_str();
+        let data = one.data.as_deref();
+        let version = one.int;
         let create = CreateRequest { flags: one.int, acl: one.acl(), ..one.create() };
         let watch = PathWatch { path, watch: one.flag };
-        let (data_names, none) = (self.names(), StrList::EMPTY);
+
+        let data_names = self.names();
+        let none = StrList::EMPTY;
         let relative_zxid = Zxid(one.long);
         let no_watches = SetWatchesRequest {
             relative_zxid,
@@ -188,6 +197,7 @@ impl Parts {
             recursive: none,
         };
         let watcher = [WatcherType::Children, WatcherType::Any, WatcherType::Recursive][one.kind % 3];
+
         vec![
             Request::Create(create),
             Request::Create2(create),
@@ -229,7 +239,10 @@ impl Parts {
 
     pub(crate) fn responses(&self) -> Vec<(OpCode, Response<'_>)> {
         let one = &self.one;
-        let (path, data, stat) = (one.path.as_str(), one.data.as_deref(), one.stat);
+        let path = one.path.as_str();
+        let data = one.data.as_deref();
+        let stat = one.stat;
+
         use OpCode::*;
         let empty = [Delete, Ping, SetWatches, SetWatches2, RemoveWatches, CheckWatches, Auth, CloseSession];
         let mut responses = vec![
@@ -288,7 +301,8 @@ impl Parts {
     }
 
     pub(crate) fn connect_responses(&self) -> Vec<ConnectResponse> {
-        let (one, mut password) = (&self.one, [0; 16]);
+        let one = &self.one;
+        let mut password = [0; 16];
         password[..8].copy_from_slice(&one.long.to_be_bytes());
         let response = |read_only| ConnectResponse {
             timeout_ms: one.int,
