@@ -329,6 +329,10 @@ mod tests {
         assert_eq!((disk.firmware(dir.path()).as_deref(), volume.firmware(dir.path())), (Some("GDC5602Q"), None));
         assert_eq!(volume.below, [disk]);
         assert_eq!(volume.lasting_names(), ["dm-0", "eui.0025"]);
+    }
+
+    #[test]
+    fn a_loop_device_is_identified_by_its_backing_file() {
         let image = BlockDevice { file: Some("/image".into()), ..BlockDevice::default() };
         assert_eq!(image.lasting_names(), ["/image"]);
     }

@@ -105,7 +105,7 @@ mod tests {
     use crate::disk::files::RealFiles;
 
     #[test]
-    fn a_note_is_read_back_and_every_damaged_or_missing_byte_is_found() {
+    fn values_are_read_back() {
         let dir = tempfile::tempdir_in(".").unwrap();
         assert!(MetadataFile::read(dir.path(), "note").unwrap().is_none());
         MetadataFile::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
@@ -116,6 +116,12 @@ mod tests {
             let refused = note.required::<u8>(name, number).unwrap_err().to_string();
             assert!(refused.contains(&format!("no valid value for \"{name}\"")), "{refused}");
         }
+    }
+
+    #[test]
+    fn every_corrupt_or_missing_byte_is_detected() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        MetadataFile::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
         let path = dir.path().join("note");
         let good = fs::read(&path).unwrap();
         for at in 0..good.len() {

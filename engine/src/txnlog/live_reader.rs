@@ -494,19 +494,30 @@ mod tests {
         }
     }
 
-    /// Segments of two batches with two transactions each. Everything but the last batch is known to be durable.
-    #[test]
-    fn damage_is_told_from_the_end_of_the_log_wherever_it_is() {
-        let dir = tempfile::tempdir_in(".").unwrap();
-        assert_eq!(stop(dir.path()), (Zxid::ZERO, Stop::End(dir.path().to_owned(), 0)));
-        let mut rig = open(dir.path(), Zxid::ZERO);
-        for zxids in [1..3, 3..5, 5..7, 7..9, 9..11].into_iter() {
+    /// Writes segments of two batches with two transactions each. All but the last batch are known to be durable.
+    fn five_batches(dir: &Path) -> Rig {
+        let mut rig = open(dir, Zxid::ZERO);
+        for zxids in [1..3, 3..5, 5..7, 7..9, 9..11] {
             rig.append(zxids);
         }
-        let end = |number| dir.path().join(segment::file_name(number));
-        assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(end(3), 2 * BLOCK as u64)));
+        rig
+    }
+
+    #[test]
+    fn an_empty_directory_is_the_end_of_the_log() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        assert_eq!(stop(dir.path()), (Zxid::ZERO, Stop::End(dir.path().to_owned(), 0)));
+    }
+
+    #[test]
+    fn a_corrupt_batch_is_told_from_the_end_of_the_log_wherever_it_is() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let _rig = five_batches(dir.path());
+        let segment_path = |number| dir.path().join(segment::file_name(number));
+        assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(segment_path(3), 2 * BLOCK as u64)));
+
         for (batch, at) in (0..5).flat_map(|batch| [0, 5, 25, 70, 200].map(|at| (batch, at))) {
-            let path = end(1 + batch / 2);
+            let path = segment_path(1 + batch / 2);
             let intact = std::fs::read(&path).unwrap();
             let first = (1 + batch as usize % 2) * BLOCK;
             let mut damaged = intact.clone();
@@ -525,23 +536,41 @@ mod tests {
             }
             std::fs::write(&path, intact).unwrap();
         }
+    }
+
+    #[test]
+    fn a_corrupt_segment_header_stops_the_reader_if_the_salt_is_lost() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let _rig = five_batches(dir.path());
+        let segment_path = |number| dir.path().join(segment::file_name(number));
+
         // Without its salt, nothing in a segment can be read.
         for (number, at, last) in [(2, 9, 10), (2, 20, 4), (3, 20, 8), (1, 20, 0)] {
-            let intact = std::fs::read(end(number)).unwrap();
+            let intact = std::fs::read(segment_path(number)).unwrap();
             let mut damaged = intact.clone();
             damaged[at] ^= 1;
-            std::fs::write(end(number), damaged).unwrap();
+            std::fs::write(segment_path(number), damaged).unwrap();
             let (read, found) = stop(dir.path());
             assert_eq!(read, Zxid(last), "{found}");
             match found {
                 Stop::End(..) => assert_eq!(last, 10),
-                Stop::Damaged(corruption) => assert_eq!((corruption.file, corruption.offset), (end(number), 0)),
+                Stop::Damaged(corruption) => {
+                    assert_eq!((corruption.file, corruption.offset), (segment_path(number), 0))
+                }
                 other => panic!("{other:?}"),
             }
-            std::fs::write(end(number), intact).unwrap();
+            std::fs::write(segment_path(number), intact).unwrap();
         }
-        std::fs::rename(end(2), dir.path().join("elsewhere")).unwrap();
-        let missing = Corruption { file: end(2), offset: 0, why: "this segment is missing".to_owned() };
+    }
+
+    #[test]
+    fn a_missing_segment_is_reported_as_corruption() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let _rig = five_batches(dir.path());
+        let segment_path = |number| dir.path().join(segment::file_name(number));
+
+        std::fs::rename(segment_path(2), dir.path().join("elsewhere")).unwrap();
+        let missing = Corruption { file: segment_path(2), offset: 0, why: "this segment is missing".to_owned() };
         assert_eq!(stop(dir.path()), (Zxid(4), Stop::Damaged(missing)));
     }
 

@@ -104,7 +104,11 @@ fn files_that_are_cut_off_or_changed_are_errors_and_nothing_worse() {
             let _ = parse(&changed, Some("secret"));
         }
     }
-    // Without its checksum, a store may say anything about the length of its fields.
+}
+
+/// Without a password the checksum is not verified, so the lengths of the fields may have any value.
+#[test]
+fn a_corrupt_jks_store_without_a_password_causes_no_panic() {
     let whole = std::fs::read(store("trust.jks").path).unwrap();
     for offset in 0..whole.len() {
         let mut changed = whole.clone();
