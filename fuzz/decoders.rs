@@ -5,7 +5,7 @@
 //! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/integration/corpus.rs` tries those in `corpus`.
 //!
 //! **Not here**: how much memory the decoders allocate (`net/proto/tests/properties` counts that), complete
-//! files (`engine/tests/integration/log_damage.rs`).
+//! files (`engine/tests/integration/log_corruption.rs`).
 
 use corral_engine::snapshot::format::{NodeRecord, get_record, put_acl, put_node};
 use corral_net::Frames;

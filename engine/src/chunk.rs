@@ -9,7 +9,7 @@
 //!
 //! **Not here**: which chunks of a table are huge ([`crate::tree`]).
 
-#![expect(unsafe_code, reason = "the allocator cannot ask for huge pages; each block says why it is sound")]
+#![expect(unsafe_code, reason = "the allocator cannot request huge pages; each block says why it is sound")]
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 use std::alloc::{Layout, handle_alloc_error};
@@ -52,7 +52,7 @@ impl<T> Chunk<T> {
         match self {
             Chunk::Small(elements) => elements.push(value),
             Chunk::Huge(page) => {
-                // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
+                // SAFETY: the mapping has space for `CAPACITY` elements, and is aligned for any type.
                 unsafe { page.memory.add(page.len).write(value) };
                 page.len += 1;
             }
@@ -70,7 +70,7 @@ impl<T> Chunk<T> {
             Chunk::Small(elements) => elements.resize(len, value),
             Chunk::Huge(page) => {
                 for at in page.len..len {
-                    // SAFETY: the mapping has room for `CAPACITY` elements, and is aligned for any type.
+                    // SAFETY: the mapping has space for `CAPACITY` elements, and is aligned for any type.
                     unsafe { page.memory.add(at).write(value) };
                 }
                 page.len = len;

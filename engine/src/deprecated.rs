@@ -3,11 +3,19 @@
 
 use crate::disk::Disk;
 use crate::disk::files::Files;
-use crate::error::StorageError;
+#[cfg(feature = "simulated-disk")]
+use crate::disk::simulated::SimulatedDisk;
+use crate::disk::trial::{Mode, Trial};
+use crate::error::{Corruption, StorageError};
 use crate::history::epochs::{Epochs, Promised};
 use crate::history::high_water_mark::HighWaterMark;
+use crate::history::restore::Restored;
 use crate::history::{DataLayout, History, SnapshotDir};
-use crate::txnlog::format::Position;
+use crate::tree::Change;
+use crate::tree::child_list::ChildList;
+use crate::txnlog::allocator::SegmentAllocator;
+use crate::txnlog::chain::{BatchRef, Chain, Links, Location};
+use crate::txnlog::format::{BatchHeader, Position};
 use crate::txnlog::live_reader::LiveLogReader;
 use crate::txnlog::{GroupCommit, Log};
 use corral_proto::Zxid;
@@ -99,5 +107,73 @@ impl GroupCommit {
     #[deprecated(note = "renamed to `delay`")]
     pub fn distance(&self) -> Duration {
         self.delay()
+    }
+}
+
+impl Restored {
+    /// The former name of [`Restored::corruptions`].
+    #[deprecated(note = "renamed to `corruptions`")]
+    pub fn damage(&self) -> Vec<Corruption> {
+        self.corruptions()
+    }
+}
+
+impl SegmentAllocator {
+    /// The former name of [`SegmentAllocator::record_usage`].
+    #[deprecated(note = "renamed to `record_usage`")]
+    pub fn note_used(&mut self, part: u64, whole: u64, written: u64) {
+        self.record_usage(part, whole, written);
+    }
+
+    /// The former name of [`SegmentAllocator::free_bytes`].
+    #[deprecated(note = "renamed to `free_bytes`")]
+    pub fn room(&self) -> u64 {
+        self.free_bytes()
+    }
+}
+
+impl ChildList {
+    /// The former name of [`ChildList::on_change`].
+    #[deprecated(note = "renamed to `on_change`")]
+    pub fn note(&mut self, change: &Change, names: &mut Vec<u8>) {
+        self.on_change(change, names);
+    }
+}
+
+impl Trial {
+    /// The former name of [`Trial::latency_summary`].
+    #[deprecated(note = "renamed to `latency_summary`")]
+    pub fn figures(&self, mode: Mode) -> String {
+        self.latency_summary(mode)
+    }
+}
+
+#[cfg(feature = "simulated-disk")]
+impl SimulatedDisk {
+    /// The former name of [`SimulatedDisk::set_free_space`].
+    #[deprecated(note = "renamed to `set_free_space`")]
+    pub fn set_room(&self, free_space: u64) {
+        self.set_free_space(free_space);
+    }
+}
+
+impl Chain {
+    /// Like [`Chain::starting_at`], with the location as a segment index and an offset.
+    #[deprecated(note = "use `starting_at`")]
+    pub fn new(links: Links, end: BatchRef, (index, offset): (usize, u32)) -> Chain {
+        Chain::starting_at(links, end, Location { index, offset })
+    }
+
+    /// Like [`Chain::location`], as a segment index and an offset.
+    #[deprecated(note = "use `location`")]
+    pub fn stop(&self) -> (usize, u32) {
+        let Location { index, offset } = self.location();
+        (index, offset)
+    }
+
+    /// Like [`Chain::seek`], with the location as a segment index and an offset.
+    #[deprecated(note = "use `seek`")]
+    pub fn skip_to(&mut self, (index, offset): (usize, u32), header: &BatchHeader) {
+        self.seek(Location { index, offset }, header);
     }
 }

@@ -14,9 +14,9 @@ pub use Corruption as Damage;
 /// A place in a file that does not hold what was written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {
-    /// The damaged file.
+    /// The corrupt file.
     pub file: PathBuf,
-    /// Byte offset of the damage in the file.
+    /// Byte offset of the corruption in the file.
     pub offset: u64,
     /// What is wrong at that offset.
     pub why: String,
@@ -47,7 +47,7 @@ impl From<Corruption> for StorageError {
     }
 }
 
-/// What else can be done about a damaged file.
+/// What else can be done about a corrupt file.
 fn corruption_remedy(file: &Path) -> &'static str {
     let is_log = file.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-"));
     if is_log { ", salvage the readable transactions with `corral-tool log repair`" } else { "" }
@@ -79,7 +79,7 @@ pub enum StorageError {
         /// The error of the system call.
         source: io::Error,
     },
-    /// The disk or a quota is full. Nothing is lost. The operation works again when there is room.
+    /// The disk or a quota is full. Nothing is lost. The operation works again when there is space.
     #[error("cannot {op} {}: {source}; free up space on that disk", path.display())]
     Full {
         /// The operation that failed, as a verb phrase that follows "cannot".
@@ -97,14 +97,14 @@ pub enum StorageError {
         corruption_remedy(file)
     )]
     Corrupt {
-        /// The damaged file.
+        /// The corrupt file.
         file: PathBuf,
-        /// Byte offset of the damage in the file.
+        /// Byte offset of the corruption in the file.
         offset: u64,
         /// What is wrong at that offset.
         why: String,
     },
-    /// A newer version of this program wrote the file. The file is not damaged, so it must not be skipped and
+    /// A newer version of this program wrote the file. The file is not corrupt, so it must not be skipped and
     /// no history may be quarantined for it.
     #[error(
         "{} has format version {version}, which this release does not support; nothing was changed. Run the release \

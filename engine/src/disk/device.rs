@@ -1,4 +1,4 @@
-//! The device that a [`WriteMode`] asks for, as one type, and how its owner thread waits for it.
+//! The device that a [`WriteMode`] selects, as one type, and how its owner thread waits for it.
 
 use super::pwrite::Pwrite;
 use super::ring::Ring;

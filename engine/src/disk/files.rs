@@ -29,8 +29,8 @@ pub trait Files: fmt::Debug + Send + Sync {
     /// Opens a file for writing. With `mode`, opens it as a log segment.
     fn open(&self, path: &Path, mode: Option<&WriteMode>) -> io::Result<File>;
 
-    /// Reserves room for a file of `len` bytes, if the file system can. If the file is new, overwriting it later needs
-    /// no more room, where that can be chosen ([`in_place`]).
+    /// Reserves space for a file of `len` bytes, if the file system can. If the file is new, overwriting it later needs
+    /// no more space, where that can be chosen ([`in_place`]).
     fn reserve(&self, file: &File, len: u64) -> io::Result<()>;
 
     /// Writes all of `bytes` at an offset.

@@ -53,7 +53,7 @@ impl MetadataFile {
         replace_in_turn(files, dir, name, with_checksum(lines).as_bytes())
     }
 
-    /// Makes a spare for the file with these lines, if there is room.
+    /// Makes a spare for the file with these lines, if there is space.
     pub(crate) fn keep_spare(files: &dyn Files, dir: &Path, name: &str, lines: &str) {
         keep_spare(files, dir, name, with_checksum(lines).as_bytes());
     }
@@ -107,13 +107,16 @@ mod tests {
     #[test]
     fn values_are_read_back() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        assert!(MetadataFile::read(dir.path(), "note").unwrap().is_none());
-        MetadataFile::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
-        let note = MetadataFile::read(dir.path(), "note").unwrap().unwrap();
+        assert!(MetadataFile::read(dir.path(), "metadata").unwrap().is_none());
+        MetadataFile::write(&RealFiles, dir.path(), "metadata", "one=1\ntwo=zwei\n").unwrap();
+        let metadata = MetadataFile::read(dir.path(), "metadata").unwrap().unwrap();
         let number = |text: &str| text.parse().ok();
-        assert_eq!((note.required("one", number).unwrap(), note.optional::<u8>("three", number).unwrap()), (1, None));
+        assert_eq!(
+            (metadata.required("one", number).unwrap(), metadata.optional::<u8>("three", number).unwrap()),
+            (1, None)
+        );
         for name in ["two", "three"] {
-            let refused = note.required::<u8>(name, number).unwrap_err().to_string();
+            let refused = metadata.required::<u8>(name, number).unwrap_err().to_string();
             assert!(refused.contains(&format!("no valid value for \"{name}\"")), "{refused}");
         }
     }
@@ -121,8 +124,8 @@ mod tests {
     #[test]
     fn every_corrupt_or_missing_byte_is_detected() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        MetadataFile::write(&RealFiles, dir.path(), "note", "one=1\ntwo=zwei\n").unwrap();
-        let path = dir.path().join("note");
+        MetadataFile::write(&RealFiles, dir.path(), "metadata", "one=1\ntwo=zwei\n").unwrap();
+        let path = dir.path().join("metadata");
         let good = fs::read(&path).unwrap();
         for at in 0..good.len() {
             let flipped = [1, 0x80].map(|bit| {
@@ -132,7 +135,7 @@ mod tests {
             });
             for bad in flipped.into_iter().chain([good[..at].to_vec()]) {
                 fs::write(&path, &bad).unwrap();
-                let read = MetadataFile::read(dir.path(), "note");
+                let read = MetadataFile::read(dir.path(), "metadata");
                 assert!(matches!(read, Err(StorageError::Corrupt { .. })), "byte {at}");
             }
         }

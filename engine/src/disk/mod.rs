@@ -17,6 +17,12 @@ pub mod place {
     pub use super::opened_dir::*;
 }
 
+/// The former name of [`corrupt_files`].
+#[deprecated(note = "renamed to `corrupt_files`")]
+pub mod damaged_files {
+    pub use super::corrupt_files::{delete_all as make_room, *};
+}
+
 use bytes::Bytes;
 use durability::Durability;
 use mode_error::ModeError;
@@ -35,7 +41,7 @@ pub mod block;
 pub mod block_size;
 pub mod bulk;
 pub mod cold_read;
-pub mod damaged_files;
+pub mod corrupt_files;
 pub mod device;
 mod direct;
 pub mod durability;
@@ -87,7 +93,7 @@ pub enum LogSync {
     /// `fsync` after the write.
     Fsync,
     /// Writes are not made durable: a power loss loses acknowledged writes, and may leave a log that recovery rightly
-    /// calls damaged.
+    /// calls corrupt.
     None,
 }
 
@@ -214,7 +220,7 @@ impl WriteMode {
         {
             fastest = trial.fastest(if ring.is_ok() { configured_io } else { Some(LogIo::Pwrite) });
             if fastest != preferred {
-                let measured = format!("measured on this disk: {}", trial.figures(fastest));
+                let measured = format!("measured on this disk: {}", trial.latency_summary(fastest));
                 why = if ring.is_ok() { measured } else { format!("{why}; {measured}") };
             }
         }
@@ -386,7 +392,7 @@ pub trait Disk {
         usize::MAX
     }
 
-    /// Returns true if a completion is known and not yet collected. Does not ask the kernel.
+    /// Returns true if a completion is known and not yet collected. Does not poll the kernel.
     fn has_completions(&self) -> bool;
 
     /// Moves all completions into `out`, without waiting.

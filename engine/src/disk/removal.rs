@@ -27,7 +27,7 @@ const REST: u32 = 4;
 /// The longest pause.
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// A file whose room is being freed.
+/// A file whose space is being freed.
 #[derive(Debug)]
 pub struct Shrinking {
     file: File,

@@ -63,7 +63,7 @@ fn create_synced(files: &dyn Files, path: &Path, bytes: &[u8]) -> io::Result<()>
     files.sync(&file)
 }
 
-/// Replaces a file like [`replace_file`], and needs no room if it has a spare. The new contents go to the spare. Once
+/// Replaces a file like [`replace_file`], and needs no space if it has a spare. The new contents go to the spare. Once
 /// they are durable, the two files exchange their names.
 ///
 /// # Errors

@@ -62,7 +62,7 @@ pub struct SocketEvent {
     pub number: u32,
     /// There may be something to read.
     pub is_readable: bool,
-    /// There may be room for more output.
+    /// There may be space for more output.
     pub is_writable: bool,
     /// The other side will send no more, or the connection broke.
     pub is_closed: bool,
@@ -321,7 +321,7 @@ impl Ring {
 
         let Some((socket, number)) = self.watched.get(&id).copied() else { return };
         self.events.push((id, SocketEvent::new(number, result)));
-        // The kernel ends a watch when it has no room for an event.
+        // The kernel ends a watch when it has no space for an event.
         if result >= 0 && !cqueue::more(entry.flags()) {
             self.arm(id, socket);
         }
@@ -349,7 +349,7 @@ impl Ring {
         if result < 0 {
             self.finish(at, Err(io::Error::from_raw_os_error(-result)), took);
         } else if !is_sync && result as usize != len {
-            // There was no room for the rest (write(2)).
+            // There was no space for the rest (write(2)).
             let why = format!("short write: {result} of {len} bytes were written");
             self.finish(at, Err(io::Error::new(io::ErrorKind::StorageFull, why)), took);
         } else if !is_sync && matches!(self.sync, LogSync::Fdatasync | LogSync::Fsync) {

@@ -449,7 +449,7 @@ impl SimulatedDisk {
     }
 
     /// Sets the free space for new files. It does not shrink when files are written.
-    pub fn set_room(&self, free_space: u64) {
+    pub fn set_free_space(&self, free_space: u64) {
         self.0.lock().free_space = free_space;
     }
 

@@ -42,7 +42,7 @@ pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms
     // since.
     finish(&*options.files, &options.dir, log)?;
 
-    // `finish` must not need room on a full disk, and here it has no segment to delete.
+    // `finish` must not need space on a full disk, and here it has no segment to delete.
     if segment::list(log)?.is_empty() {
         make_empty(&*options.files, log)?;
     }
@@ -134,7 +134,7 @@ fn clear_log(files: &dyn Files, log: &Path) -> Result<(), StorageError> {
         Some(path) => {
             removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("truncate the segment", &path))?
         }
-        // All of them were damaged. Beside a snapshot, a log without segments counts as missing, which costs the vote.
+        // All of them were corrupt. Beside a snapshot, a log without segments counts as missing, which costs the vote.
         None => make_empty(files, log)?,
     }
     sync_dir(files, log)

@@ -155,7 +155,7 @@ fn apply_step(files: &Arc<dyn Files>, layout: &DataLayout, own: Identity, step: 
         Step::KeepCopy => keep_copy(&**files, layout, step)?,
         Step::Quarantine(corruption) => {
             Probe::CorruptHistorySetAside.hit();
-            let log = quarantine::damaged(files, layout, corruption.clone().into())?;
+            let log = quarantine::corrupt(files, layout, corruption.clone().into())?;
             tracing::error!("{step}. The log is quarantined as {}; read it with `corral-tool log`", log.display());
         }
         Step::ForgetMark => HighWaterMark::forget(&**files, &layout.data_dir)?,

@@ -66,7 +66,7 @@ pub struct StoredEpochs {
     copy_dir: Option<PathBuf>,
     own: Option<Record>,
     copy: Option<Record>,
-    /// The file is damaged. Then `own` has what the copy has.
+    /// The file is corrupt. Then `own` has what the copy has.
     corruption: Option<Corruption>,
 }
 
@@ -98,7 +98,7 @@ impl Epochs {
     /// in the log, as both numbers.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the file is damaged and has no copy, or when the log holds an epoch above
+    /// [`StorageError::Corrupt`] when the file is corrupt and has no copy, or when the log holds an epoch above
     /// `accepted`.
     pub fn open(files: Arc<dyn Files>, dir: &Path, last: Zxid) -> Result<Epochs, StorageError> {
         Epochs::open_with_copy(files, dir, dir, last)
@@ -356,7 +356,7 @@ impl Epochs {
     }
 
     /// Writes the copy, if there is one. The first file is enough, because the disk of the log may be full. But an old
-    /// copy must not count when the first file is damaged, so it is deleted.
+    /// copy must not count when the first file is corrupt, so it is deleted.
     fn store_copy(&self) {
         if let Some(copy_dir) = &self.copy_dir
             && let Err(error) = MetadataFile::write_in_turn(&*self.files, copy_dir, FILE, &self.record.lines())
@@ -368,7 +368,7 @@ impl Epochs {
 }
 
 impl StoredEpochs {
-    /// Reads the file in `dir`, and its copy. A damaged copy counts as none.
+    /// Reads the file in `dir`, and its copy. A corrupt copy counts as none.
     pub(super) fn read(dir: &Path, copy_dir: &Path) -> Result<StoredEpochs, StorageError> {
         let copy_dir = (copy_dir != dir).then(|| copy_dir.to_owned());
         let copy = match &copy_dir {
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_stays_incomplete_until_it_is_said_to_be_complete() {
+    fn a_history_stays_incomplete_until_it_is_marked_as_complete() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let open = || Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         open().set_incomplete(true).unwrap();
@@ -559,8 +559,8 @@ mod tests {
         epochs.mark_history_lost().unwrap();
         let new = fs::read(&path).unwrap();
         assert_eq!(new, fs::read(&copy).unwrap());
-        let damaged = b"damaged".to_vec();
-        for (one, other) in [(&old, &new), (&new, &old), (&new, &damaged), (&damaged, &new)] {
+        let corrupt = b"damaged".to_vec();
+        for (one, other) in [(&old, &new), (&new, &old), (&new, &corrupt), (&corrupt, &new)] {
             fs::write(&path, one).unwrap();
             fs::write(&copy, other).unwrap();
             let epochs = open().unwrap();
@@ -580,7 +580,7 @@ mod tests {
         owner(2).unwrap();
     }
 
-    /// Otherwise a promise would be forgotten when the file beside it is damaged.
+    /// Otherwise a promise would be forgotten when the file beside it is corrupt.
     #[test]
     fn a_copy_that_cannot_be_written_is_deleted() {
         let dir = tempfile::tempdir_in(".").unwrap();
@@ -624,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_a_later_epoch_and_a_damaged_file_are_refused() {
+    fn a_log_of_a_later_epoch_and_a_corrupt_file_are_refused() {
         let dir = tempfile::tempdir_in(".").unwrap();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         assert!(Epochs::open(real(), dir.path(), Zxid::new(4, 1)).unwrap_err().to_string().contains("epoch 3"));

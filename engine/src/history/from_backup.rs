@@ -20,11 +20,17 @@ pub const FILE: &str = "corral-restored";
 ///
 /// # Errors
 /// [`StorageError::Io`].
-pub fn note(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
+pub fn record(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
     write(files, data_dir, last, &Origin::default())
 }
 
-/// Like [`note`], for a backup that may have a cluster id.
+/// The former name of [`record`].
+#[deprecated(note = "renamed to `record`")]
+pub fn note(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
+    record(files, data_dir, last)
+}
+
+/// Like [`record`], for a backup that may have a cluster id.
 ///
 /// # Errors
 /// [`StorageError::Io`].
@@ -56,10 +62,10 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn the_note_is_read_back_until_it_is_deleted_and_a_damaged_one_is_none() {
+    fn the_marker_is_read_back_until_it_is_deleted_and_a_corrupt_one_is_none() {
         let dir = tempfile::tempdir_in(".").unwrap();
         assert_eq!(read(dir.path()), None);
-        note(&RealFiles, dir.path(), Zxid::new(2, 5)).unwrap();
+        record(&RealFiles, dir.path(), Zxid::new(2, 5)).unwrap();
         assert_eq!(read(dir.path()), Some(Zxid::new(2, 5)));
         fs::write(dir.path().join(FILE), "last=5\n").unwrap();
         assert_eq!(read(dir.path()), None);

@@ -34,7 +34,7 @@ pub struct HighWaterMark {
 }
 
 impl HighWaterMark {
-    /// Reads the mark in `dir`. Returns `None` if there is none, or if it is damaged: a server must not refuse
+    /// Reads the mark in `dir`. Returns `None` if there is none, or if it is corrupt: a server must not refuse
     /// its data because of a mark that is only a help.
     ///
     /// # Errors
@@ -119,12 +119,12 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_note_is_read_back_until_it_is_deleted_and_a_damaged_one_is_ignored() {
+    fn a_mark_is_read_back_until_it_is_deleted_and_a_corrupt_one_is_ignored() {
         let dir = tempfile::tempdir_in(".").unwrap();
         assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
-        let note = HighWaterMark { history: Identity(7), logged: Zxid::new(2, 5) };
-        note.write(&RealFiles, dir.path()).unwrap();
-        assert_eq!(HighWaterMark::read(dir.path()).unwrap(), Some(note));
+        let mark = HighWaterMark { history: Identity(7), logged: Zxid::new(2, 5) };
+        mark.write(&RealFiles, dir.path()).unwrap();
+        assert_eq!(HighWaterMark::read(dir.path()).unwrap(), Some(mark));
         fs::write(dir.path().join(FILE), "damaged").unwrap();
         assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
         for _ in 0..2 {
@@ -135,13 +135,13 @@ mod tests {
 
     #[test]
     fn only_a_shorter_history_lacks_the_known_end() {
-        let note = |logged| HighWaterMark { history: Identity(7), logged };
-        let known = note(Zxid::new(2, 5));
+        let mark = |logged| HighWaterMark { history: Identity(7), logged };
+        let known = mark(Zxid::new(2, 5));
         assert!(known.is_missing_from(Zxid::new(2, 4)));
         assert!(known.is_missing_from(Zxid::ZERO));
         assert!(!known.is_missing_from(Zxid::new(2, 5)));
         assert!(!known.is_missing_from(Zxid::new(3, 0)));
         // The beginning of an epoch is no transaction.
-        assert!(!note(Zxid::new(3, 0)).is_missing_from(Zxid::new(2, 5)));
+        assert!(!mark(Zxid::new(3, 0)).is_missing_from(Zxid::new(2, 5)));
     }
 }

@@ -24,11 +24,17 @@ const LOG: &[u8] = b"log=";
 ///
 /// # Errors
 /// The error of the system. The file is then empty, or says the same in part.
-pub fn note(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
+pub fn record(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
     // The directory may be mounted elsewhere for others, for example in a container.
     let location = if log_home == data_dir { PathBuf::from(".") } else { std::path::absolute(log_home)? };
     lock.set_len(0)?;
     lock.write_all_at(&[LOG, location.as_os_str().as_bytes(), b"\n"].concat(), 0)
+}
+
+/// The former name of [`record`].
+#[deprecated(note = "renamed to `record`")]
+pub fn note(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
+    record(lock, data_dir, log_home)
 }
 
 /// Reads where the server that used `data_dir` last has its log. `None` if the directory does not say.
@@ -61,7 +67,7 @@ mod tests {
         let lock = File::create(dir.path().join(FILE)).unwrap();
         assert_eq!(read(dir.path()).unwrap(), None, "an earlier version has written nothing");
         for home in [Path::new("/a long name/of a directory"), dir.path(), Path::new("/log")] {
-            note(&lock, dir.path(), home).unwrap();
+            record(&lock, dir.path(), home).unwrap();
             assert_eq!(read(dir.path()).unwrap().as_deref(), Some(home));
         }
         lock.set_len(6).unwrap();

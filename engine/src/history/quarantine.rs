@@ -30,7 +30,7 @@ const GIVEN_UP: &str = "given-up";
 /// # Errors
 /// Any [`StorageError`]; the next start quarantines the rest. Returns `corruption` if there are no epochs: then nobody
 /// knows what this member has promised, and it must not go on by itself.
-pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
+pub fn corrupt(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
     if StoredEpochs::read(&layout.data_dir, &layout.log_home)?.promised_in_any_copy().is_none() {
         return Err(corruption);
     }
@@ -42,6 +42,12 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageE
     let quarantined = move_to_quarantine(&**files, &layout.log_dir(), "damaged")?;
     HighWaterMark::forget(&**files, &layout.data_dir)?;
     Ok(quarantined)
+}
+
+/// The former name of [`corrupt`].
+#[deprecated(note = "renamed to `corrupt`")]
+pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
+    corrupt(files, layout, corruption)
 }
 
 /// Quarantines the whole history, because a leader that does not know it replaces it. `epochs` record that

@@ -53,7 +53,7 @@ impl StartPlan {
                 log: &restored.recovered,
                 base: restored.snapshot.as_ref().map(|(path, _)| path.as_path()),
                 provenance,
-                unneeded: restored.damage(),
+                unneeded: restored.corruptions(),
                 partial_tree,
                 has_digest_mismatch: restored.tree.differences() > 0,
             }

@@ -28,7 +28,7 @@ pub struct Restored {
     pub recovered: Recovered,
     /// The snapshot that was loaded, and its number of nodes. `None` if there was none.
     pub snapshot: Option<(PathBuf, u64)>,
-    /// Damaged snapshots that were skipped.
+    /// Corrupt snapshots that were skipped.
     pub unusable: Vec<Corruption>,
     /// The newest log transactions that were applied. At least [`NEWEST`] of them, unless there are fewer or
     /// they take more than [`NEWEST_BYTES`].
@@ -36,8 +36,8 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// The damaged files that this restore could do without: snapshots, and segments from before the snapshot.
-    pub fn damage(&self) -> Vec<Corruption> {
+    /// The corrupt files that this restore could do without: snapshots, and segments from before the snapshot.
+    pub fn corruptions(&self) -> Vec<Corruption> {
         distinct_files(&self.unusable, &self.recovered.covered)
     }
 }

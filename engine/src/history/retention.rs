@@ -37,14 +37,14 @@ pub enum SnapshotOutcome {
     BrokenOff,
 }
 
-/// Takes a snapshot unless `cancel` is set. Then deletes the `damaged` snapshots, which it replaces, and all but the
+/// Takes a snapshot unless `cancel` is set. Then deletes the `corrupt` snapshots, which it replaces, and all but the
 /// newest `keep` snapshots. With `keep` as `None`, nothing is deleted. The snapshot gets its final name
 /// only when the on-disk log has everything that is in it, which `is_durable` tells.
 pub fn take_snapshot(
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,
     is_durable: impl Fn(Zxid) -> bool,
-    damaged: &[PathBuf],
+    corrupt: &[PathBuf],
     keep: Option<usize>,
     wall_ms: i64,
     cancel: &AtomicBool,
@@ -64,7 +64,7 @@ pub fn take_snapshot(
     );
 
     let release_log_upto = match keep {
-        Some(keep) => delete_replaced(options, &taken, damaged, keep, cancel),
+        Some(keep) => delete_replaced(options, &taken, corrupt, keep, cancel),
         None => None,
     };
     SnapshotOutcome::Taken { start: taken.footer.start, took: taken.took, bytes: taken.file_bytes, release_log_upto }
@@ -74,12 +74,12 @@ pub fn take_snapshot(
 fn delete_replaced(
     options: &SnapshotOptions,
     taken: &Taken,
-    damaged: &[PathBuf],
+    corrupt: &[PathBuf],
     keep: usize,
     cancel: &AtomicBool,
 ) -> Option<Zxid> {
-    // A damaged snapshot of the same transaction was replaced under its name.
-    let damaged: Vec<PathBuf> = damaged.iter().filter(|path| **path != taken.path).cloned().collect();
+    // A corrupt snapshot of the same transaction was replaced under its name.
+    let corrupt: Vec<PathBuf> = corrupt.iter().filter(|path| **path != taken.path).cloned().collect();
 
     let mut snapshots = match snapshot::list(&options.dir) {
         Ok(snapshots) => snapshots,
@@ -92,9 +92,9 @@ fn delete_replaced(
     // replace nothing.
     snapshots.retain(|(start, _)| *start <= taken.footer.start);
 
-    let (old, release_log_upto) = retain(&snapshots, &damaged, keep);
-    let old = old.iter().map(|(_, path)| path).filter(|path| !damaged.contains(path));
-    for path in damaged.iter().chain(old) {
+    let (old, release_log_upto) = retain(&snapshots, &corrupt, keep);
+    let old = old.iter().map(|(_, path)| path).filter(|path| !corrupt.contains(path));
+    for path in corrupt.iter().chain(old) {
         if let Err(error) = removal::remove_gently(&*options.files, path, cancel) {
             tracing::warn!("cannot delete the snapshot {}: {error}", path.display());
         }
@@ -103,18 +103,18 @@ fn delete_replaced(
 }
 
 /// Decides what may be deleted when `keep` snapshots are kept. `snapshots` are sorted, newest first. Returns
-/// the snapshots older than the newest `keep` undamaged ones, and the zxid up to which the log may be deleted.
-/// `None` means that the whole log is needed, because there are fewer than `keep` undamaged snapshots.
+/// the snapshots older than the newest `keep` intact ones, and the zxid up to which the log may be deleted.
+/// `None` means that the whole log is needed, because there are fewer than `keep` intact snapshots.
 pub fn retain<'a>(
     snapshots: &'a [(Zxid, PathBuf)],
-    damaged: &[PathBuf],
+    corrupt: &[PathBuf],
     keep: usize,
 ) -> (&'a [(Zxid, PathBuf)], Option<Zxid>) {
     assert!(snapshots.is_sorted_by(|newer, older| newer.0 >= older.0), "the newest snapshots are kept");
 
     let mut intact = 0;
     for (index, (start, path)) in snapshots.iter().enumerate() {
-        if damaged.contains(path) {
+        if corrupt.contains(path) {
             continue;
         }
         intact += 1;
@@ -159,11 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn zookeeper_3231_damaged_snapshots_do_not_count_as_kept() {
+    fn zookeeper_3231_corrupt_snapshots_do_not_count_as_kept() {
         let all = snapshots(&[9, 7, 5, 3, 1]);
-        let damaged = ["7", "3"].map(PathBuf::from);
-        assert_eq!(retain(&all, &damaged, 2), (&all[3..], Some(Zxid(5))));
-        assert_eq!(retain(&all, &damaged, 3), (&all[5..], Some(Zxid(1))));
-        assert_eq!(retain(&all, &damaged, 4), (&all[..0], None));
+        let corrupt = ["7", "3"].map(PathBuf::from);
+        assert_eq!(retain(&all, &corrupt, 2), (&all[3..], Some(Zxid(5))));
+        assert_eq!(retain(&all, &corrupt, 3), (&all[5..], Some(Zxid(1))));
+        assert_eq!(retain(&all, &corrupt, 4), (&all[..0], None));
     }
 }

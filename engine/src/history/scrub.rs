@@ -8,12 +8,12 @@
 //! A bad block that the device or the file system reports counts as corruption.
 //!
 //! **Invariant**: nothing is changed here, except that a corrupt file gets a hard link under which it is kept
-//! ([`crate::disk::damaged_files`]).
+//! ([`crate::disk::corrupt_files`]).
 //!
 //! **Not here**: when files are checked, and how corrupt ones are replaced (the server).
 
 use crate::disk::cold_read::{ColdFile, Series};
-use crate::disk::damaged_files;
+use crate::disk::corrupt_files;
 use crate::disk::files::Files;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::{self, reader};
@@ -66,7 +66,7 @@ impl Checked {
     }
 }
 
-/// Reads a file and checks all of it. Returns the first damage, after [`keep`]. `None` also if the file is gone.
+/// Reads a file and checks all of it. Returns the first corruption, after [`keep`]. `None` also if the file is gone.
 ///
 /// # Errors
 /// The file could not be checked: a system call failed, a newer version wrote the file, or `series` was cancelled.
@@ -101,9 +101,9 @@ pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Resul
     Ok(Some(corruption))
 }
 
-/// Keeps a damaged file under a second name. If that fails, the file is lost when it is replaced.
+/// Keeps a corrupt file under a second name. If that fails, the file is lost when it is replaced.
 pub fn keep(files: &dyn Files, corruption: &Corruption) {
-    if let Err(error) = damaged_files::keep(files, &corruption.file) {
+    if let Err(error) = corrupt_files::keep(files, &corruption.file) {
         tracing::warn!("{error}");
     }
 }

@@ -119,7 +119,7 @@ pub fn truncate_preserving(
         return Err(refusal(snapshots.to_owned(), upto, &why));
     }
 
-    // A damaged part of the log that the snapshot covers may have the last kept transactions.
+    // A corrupt part of the log that the snapshot covers may have the last kept transactions.
     let cut = cut.filter(|cut| !cut.last().is_some_and(|last| is_before(last, base)));
     if !dropped.is_empty() || (beyond > 0 && cut.is_none()) {
         preserve()?;
@@ -188,7 +188,7 @@ fn reaches(end: Zxid, upto: Zxid, log_continues: bool) -> bool {
 }
 
 /// Finds the newest snapshot that holds nothing after `upto`. Returns its zxid (zero if there is none) and all
-/// newer snapshots, newest first. Those hold more, or are damaged.
+/// newer snapshots, newest first. Those hold more, or are corrupt.
 fn select_base(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), StorageError> {
     let selection = Snapshots::list(snapshots)?.select(|start, path| {
         if snapshot::holds_more(start, upto) {

@@ -61,7 +61,7 @@ const AHEAD: usize = 8;
 /// blocks meanwhile. The parts belong to a valid snapshot only if this function returns without an error.
 ///
 /// # Errors
-/// [`StorageError::Corrupt`] with the offset of the damaged block, also if `each` rejects a part;
+/// [`StorageError::Corrupt`] with the offset of the corrupt block, also if `each` rejects a part;
 /// [`StorageError::Newer`] when a newer version wrote the file; [`StorageError::Io`] when the file cannot be
 /// opened or read.
 pub fn read(
@@ -242,7 +242,7 @@ impl<R: Read> Source<R> {
         Header::decode(&header).map_err(|why| self.corrupt(0, why))
     }
 
-    /// Sends all blocks up to the footer or the first damaged one. Stops early if the receiver is gone.
+    /// Sends all blocks up to the footer or the first corrupt one. Stops early if the receiver is gone.
     fn check_all(&mut self, header: Header, mut crc: u32, sender: &Sender<Result<Block, StorageError>>) {
         loop {
             let block = self.block(header.compression, &mut crc);

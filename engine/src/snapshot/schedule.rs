@@ -86,7 +86,7 @@ impl Schedule {
         self.retry_at = Some(now);
     }
 
-    /// When a snapshot is due by time: a retry, or one that was asked for. `None` if there is no such time.
+    /// When a snapshot is due by time: a retry, or one that was requested. `None` if there is no such time.
     pub fn deadline(&self) -> Option<Duration> {
         self.retry_at
     }

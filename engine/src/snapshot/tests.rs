@@ -69,7 +69,7 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
 }
 
 #[test]
-fn every_damaged_byte_and_every_cut_is_found() {
+fn every_corrupt_byte_and_every_cut_is_found() {
     let tree = RwLock::new(grown(20));
     for compression in Compression::ALL {
         let dir = tempfile::tempdir_in(".").unwrap();
@@ -167,16 +167,16 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
     let tree = RwLock::new(grown(10));
     let dir = tempfile::tempdir_in(".").unwrap();
     let options = options(&dir, Compression::None);
-    let asked = std::cell::Cell::new(0);
+    let polls = std::cell::Cell::new(0);
     let cancel = AtomicBool::new(false);
     let is_durable = |upto: Zxid| {
         assert_eq!(upto, tree.read().last_applied());
         assert_eq!(list(dir.path()).unwrap(), [], "it has no name yet");
-        asked.set(asked.get() + 1);
-        asked.get() == 3
+        polls.set(polls.get() + 1);
+        polls.get() == 3
     };
     assert!(write_when_durable(&options, &tree, 1, &cancel, is_durable).unwrap().is_some());
-    assert_eq!((asked.get(), list(dir.path()).unwrap().len()), (3, 1));
+    assert_eq!((polls.get(), list(dir.path()).unwrap().len()), (3, 1));
     let never = tempfile::tempdir_in(".").unwrap();
     let options = SnapshotOptions { dir: never.path().to_owned(), ..options };
     let stops = |_| {

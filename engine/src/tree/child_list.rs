@@ -65,7 +65,7 @@ impl ChildList {
     }
 
     /// Accounts for a change of the tree. May append an encoded name to `names`.
-    pub fn note(&mut self, change: &Change, names: &mut Vec<u8>) {
+    pub fn on_change(&mut self, change: &Change, names: &mut Vec<u8>) {
         if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
             return;
         }
@@ -176,7 +176,7 @@ mod tests {
                 for _ in 0..random.random_range(0..6) {
                     let path = if random.random_bool(0.2) { "/p".to_owned() } else { any(&mut random) };
                     for change in toggle(&mut tree, &path).iter() {
-                        list.note(change, &mut listed);
+                        list.on_change(change, &mut listed);
                     }
                 }
                 match list.step(&tree, random.random_range(1..4), &mut listed) {

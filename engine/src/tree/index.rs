@@ -70,7 +70,7 @@ impl Part {
         slot
     }
 
-    /// Makes room for `len` entries in all. A part that must grow gets a load factor of at most 1/2.
+    /// Reserves capacity for `len` entries in all. A part that must grow gets a load factor of at most 1/2.
     fn reserve(&mut self, len: usize) {
         if 4 * len > 3 * self.slots.len() {
             self.resize((2 * (self.len + 1)).max((4 * len).div_ceil(3)));

@@ -148,13 +148,13 @@ impl SegmentMaker {
 /// Called by the thread that prepares segments when one is ready, to wake up a log that waits for it.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// A segment that could not be created, usually because the disk is full, or a write that had no room. Both are retried
-/// until they succeed.
+/// A segment that could not be created, usually because the disk is full, or a write that had no space. Both are
+/// retried until they succeed.
 #[derive(Debug)]
 pub struct AllocationFailure {
     /// The last error.
     pub error: StorageError,
-    /// The missing room in bytes.
+    /// The missing space in bytes.
     pub bytes: u64,
     pub(super) retry_at: Duration,
 }
@@ -252,7 +252,7 @@ impl SegmentAllocator {
     /// Records that the log has used `part` of the `whole` bytes of its segment, and the last `written` bytes of that
     /// in one write. Has the next segment prepared accordingly: at the log's next [`SegmentAllocator::pause`], or soon
     /// if there is none.
-    pub fn note_used(&mut self, part: u64, whole: u64, written: u64) {
+    pub fn record_usage(&mut self, part: u64, whole: u64, written: u64) {
         // The server calls this for every write.
         if self.order.is_some() {
             self.used = Share::of(part, whole);
@@ -292,7 +292,7 @@ impl SegmentAllocator {
         self.report_usage();
     }
 
-    /// The log waits for a segment of `size` bytes. It gets one as soon as there is room for that, even if it is
+    /// The log waits for a segment of `size` bytes. It gets one as soon as there is space for that, even if it is
     /// shorter than the others.
     pub fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
@@ -360,7 +360,7 @@ impl SegmentAllocator {
     }
 
     /// Bytes of batches that fit into the segment that is ready. Zero if none is ready.
-    pub fn room(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         self.made.as_ref().map_or(0, |segment| segment.header.size - u64::from(FIRST_BATCH))
     }
 
@@ -458,11 +458,11 @@ mod tests {
         let (wake, ready) = unbounded();
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
         let mut allocator = SegmentAllocator::start(factory(dir.path()), dir.path(), 100_000, 5, wake).unwrap();
-        let mut next = |room| {
+        let mut next = |capacity| {
             allocator.hurry();
             ready.recv().unwrap();
             allocator.poll(Duration::ZERO);
-            allocator.take(room)
+            allocator.take(capacity)
         };
         let five = next(4096).unwrap();
         assert!(next(1 << 20).is_none(), "too small for a huge batch");
@@ -501,7 +501,7 @@ mod tests {
             work(&mut allocator, RETRY);
         }
         assert!(allocator.shortage().is_none());
-        assert!(allocator.room() > 0);
+        assert!(allocator.free_bytes() > 0);
     }
 
     /// Regression: the next segment was made only when all old ones were deleted, and writes waited for a second.
@@ -566,20 +566,20 @@ mod tests {
         assert_eq!(size, FIRST_BYTES);
         let order = order_of(maker.inbox.try_recv());
         assert_eq!(order, format!("make 2 of {} KiB at {:?}", FIRST_BYTES >> 10, Share::NONE));
-        allocator.note_used(3 * 4096, size, 4096);
+        allocator.record_usage(3 * 4096, size, 4096);
         allocator.pause();
         assert!(maker.inbox.is_empty(), "less than a step");
-        allocator.note_used(5 * 4096, size, 4096);
+        allocator.record_usage(5 * 4096, size, 4096);
         assert!(maker.inbox.is_empty(), "the log may soon pause");
         allocator.pause();
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(5 * 4096, size)));
         allocator.pause();
         assert!(maker.inbox.is_empty(), "no news");
-        allocator.note_used(size / 4, size, 4096);
-        allocator.note_used(size / 2, size, 4096);
+        allocator.record_usage(size / 4, size, 4096);
+        allocator.record_usage(size / 2, size, 4096);
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 4)));
         assert!(maker.inbox.is_empty());
-        allocator.note_used(size / 2, size, 4096);
+        allocator.record_usage(size / 2, size, 4096);
         assert!(allocator.take(4096).is_none());
         assert!(allocator.take(4096).is_none());
         assert_eq!(order_of(maker.inbox.try_recv()), format!("{:?}", Share::of(1, 2)));
@@ -600,7 +600,7 @@ mod tests {
             let size = allocator.take(4096).expect("it is ready in time").header.size;
             sizes.push(size >> 20);
             for at in (0..=size * 3 / 4).step_by(64 << 10) {
-                allocator.note_used(at, size, 64 << 10);
+                allocator.record_usage(at, size, 64 << 10);
                 while maker.step(&mut factory) {}
                 allocator.poll(Duration::ZERO);
             }

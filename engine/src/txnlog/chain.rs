@@ -96,19 +96,34 @@ impl ChainedBatch {
     }
 }
 
-/// A place in the chain.
+/// An offset in one of the opened segments. Locations are ordered as in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Location {
+    /// The index of the segment, which is not its number.
+    pub index: usize,
+    /// The byte offset in that segment.
+    pub offset: u32,
+}
+
+impl Location {
+    /// The location of the first batch in the segment with this index.
+    pub fn first_batch(index: usize) -> Location {
+        Location { index, offset: FIRST_BATCH }
+    }
+}
+
+/// A cursor in the chain.
 #[derive(Clone, Debug)]
 pub struct Chain {
     links: Links,
     end: BatchRef,
-    stop: (usize, u32),
+    location: Location,
 }
 
 impl Chain {
-    /// Begins after the batch `end`. The next one is at `stop`, an index and an offset in that segment, or is the first
-    /// one of a later segment.
-    pub fn new(links: Links, end: BatchRef, stop: (usize, u32)) -> Chain {
-        Chain { links, end, stop }
+    /// Begins after the batch `end`. The next one is at `location`, or is the first one of a later segment.
+    pub fn starting_at(links: Links, end: BatchRef, location: Location) -> Chain {
+        Chain { links, end, location }
     }
 
     /// The last batch that was found, or the one that the first must follow.
@@ -117,14 +132,14 @@ impl Chain {
     }
 
     /// The index of the segment in which the chain ends, and the offset where the next batch would begin there.
-    pub fn stop(&self) -> (usize, u32) {
-        self.stop
+    pub fn location(&self) -> Location {
+        self.location
     }
 
-    /// Goes on with the batch at `stop`, which has this header, whatever was found before.
-    pub fn skip_to(&mut self, stop: (usize, u32), header: &BatchHeader) {
+    /// Goes on with the batch at `location`, which has this header, whatever was found before.
+    pub fn seek(&mut self, location: Location, header: &BatchHeader) {
         self.end = BatchRef::before(header);
-        self.stop = stop;
+        self.location = location;
     }
 
     /// Takes the links again, because a running server may have begun new segments.
@@ -137,10 +152,10 @@ impl Chain {
     /// # Errors
     /// When a system call fails.
     pub fn next_batch<S: AsRef<OpenSegment>>(&mut self, segments: &[S]) -> Result<Option<ChainedBatch>, StorageError> {
-        let (previous_index, _) = self.stop;
-        let (index, at) = match self.links.later(self.end, previous_index) {
-            Some(later) => (later, FIRST_BATCH),
-            None => self.stop,
+        let previous_index = self.location.index;
+        let Location { index, offset: at } = match self.links.later(self.end, previous_index) {
+            Some(later) => Location::first_batch(later),
+            None => self.location,
         };
 
         let Some(segment) = segments.get(index).map(AsRef::as_ref) else { return Ok(None) };
@@ -153,7 +168,7 @@ impl Chain {
             segments[previous_index].as_ref().close_file();
         }
         self.end = BatchRef { at: segment.end_of(at, batch.header.len), crc: batch.crc() };
-        self.stop = (index, self.end.at.offset);
+        self.location = Location { index, offset: self.end.at.offset };
         Ok(Some(ChainedBatch { index, at, batch }))
     }
 }

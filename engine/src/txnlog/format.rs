@@ -51,7 +51,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// Byte offset of the first batch in a segment. The header takes as much room as the largest block, whatever
+/// Byte offset of the first batch in a segment. The header takes as much space as the largest block, whatever
 /// the segment's block size. So the first batch is found even if the header cannot be read.
 pub const FIRST_BATCH: u32 = BlockSize::MAX.bytes() as u32;
 
@@ -270,7 +270,7 @@ impl BatchHeader {
     }
 
     /// Returns true if a batch after transaction `last` was begun with these bytes, even if one field of its header is
-    /// damaged.
+    /// corrupt.
     pub fn is_begun(bytes: &[u8], salt: u64, offset: u32, last: Zxid) -> bool {
         let Some(header) = bytes.get(..BatchHeader::LEN) else { return false };
         let is_later = |at| Zxid(u64_at(header, at) as i64) > last;

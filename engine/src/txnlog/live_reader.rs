@@ -18,7 +18,7 @@
 //!
 //! **Not here**: whether an unfinished batch may be left out ([`super::recovery`]); the users of this reader.
 
-use super::chain::{BatchRef, Chain, ChainedBatch, LogRecord};
+use super::chain::{BatchRef, Chain, ChainedBatch, Location, LogRecord};
 use super::format::{BatchHeader, FIRST_BATCH, Position};
 use super::reader::{LoadedBatch, OpenSegment, TailKind};
 use super::recovery::{first_unreadable, links};
@@ -44,7 +44,7 @@ const AHEAD: u64 = 4 << 20;
 pub enum Stop {
     /// Nothing was written here yet, in this file at this offset.
     End(PathBuf, u64),
-    /// The batch here is not whole. It is being written, or its server died meanwhile, or it is damaged: nothing behind
+    /// The batch here is not whole. It is being written, or its server died meanwhile, or it is corrupt: nothing behind
     /// it says that it was durable.
     Unfinished(Corruption),
     /// The transactions here were durable, and cannot be read.
@@ -64,7 +64,7 @@ impl fmt::Display for Stop {
 pub struct LiveLogReader {
     dir: PathBuf,
     segments: Vec<OpenSegment>,
-    /// Damaged segment headers, with the index of the segment. Its batches can still be read if the salt is intact.
+    /// Corrupt segment headers, with the index of the segment. Its batches can still be read if the salt is intact.
     corrupt_headers: Vec<(usize, Corruption)>,
     chain: Chain,
     /// The last transaction that was returned, or the one before the first.
@@ -115,13 +115,13 @@ impl LiveLogReader {
             }
         }
 
-        // If the first batch of the oldest segment is damaged, the log may reach back. The reader stops there at once,
+        // If the first batch of the oldest segment is corrupt, the log may reach back. The reader stops there at once,
         // as it does in an empty log.
-        let is_damaged = match (segments.last(), firsts.last()) {
+        let is_corrupt = match (segments.last(), firsts.last()) {
             (Some(oldest), Some(None)) => oldest.trace(FIRST_BATCH, from)? == TailKind::Something,
             _ => false,
         };
-        if firsts.iter().any(Option::is_some) && !is_damaged {
+        if firsts.iter().any(Option::is_some) && !is_corrupt {
             let why = format!("the log does not reach back to {from}");
             return Err(StorageError::Refused { path: dir.to_owned(), why });
         }
@@ -144,13 +144,13 @@ impl LiveLogReader {
             *index = segments.len() - 1 - *index;
         }
 
-        let chain = Chain::new(links(&firsts, 0), end, (0, FIRST_BATCH));
+        let chain = Chain::starting_at(links(&firsts, 0), end, Location::first_batch(0));
         LiveLogReader { dir: dir.to_owned(), segments, corrupt_headers, chain, last, batch: None }
     }
 
-    /// The first damaged header of a segment from which nothing was read yet.
+    /// The first corrupt header of a segment from which nothing was read yet.
     fn next_corrupt_header(&self) -> Option<Stop> {
-        let is_next = |index| (index, FIRST_BATCH) >= self.chain.stop();
+        let is_next = |index| Location::first_batch(index) >= self.chain.location();
         self.corrupt_headers
             .iter()
             .find(|(index, _)| is_next(*index))
@@ -179,7 +179,7 @@ impl LiveLogReader {
             && let Ok(LoadedBatch { header, .. }) = self.segments[index].batch(position.offset)?
             && header.prev_last <= from
         {
-            self.chain.skip_to((index, position.offset), &header);
+            self.chain.seek(Location { index, offset: position.offset }, &header);
             self.last = header.prev_last;
         }
         Ok(())
@@ -220,7 +220,7 @@ impl LiveLogReader {
             return Ok(Break(Stop::End(self.dir.clone(), 0)));
         }
 
-        let (index, at) = self.chain.stop();
+        let Location { index, offset: at } = self.chain.location();
         self.check_not_reused(index)?;
         let found = self.diagnose(index, at)?;
         if found.is_break() {
@@ -248,7 +248,7 @@ impl LiveLogReader {
             return self.end(index, at).map(Break);
         }
 
-        // What was durable can be read now, unless it is damaged or its file has lost its name. So look again, by name
+        // What was durable can be read now, unless it is corrupt or its file has lost its name. So look again, by name
         // and past the cache.
         let rest = &self.segments[index..];
         for segment in rest {
@@ -423,9 +423,9 @@ mod tests {
     }
 
     /// Regression: a reader that was slower than the server took a reused segment for the end of the log, or for
-    /// damage.
+    /// corruption.
     #[test]
-    fn a_reused_segment_is_neither_the_end_nor_damage() {
+    fn a_reused_segment_is_neither_the_end_nor_corruption() {
         for after in [[0; 2 * BLOCK], [7; 2 * BLOCK]] {
             let dir = tempfile::tempdir_in(".").unwrap();
             let mut rig = open(dir.path(), Zxid::ZERO);
@@ -520,9 +520,9 @@ mod tests {
             let path = segment_path(1 + batch / 2);
             let intact = std::fs::read(&path).unwrap();
             let first = (1 + batch as usize % 2) * BLOCK;
-            let mut damaged = intact.clone();
-            damaged[first + at] ^= 1;
-            std::fs::write(&path, damaged).unwrap();
+            let mut corrupt = intact.clone();
+            corrupt[first + at] ^= 1;
+            std::fs::write(&path, corrupt).unwrap();
             let (last, found) = stop(dir.path());
             assert_eq!(last, Zxid(2 * i64::from(batch)), "{found}");
             match found {
@@ -547,9 +547,9 @@ mod tests {
         // Without its salt, nothing in a segment can be read.
         for (number, at, last) in [(2, 9, 10), (2, 20, 4), (3, 20, 8), (1, 20, 0)] {
             let intact = std::fs::read(segment_path(number)).unwrap();
-            let mut damaged = intact.clone();
-            damaged[at] ^= 1;
-            std::fs::write(segment_path(number), damaged).unwrap();
+            let mut corrupt = intact.clone();
+            corrupt[at] ^= 1;
+            std::fs::write(segment_path(number), corrupt).unwrap();
             let (read, found) = stop(dir.path());
             assert_eq!(read, Zxid(last), "{found}");
             match found {

@@ -110,7 +110,7 @@ pub struct Log<D: Disk> {
     /// The last transaction that has a position in the log.
     placed: Zxid,
     in_flight: VecDeque<InFlight>,
-    /// The last error of the writes that had no room, until all of them are done.
+    /// The last error of the writes that had no space, until all of them are done.
     write_failure: Option<AllocationFailure>,
     next_token: u64,
     replayed: u64,
@@ -132,7 +132,7 @@ pub struct Log<D: Disk> {
 pub enum Released {
     /// New segments reuse them, if possible.
     Reused,
-    /// They are deleted, because some are damaged.
+    /// They are deleted, because some are corrupt.
     Deleted,
     /// They stay where they are.
     Kept,
@@ -291,7 +291,7 @@ impl<D: Disk> Log<D> {
         batch.into_iter().chain(retry).chain(self.allocator.deadline()).min()
     }
 
-    /// Why a write had no room, or else why the last segment could not be created. `None` once that works again.
+    /// Why a write had no space, or else why the last segment could not be created. `None` once that works again.
     /// Without another segment, batches are still written while there is space ([`Log::free_bytes`]), then they wait.
     /// The log retries on its own.
     pub fn shortage(&self) -> Option<&AllocationFailure> {
@@ -301,10 +301,10 @@ impl<D: Disk> Log<D> {
     /// Bytes that can be written before another segment must be created.
     pub fn free_bytes(&self) -> u64 {
         let current = self.current.as_ref().map_or(0, |current| current.segment.header.size - u64::from(current.at));
-        current + self.allocator.room()
+        current + self.allocator.free_bytes()
     }
 
-    /// Returns true if a batch waits for a segment or for room.
+    /// Returns true if a batch waits for a segment or for space.
     pub fn is_waiting(&self) -> bool {
         self.waiting.is_some() || self.write_failure.is_some()
     }
@@ -315,7 +315,7 @@ impl<D: Disk> Log<D> {
         oldest_write.into_iter().chain(self.waiting).min()
     }
 
-    /// Returns true if nothing can be written now: there is no room left, and the next segment could not be
+    /// Returns true if nothing can be written now: there is no space left, and the next segment could not be
     /// created.
     pub fn is_full(&self) -> bool {
         self.shortage().is_some() && (self.is_waiting() || self.free_bytes() == 0)
@@ -361,7 +361,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Hands the writes to the disk again that had no room, if it is time.
+    /// Hands the writes to the disk again that had no space, if it is time.
     fn retry_refused(&mut self, now: Duration) {
         let Some(write_failure) = &mut self.write_failure else { return };
         if now < write_failure.retry_at {
@@ -375,7 +375,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Hands a batch to the disk, at the end of the current segment, which has room for it.
+    /// Hands a batch to the disk, at the end of the current segment, which has space for it.
     fn write(&mut self, batch: SealedBatch, now: Duration, mut each: impl FnMut(&PlacedBatch)) {
         let len = batch.padded_len();
         let current = self.current.as_mut().expect("there is a segment with room");
@@ -386,7 +386,7 @@ impl<D: Disk> Log<D> {
         current.at += len as u32;
         assert!(u64::from(current.at) <= current.segment.header.size, "a batch ends in the segment in which it begins");
         self.end = Position { offset: current.at, ..at };
-        self.allocator.note_used(current.at.into(), current.segment.header.size, len as u64);
+        self.allocator.record_usage(current.at.into(), current.segment.header.size, len as u64);
         self.sync_horizon.add(self.placed, at.segment, placed.header.len.into());
         self.placed = placed.header.last;
         each(&placed);
@@ -467,7 +467,7 @@ impl<D: Disk> Log<D> {
     }
 
     fn can_mark(&self) -> bool {
-        self.renewal == Renewal::Wanted && self.in_flight.len() < self.depth && self.allocator.room() > 0
+        self.renewal == Renewal::Wanted && self.in_flight.len() < self.depth && self.allocator.free_bytes() > 0
     }
 
     /// The numbers of all segments that hold a part of the log.
@@ -506,7 +506,7 @@ impl<D: Disk> Log<D> {
         self.sync_horizon.oldest_within(limit)
     }
 
-    /// The segment at `path` is damaged and stays where it is, so learners are sent nothing from before its end.
+    /// The segment at `path` is corrupt and stays where it is, so learners are sent nothing from before its end.
     pub fn leave(&mut self, path: &Path) {
         if let Some(last) = self.full.last_in(path) {
             self.sync_horizon.begin_after(last);
@@ -541,7 +541,7 @@ impl<D: Disk> Log<D> {
 
     /// Releases the segments that are not needed any more because a snapshot that is kept holds everything up
     /// to `upto`. A segment stays as long as nothing after it is durable. The remaining log must begin with a
-    /// durable batch: otherwise a torn first batch would look like damage.
+    /// durable batch: otherwise a torn first batch would look like corruption.
     pub fn release(&mut self, upto: Zxid, files: Released) {
         // The beginning of an epoch is never logged, so without writes several epochs may begin after the last
         // transaction here.
@@ -571,7 +571,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Looks for segments that another program has deleted or moved away, and returns one. A restart would lack what is
-    /// in it, so it must be replaced like a damaged one. Each call looks for the newest segment and a few of the others
+    /// in it, so it must be replaced like a corrupt one. Each call looks for the newest segment and a few of the others
     /// in turn, so that the time of a call does not grow with the log.
     pub fn find_missing(&mut self, now: Duration) -> Option<PathBuf> {
         self.allocator.poll(now);
@@ -624,7 +624,7 @@ impl<D: Disk> Log<D> {
             }
 
             write.state = WriteState::Refused;
-            // The first time, it is repeated at once: there may have been room for a part of it.
+            // The first time, it is repeated at once: there may have been space for a part of it.
             let retry_at = self.write_failure.as_ref().map_or(Duration::ZERO, |failure| failure.retry_at);
             self.write_failure = Some(AllocationFailure { error, bytes: write.written_bytes, retry_at });
             return Ok(());
@@ -667,7 +667,7 @@ impl Log<Device> {
     /// `ready` must receive a message for each call of `wake` ([`Log::open`]).
     ///
     /// # Errors
-    /// As [`Log::complete`], and when the disk is full: this call does not wait for room.
+    /// As [`Log::complete`], and when the disk is full: this call does not wait for space.
     pub fn flush_blocking(&mut self, ready: &Receiver<()>) -> Result<(), StorageError> {
         while !self.is_idle() {
             self.submit(Duration::ZERO, |_| ())?;

@@ -71,7 +71,7 @@ pub struct Unreadable {
     pub partial: Option<PartialBatch>,
 }
 
-/// A batch with a valid header and at least one damaged record.
+/// A batch with a valid header and at least one corrupt record.
 #[derive(Debug)]
 pub struct PartialBatch {
     /// The valid header: the range of zxids, and the position where the batch before this one ended.
@@ -97,7 +97,7 @@ pub enum TailKind {
     Nothing,
     /// Data from an earlier use of the file.
     Earlier,
-    /// Data that was written since: a torn or damaged batch.
+    /// Data that was written since: a torn or corrupt batch.
     Something,
 }
 
@@ -107,7 +107,7 @@ impl PartialBatch {
         batch_crc(&self.bytes)
     }
 
-    /// The records with a valid checksum. If the heads of the records are damaged, the records after the first
+    /// The records with a valid checksum. If the heads of the records are corrupt, the records after the first
     /// broken one cannot be located. Only those before it are returned then.
     pub fn survivors(&self) -> Vec<ValidRecord<'_>> {
         let mut found = Vec::new();
@@ -150,7 +150,7 @@ impl OpenSegment {
     /// Opens segment `number`.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the header is damaged or does not match the file;
+    /// [`StorageError::Corrupt`] when the header is corrupt or does not match the file;
     /// [`StorageError::Newer`]; [`StorageError::Io`].
     pub fn open(number: u32, path: PathBuf) -> Result<OpenSegment, StorageError> {
         let (segment, header_error) = OpenSegment::open_unchecked(number, path)?;
@@ -202,7 +202,7 @@ impl OpenSegment {
         Ok(SegmentHeader::salt_as_it_is(&self.read(0, FIRST_BATCH as usize)?) != self.header.salt)
     }
 
-    /// Opens a segment that may be damaged, for tools that examine it. Also returns what is wrong with the
+    /// Opens a segment that may be corrupt, for tools that examine it. Also returns what is wrong with the
     /// header, if anything. The salt of a plain segment is taken as it stands: if it is wrong, no batch is valid.
     ///
     /// # Errors
@@ -430,7 +430,7 @@ impl OpenSegment {
 
     /// Classifies the bytes at offset `at`, where no valid batch begins. The batch before that offset ended
     /// with transaction `last`. A reused file still holds batches from its earlier use. They are recognized by
-    /// their smaller zxids. The result is a guess for people, because damaged bytes may look like such a batch.
+    /// their smaller zxids. The result is a guess for people, because corrupt bytes may look like such a batch.
     ///
     /// # Errors
     /// When a system call fails.
@@ -496,14 +496,14 @@ mod tests {
     }
 
     #[test]
-    fn valid_records_around_a_damaged_one_are_found_while_the_lengths_are_intact() {
+    fn valid_records_around_a_corrupt_one_are_found_while_the_lengths_are_intact() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (path, intact) = segment(dir.path());
         assert_eq!(open(&path, &intact).batch(FIRST).unwrap().unwrap().batch().entries().count(), 3);
         let len = u32::from_be_bytes(intact[BLOCK + BatchHeader::LEN..][..4].try_into().unwrap()) as usize;
         let second = BLOCK + BatchHeader::LEN + RECORD_HEAD + len;
         for (at, left) in [
-            // Damages the data, the checksum, and the length (first larger, then smaller).
+            // Corrupts the data, the checksum, and the length (first larger, then smaller).
             (second + RECORD_HEAD + 50, &[0, 2][..]),
             (second + 5, &[0]),
             (second, &[0]),
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_with_a_damaged_header_is_refused_but_can_be_examined() {
+    fn a_segment_with_a_corrupt_header_is_refused_but_can_be_examined() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let (path, intact) = segment(dir.path());
         for (at, batch) in [(9, true), (20, false)] {

@@ -22,7 +22,7 @@
 //!
 //! **Not here**: reading a segment ([`super::reader`]); applying transactions (the caller does); snapshots.
 
-use super::chain::{BatchRef, Chain, Links, LogRecord};
+use super::chain::{BatchRef, Chain, Links, Location, LogRecord};
 use super::format::{BatchHeader, FIRST_BATCH, Position};
 use super::reader::{OpenSegment, TailKind};
 use super::segment;
@@ -60,7 +60,7 @@ pub struct Recovered {
     /// File and offset of unreadable data behind the end, from an unacknowledged write. `None` if there is
     /// none.
     pub torn: Option<(PathBuf, u64)>,
-    /// Damage that does not matter, because the snapshot holds every transaction that was there.
+    /// Corruption that does not matter, because the snapshot holds every transaction that was there.
     pub covered: Vec<Corruption>,
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn follow(
 ) -> Result<Recovered, StorageError> {
     let Opened { segments, firsts, corrupt_headers } = open_all(dir)?;
     let start = find_start(&segments, &firsts, from).map_err(|error| match corrupt_headers.first() {
-        // Batches behind a damaged header cannot be read, so the header is what is wrong.
+        // Batches behind a corrupt header cannot be read, so the header is what is wrong.
         Some((_, corruption)) => corruption.clone().into(),
         None => error,
     })?;
@@ -163,17 +163,17 @@ pub(crate) fn follow(
     recovered.covered = corrupt_headers.into_iter().map(|(_, corruption)| corruption).collect();
     record_skipped(&segments[..start.index], &firsts, from, &mut recovered);
 
-    let mut chain = Chain::new(links(&firsts, start.index), start.prev, (start.index, FIRST_BATCH));
+    let mut chain = Chain::starting_at(links(&firsts, start.index), start.prev, Location::first_batch(start.index));
     loop {
         replay_batches(&mut chain, &segments, from, &mut recovered, &mut each)?;
-        let Some(claim) = find_claim(&segments, Location::end_of(&chain), chain.end().at)? else { break };
+        let Some(claim) = find_claim(&segments, chain.location(), chain.end().at)? else { break };
         skip_corruption(&mut chain, &segments, &firsts, claim, from, &mut recovered)?;
     }
 
     recovered.end = chain.end().at;
     recovered.end_crc = chain.end().crc;
     recovered.last = recovered.log_last.max(from);
-    recovered.torn = check_tail(&segments, Location::end_of(&chain), recovered.last)?;
+    recovered.torn = check_tail(&segments, chain.location(), recovered.last)?;
     recovered.unused = unused_segments(&segments, &recovered.used);
     recovered.next_segment = segments.last().map_or(1, |segment| segment.header().number + 1);
     Ok(recovered)
@@ -248,14 +248,14 @@ fn skip_corruption(
     from: Zxid,
     recovered: &mut Recovered,
 ) -> Result<(), StorageError> {
-    let stop = Location::end_of(chain);
+    let stop = chain.location();
     let last = recovered.log_last;
     let (corrupt, offset, mut why) = first_unreadable(&segments[stop.index..], stop.offset, last)?;
     let file = corrupt.path().to_owned();
 
     if let Some((next, header)) = first_behind(segments, stop, chain.end().at, last, from)? {
         recovered.covered.push(Corruption { file, offset, why: why.to_owned() });
-        chain.skip_to((next.index, next.offset), &header);
+        chain.seek(next, &header);
         recovered.log_last = header.prev_last;
         recovered.reach.clear();
         return Ok(());
@@ -311,31 +311,12 @@ fn unused_segments(segments: &[OpenSegment], used: &[(PathBuf, Zxid)]) -> Vec<Pa
     unused
 }
 
-/// An offset in one of the opened segments.
-#[derive(Clone, Copy)]
-struct Location {
-    /// The index of the segment, which is not its number.
-    index: usize,
-    offset: u32,
-}
-
-impl Location {
-    fn first_batch(index: usize) -> Location {
-        Location { index, offset: FIRST_BATCH }
-    }
-
-    fn end_of(chain: &Chain) -> Location {
-        let (index, offset) = chain.stop();
-        Location { index, offset }
-    }
-}
-
 /// The segments of a log, opened.
 struct Opened {
     segments: Vec<OpenSegment>,
     /// The header of each segment's first batch. `None` where it cannot be read.
     firsts: Vec<Option<BatchHeader>>,
-    /// Damaged segment headers, with the index of the segment. Nothing in these segments is trusted.
+    /// Corrupt segment headers, with the index of the segment. Nothing in these segments is trusted.
     corrupt_headers: Vec<(usize, Corruption)>,
 }
 
@@ -435,9 +416,9 @@ fn find_claim(segments: &[OpenSegment], stop: Location, end: Position) -> Result
     Ok(None)
 }
 
-/// Finds the first whole batch behind damage at `stop` with which recovery can go on, because the snapshot holds
+/// Finds the first whole batch behind corruption at `stop` with which recovery can go on, because the snapshot holds
 /// everything before it. Nothing that was returned so far may be newer than the snapshot: it could belong to
-/// another branch of the history. `end` and `last` are those of the chain before the damage.
+/// another branch of the history. `end` and `last` are those of the chain before the corruption.
 fn first_behind(
     segments: &[OpenSegment],
     stop: Location,
@@ -461,7 +442,7 @@ fn first_behind(
     Ok(None)
 }
 
-/// Finds what to report as damaged where the chain stops. That is offset `at` of the first of `segments`, or,
+/// Finds what to report as corrupt where the chain stops. That is offset `at` of the first of `segments`, or,
 /// if the log just ended there, the first batch of the next segment with data.
 pub(super) fn first_unreadable(
     segments: &[OpenSegment],
@@ -486,8 +467,8 @@ pub(super) fn first_unreadable(
         }
     }
 
-    // If a damaged batch at the beginning of a later segment has a readable header that names the end, the
-    // damage is there for certain. The bytes at the end itself never were part of the log.
+    // If a corrupt batch at the beginning of a later segment has a readable header that names the end, the
+    // corruption is there for certain. The bytes at the end itself never were part of the log.
     for next in &segments[1..] {
         if let Err(unreadable) = next.batch(FIRST_BATCH)?
             && unreadable.partial.is_some_and(|partial| partial.header.prev == segments[0].position(at))
@@ -520,7 +501,7 @@ impl Start {
 }
 
 /// Finds the segment to start with: the last one whose first batch directly follows a transaction up to `from`.
-/// No earlier segment is needed. If the first batch of that one is damaged, a later batch in it may be enough. `firsts`
+/// No earlier segment is needed. If the first batch of that one is corrupt, a later batch in it may be enough. `firsts`
 /// holds the header of each segment's first batch, `None` where it cannot be read.
 fn find_start(segments: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zxid) -> Result<Start, StorageError> {
     if from == Zxid::ZERO {
@@ -538,7 +519,7 @@ fn find_start(segments: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zx
         return Ok(Start::without_predecessor(0));
     }
 
-    // If there are older segments, their first batches are damaged. Report the oldest of them. A
+    // If there are older segments, their first batches are corrupt. Report the oldest of them. A
     // segment that was too small for a batch stays empty and does not count.
     let mut corrupt = index;
     for older in (0..index).rev() {

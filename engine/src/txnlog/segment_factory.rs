@@ -21,7 +21,7 @@ use crate::disk::bulk::BulkFile;
 use crate::disk::files::Files;
 use crate::disk::removal::{self, Shrinking};
 use crate::disk::replace_file::{replace_file, sync_dir};
-use crate::disk::{BlockSize, WriteMode, damaged_files, in_place, round_up};
+use crate::disk::{BlockSize, WriteMode, corrupt_files, in_place, round_up};
 use crate::error::StorageError;
 use crate::mutation::{self, Mutation};
 use rand::Rng;
@@ -48,7 +48,7 @@ const SPARES_MIN: usize = 2;
 
 /// Work on files that the log does not need any more.
 enum Chore {
-    /// Frees the room behind the end of a closed segment.
+    /// Frees the space behind the end of a closed segment.
     Cut(PathBuf),
     /// Takes away the name of a segment, and keeps the file as a spare if there are not enough.
     Recycle(PathBuf),
@@ -78,7 +78,7 @@ pub(crate) fn close_as_empty(
     let is_empty = |path: &PathBuf| parse_name(path).is_some_and(|(_, end)| end == Some(FIRST_BATCH));
     if let Some(at) = segments.iter().position(is_empty) {
         // The run that closed it may have ended before the name was durable. Under the old one, a shorter file would
-        // count as damaged.
+        // count as corrupt.
         sync_dir(files, dir)?;
         return Ok((Some(segments.remove(at)), segments));
     }
@@ -155,7 +155,7 @@ pub struct SegmentFactory {
     random: SmallRng,
     spares: Vec<PathBuf>,
     /// Upper bound for the number of spares: what the log has needed from one release to the next. So the directory
-    /// never takes more room than before the release.
+    /// never takes more space than before the release.
     spares_max: usize,
     made_since_release: usize,
     preparation: Option<Preparation>,
@@ -179,7 +179,7 @@ impl SegmentFactory {
     pub fn new(options: &LogOptions, random: SmallRng) -> SegmentFactory {
         let dir = &options.dir;
         // A spare that a killed server had begun to delete has a name that ends in `.new`. Another thread may be
-        // freeing its room.
+        // freeing its space.
         let is_spare = |path: &PathBuf| {
             path.extension().is_none()
                 && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("spare-"))
@@ -209,7 +209,7 @@ impl SegmentFactory {
         }
     }
 
-    /// Makes the recovered segments durable and deletes the unused ones. The room of large files is freed later.
+    /// Makes the recovered segments durable and deletes the unused ones. The space of large files is freed later.
     pub fn adopt(&mut self, recovered: &Recovered) -> Result<(), StorageError> {
         // Recovery may have read data that was written but not durable when the process died. From now on this
         // data is served, and new batches name it as their predecessor. So it must survive a power loss.
@@ -256,7 +256,7 @@ impl SegmentFactory {
         self.close(recovered)
     }
 
-    /// Closes the segment that holds the recovered end: gives it a name that says where it ends. The room behind that
+    /// Closes the segment that holds the recovered end: gives it a name that says where it ends. The space behind that
     /// is freed later. The segment is never appended to again. Updates the name in `recovered`. The segment
     /// must be durable already.
     pub fn close(&mut self, recovered: &mut Recovered) -> Result<(), StorageError> {
@@ -272,7 +272,7 @@ impl SegmentFactory {
             *path = closed.clone();
         }
 
-        // The name must be durable first: a shorter file under the old name would count as damaged.
+        // The name must be durable first: a shorter file under the old name would count as corrupt.
         sync_dir(&*self.files, &self.dir)?;
         self.chores.push_back(Chore::Cut(closed));
         Ok(())
@@ -410,7 +410,7 @@ impl SegmentFactory {
         kept.is_ok()
     }
 
-    /// Leaves a log that is complete: closes it, and frees all room that it does not need.
+    /// Leaves a log that is complete: closes it, and frees all space that it does not need.
     pub fn finish(mut self, recovered: &mut Recovered) -> Result<(), StorageError> {
         self.resume(recovered)?;
         self.finish_chores();
@@ -464,7 +464,7 @@ impl SegmentFactory {
     }
 
     /// Begins to prepare a segment for appends, from a spare or as a new file. If that fails, frees what is not needed,
-    /// also spares and damaged segments that were kept, and tries again. If the disk is still full, a first segment is
+    /// also spares and corrupt segments that were kept, and tries again. If the disk is still full, a first segment is
     /// made smaller.
     pub(super) fn begin(&mut self, number: u32, size: u64) -> Result<(), StorageError> {
         assert!(self.preparation.is_none(), "one segment is ordered at a time");
@@ -553,7 +553,7 @@ impl SegmentFactory {
         let had_chores = self.has_chores();
         self.finish_chores();
         let had_spares = self.drop_spares();
-        let had_corrupt_files = damaged_files::make_room(&*self.files, &self.dir);
+        let had_corrupt_files = corrupt_files::delete_all(&*self.files, &self.dir);
         had_corrupt_files || had_chores || had_spares
     }
 
@@ -577,7 +577,7 @@ impl SegmentFactory {
         let len = spare.as_ref().map_or(0, |(_, len)| *len);
         let size = size.max(len.min(self.size));
 
-        // Without enough room, write nothing: filling the disk again and again would take the last space from other
+        // Without enough space, write nothing: filling the disk again and again would take the last space from other
         // programs.
         if size > len && !self.reserve.allows(size - len, self.files.room(&self.dir)?) {
             return Err(io::ErrorKind::StorageFull.into());

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_notes_are_bounded() {
+    fn the_checkpoints_are_bounded() {
         let mut reach = SyncHorizon::default();
         for zxid in 0..100_000 {
             reach.add(Zxid(zxid), 1, STEP);

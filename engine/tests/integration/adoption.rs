@@ -79,7 +79,7 @@ fn zookeeper_582_a_history_that_was_taken_over_is_named_after_its_own_end() {
 
 /// Regression: no segment was left, so a start right after that gave up the vote.
 #[test]
-fn a_log_whose_headers_are_all_damaged_is_replaced_by_an_empty_one() {
+fn a_log_whose_headers_are_all_corrupt_is_replaced_by_an_empty_one() {
     let (snapshots, log) = own();
     for (_, path) in segment::list(log.path()).unwrap() {
         std::fs::write(path, [0xff; 8192]).unwrap();
@@ -93,9 +93,9 @@ fn a_log_whose_headers_are_all_damaged_is_replaced_by_an_empty_one() {
 #[test]
 fn zookeeper_2872_a_crash_leaves_the_old_history_or_the_new_one() {
     let (snapshots, log) = own();
-    let room = snapshots.path().join("adopted");
-    std::fs::create_dir(&room).unwrap();
-    snapshot_of(&room, &theirs());
+    let staging = snapshots.path().join("adopted");
+    std::fs::create_dir(&staging).unwrap();
+    snapshot_of(&staging, &theirs());
     // First case: the new snapshot did not have its final name yet.
     let unfinished = tempdir();
     let their_log = copy(log.path());
@@ -103,7 +103,7 @@ fn zookeeper_2872_a_crash_leaves_the_old_history_or_the_new_one() {
         std::fs::copy(&path, unfinished.path().join(path.file_name().unwrap())).unwrap();
     }
     std::fs::create_dir(unfinished.path().join("adopted")).unwrap();
-    let (_, path) = snapshot::list(&room).unwrap().remove(0);
+    let (_, path) = snapshot::list(&staging).unwrap().remove(0);
     std::fs::copy(&path, unfinished.path().join("adopted/half.new")).unwrap();
     assert_eq!(adoption::finish(&RealFiles, unfinished.path(), their_log.path()).unwrap(), None);
     assert_eq!(restored(unfinished.path(), their_log.path()).tree.last_applied(), Zxid(12));

@@ -154,7 +154,7 @@ fn snapshots_have_the_layout_of_their_version() {
 
 /// These files have no version: a reader ignores lines that it does not know.
 #[test]
-fn notes_have_the_lines_that_they_always_had() {
+fn metadata_files_have_the_lines_that_they_always_had() {
     let dir = tempdir();
     let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
     let history = Identity(0x0102_0304_0506_0708);
@@ -165,7 +165,7 @@ fn notes_have_the_lines_that_they_always_had() {
         read(high_water_mark::FILE),
         "history=0102030405060708\nlogged=0000000200000005\nsegments=0102030405060708\ncrc32c=d91d579e\n"
     );
-    from_backup::note(&*real(), dir.path(), Zxid::new(2, 5)).unwrap();
+    from_backup::record(&*real(), dir.path(), Zxid::new(2, 5)).unwrap();
     assert_eq!(read(from_backup::FILE), "last=0000000200000005\ncrc32c=1ffa02af\n");
     let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 1)).unwrap();
     epochs.claim(ServerId(7));

@@ -1,8 +1,8 @@
 //! A restart finds every record that the log reported durable: in every mode, with records of every size, after
 //! many restarts.
 //!
-//! **Not here**: torn tails and corruption (`log_damage.rs`). Several writes in flight, lost writes, failed writes and
-//! the model test (`log_pipeline.rs`).
+//! **Not here**: torn tails and corruption (`log_corruption.rs`). Several writes in flight, lost writes, failed writes
+//! and the model test (`log_pipeline.rs`).
 
 use crate::common::*;
 use corral_engine::StorageError;
@@ -453,7 +453,7 @@ fn options_on(dir: &Path, sim_disk: SimulatedDisk) -> LogOptions {
 fn the_first_segment_of_a_life_is_smaller_if_the_disk_is_nearly_full() {
     let dir = tempdir();
     let sim_disk = SimulatedDisk::new(dir.path(), 1);
-    sim_disk.set_room(1 << 20);
+    sim_disk.set_free_space(1 << 20);
     let mut factory = SegmentFactory::new(&options_on(dir.path(), sim_disk), SmallRng::seed_from_u64(1));
     assert_eq!(factory.make(1, 8 << 20).unwrap().header.size, 1 << 20);
     assert!(factory.make(2, 8 << 20).is_err(), "later segments always have the full size");
@@ -484,7 +484,7 @@ fn a_tool_that_writes_a_log_gets_an_error_if_the_disk_is_full() {
     let recovered = read_back(dir.path()).unwrap().1;
     let (wake, ready) = channel();
     let sim_disk = SimulatedDisk::new(dir.path(), 1);
-    sim_disk.set_room(0);
+    sim_disk.set_free_space(0);
     let options = options_on(dir.path(), sim_disk);
     let wake = Arc::new(move || wake.send(()).unwrap_or(()));
     let mut log = Log::open(&options, Device::open(&options.mode).unwrap(), &recovered, wake).unwrap();

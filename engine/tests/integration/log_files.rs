@@ -80,7 +80,7 @@ fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
         factory.release(held.drain(..released).collect(), Vec::new());
         while factory.chore() {}
         assert_eq!(named(dir.path(), "spare-").len(), spares);
-        assert!(contents(dir.path()).len() <= all, "a release never takes room");
+        assert!(contents(dir.path()).len() <= all, "a release never takes space");
     }
 }
 

@@ -5,7 +5,7 @@
 //! writes are in the file. If only the process died, a write may even reach the file after the next life has
 //! begun, because the kernel owns it from its submission on.
 //!
-//! **Not here**: real devices (`log.rs`), bytes that change on the disk (`log_damage.rs`).
+//! **Not here**: real devices (`log.rs`), bytes that change on the disk (`log_corruption.rs`).
 
 use crate::common::*;
 use corral_engine::StorageError;
@@ -82,7 +82,7 @@ fn check_hole(dir: &Path, wanted: &[Vec<u8>], blocks: usize) {
 }
 
 #[test]
-fn a_batch_after_a_lost_one_is_no_damage_and_never_comes_back() {
+fn a_batch_after_a_lost_one_is_not_corruption_and_never_comes_back() {
     for before in [0, 1, 5] {
         for blocks in [1, 2, 4] {
             let (dir, wanted, _) = hole(before, blocks, |_| false);
@@ -92,7 +92,7 @@ fn a_batch_after_a_lost_one_is_no_damage_and_never_comes_back() {
 }
 
 #[test]
-fn a_batch_after_a_torn_one_is_no_damage_and_never_comes_back() {
+fn a_batch_after_a_torn_one_is_not_corruption_and_never_comes_back() {
     for missing in 0..3 {
         let (dir, wanted, writes) = hole(2, 3, |block| block != missing);
         let (_, recovered) = read_back(dir.path()).unwrap();
@@ -105,8 +105,8 @@ fn a_batch_after_a_torn_one_is_no_damage_and_never_comes_back() {
 }
 
 #[test]
-fn a_lost_batch_at_a_change_of_segments_is_no_damage() {
-    // A segment has room for 15 blocks of batches. The lost batch is the last of its segment, or the first of
+fn a_lost_batch_at_a_change_of_segments_is_not_corruption() {
+    // A segment has space for 15 blocks of batches. The lost batch is the last of its segment, or the first of
     // the next one.
     for (before, blocks) in [(14, 1), (12, 3), (0, 15), (14, 2), (15, 1), (10, 15)] {
         for reaches in [false, true] {
@@ -121,7 +121,7 @@ fn a_lost_batch_at_a_change_of_segments_is_no_damage() {
 /// A restart without writes leaves no segment, so the first batch of a log can be in a segment with a higher
 /// number than 1. The number does not show that the log begins there.
 #[test]
-fn a_lost_first_batch_is_no_damage_if_the_log_begins_in_a_later_segment() {
+fn a_lost_first_batch_is_not_corruption_if_the_log_begins_in_a_later_segment() {
     let dir = tempdir();
     drop(start(dir.path(), 2));
     let (mut life, held) = start(dir.path(), 2);
@@ -135,9 +135,9 @@ fn a_lost_first_batch_is_no_damage_if_the_log_begins_in_a_later_segment() {
 }
 
 /// Regression test: after a member had taken over a leader's snapshot, a crash in its first two writes looked like
-/// damage.
+/// corruption.
 #[test]
-fn a_lost_first_batch_is_no_damage_if_a_snapshot_holds_everything_before_the_log() {
+fn a_lost_first_batch_is_not_corruption_if_a_snapshot_holds_everything_before_the_log() {
     for reaches in [false, true] {
         let dir = tempdir();
         let start = || {
@@ -225,7 +225,7 @@ fn the_number_of_writes_in_flight_is_bounded() {
             held.finish(1);
             assert_eq!(life.complete().unwrap(), None);
             life.submit();
-            assert_eq!(life.log.in_flight(), depth, "the second write makes no room before the first completes");
+            assert_eq!(life.log.in_flight(), depth, "the second write frees no slot before the first completes");
         }
         held.finish(0);
         assert!(life.complete().unwrap().is_some());
@@ -278,7 +278,7 @@ fn a_failed_write_is_final_and_names_the_file_and_the_error() {
 
 /// Regression test: a full disk ended the server where even a write to a prepared segment needs new blocks.
 #[test]
-fn a_write_without_room_waits_and_is_repeated() {
+fn a_write_without_space_waits_and_is_repeated() {
     for code in [libc::ENOSPC, libc::EDQUOT] {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), 2);

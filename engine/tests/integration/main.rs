@@ -9,7 +9,7 @@ mod compaction;
 mod killed_adoption;
 mod layouts;
 mod log;
-mod log_damage;
+mod log_corruption;
 mod log_files;
 mod log_pipeline;
 mod power_cut;

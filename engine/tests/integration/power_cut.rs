@@ -164,7 +164,10 @@ fn at_every_step(
             if let Err(error) = &outcome {
                 let is_full = matches!(error, StorageError::Full { .. });
                 assert_eq!(is_full, kind == ErrorKind::StorageFull, "{error}");
-                assert!(is_full || matches!(error, StorageError::Io { .. }), "a refused call is not damage: {error}");
+                assert!(
+                    is_full || matches!(error, StorageError::Io { .. }),
+                    "a refused call is not corruption: {error}"
+                );
             }
             check(&home, outcome.is_ok());
 
@@ -302,7 +305,7 @@ fn an_empty_log_is_never_without_a_segment() {
 }
 
 /// A new run makes its first segments, of which the second is filled while the first is used. Meanwhile it frees the
-/// room behind the old end, and releases segments of its own.
+/// space behind the old end, and releases segments of its own.
 #[test]
 fn segments_that_come_and_go_do_not_change_the_history() {
     let run = |home: &Home, files: Arc<dyn Files>| {
@@ -313,7 +316,7 @@ fn segments_that_come_and_go_do_not_change_the_history() {
         let (mut supply, maker) = SegmentAllocator::new(4 * SEGMENT_BYTES, recovered.next_segment);
         for _ in 0..3 {
             for used in 0..=8 {
-                supply.note_used(used, 8, 0);
+                supply.record_usage(used, 8, 0);
                 maker.step(&mut factory);
             }
             supply.poll(Duration::ZERO);
@@ -406,7 +409,7 @@ fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
     let sim_disk = SimulatedDisk::new(home.path(), 1);
     let mut epochs = Epochs::open(Arc::new(sim_disk.clone()), &dir, Zxid::new(3, 1)).unwrap();
     let mut lead = |epoch| epochs.promise(epoch).and_then(|()| epochs.take_over(epoch));
-    sim_disk.set_room(0);
+    sim_disk.set_free_space(0);
     for epoch in 4..8 {
         lead(epoch).unwrap();
     }
@@ -415,12 +418,12 @@ fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
         fs::hard_link(entry.path(), copy.join(entry.file_name())).unwrap();
     }
     sim_disk.settle();
-    assert!(matches!(lead(8), Err(StorageError::Full { .. })), "the room belongs to the copy, too");
-    sim_disk.set_room(u64::MAX);
+    assert!(matches!(lead(8), Err(StorageError::Full { .. })), "the space belongs to the copy, too");
+    sim_disk.set_free_space(u64::MAX);
     for epoch in 8..10 {
         lead(epoch).unwrap();
     }
-    sim_disk.set_room(0);
+    sim_disk.set_free_space(0);
     lead(10).expect("there is a spare again");
     let current = |dir| Epochs::open(real(), dir, Zxid::new(3, 1)).unwrap().current();
     assert_eq!((current(&dir), current(&copy)), (10, 7));
@@ -443,9 +446,9 @@ fn the_copy_of_the_epochs_never_takes_a_promise_back() {
     });
 }
 
-/// The note must never name more than the log has, whatever is left of the log.
+/// The high-water mark must never name more than the log has, whatever is left of the log.
 #[test]
-fn the_note_of_the_logs_end_is_deleted_before_the_history_is_cut_back() {
+fn the_high_water_mark_is_deleted_before_the_history_is_cut_back() {
     let home = Home::new();
     HighWaterMark { history: Identity(7), logged: OLD }.write(&RealFiles, home.0.path()).unwrap();
     let cut = |home: &Home, files: Arc<dyn Files>| {

@@ -200,7 +200,7 @@ impl Case {
         }
     }
 
-    /// Flips one bit. Recovery must report damage, or return at least all records of which a later batch says
+    /// Flips one bit. Recovery must report corruption, or return at least all records of which a later batch says
     /// that they were durable.
     fn flip(&mut self) {
         let mut files: Vec<_> = fs::read_dir(self.dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -227,12 +227,12 @@ impl Case {
                 assert!(self.history[self.snapshot..].starts_with(found), "only appended records are found");
             }
             Err(StorageError::Corrupt { file, offset, why }) => {
-                // If the header of a batch is damaged, the error may name old bytes at the end of the previous
+                // If the header of a batch is corrupt, the error may name old bytes at the end of the previous
                 // segment instead.
                 let blamed = file == *path && offset <= at as u64;
                 assert!(
                     blamed || file < *path && block == BLOCK && at < BLOCK + 64 || self.released > 0,
-                    "damage at {at} is reported at {offset} of {}: {why}",
+                    "corruption at {at} is reported at {offset} of {}: {why}",
                     file.display()
                 );
             }

@@ -76,10 +76,10 @@ fn at_every_step(work: impl Fn(&Path, Arc<dyn Files>) -> Result<(), StorageError
 }
 
 #[test]
-fn a_damaged_history_is_kept_whenever_the_power_fails() {
+fn a_corrupt_history_is_kept_whenever_the_power_fails() {
     at_every_step(|home, files| {
-        let damage = StorageError::Corrupt { file: home.join("log-1"), offset: 0, why: "it is".to_owned() };
-        quarantine::damaged(&files, &layout(home), damage).map(drop)
+        let corruption = StorageError::Corrupt { file: home.join("log-1"), offset: 0, why: "it is".to_owned() };
+        quarantine::corrupt(&files, &layout(home), corruption).map(drop)
     });
 }
 

@@ -62,7 +62,7 @@ impl Store {
     }
 }
 
-fn damage(path: &Path) {
+fn corrupt(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 0x10;
@@ -116,27 +116,27 @@ fn the_estimated_length_of_a_replay_lacks_at_most_one_segment() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_skipped_and_the_previous_one_is_used() {
+fn a_corrupt_snapshot_is_skipped_and_the_previous_one_is_used() {
     let mut store = Store::new();
     store.write(10);
     let older = store.snapshot();
     store.write(10);
     let newest = store.snapshot();
     store.write(5);
-    damage(&newest);
+    corrupt(&newest);
     let restored = store.restore().unwrap();
     assert_eq!((restored.snapshot.unwrap().0, restored.tree.last_applied()), (older, Zxid(25)));
     assert_eq!(restored.unusable[0].file, newest);
 }
 
 #[test]
-fn a_damaged_snapshot_leaves_nothing_in_the_tree() {
+fn a_corrupt_snapshot_leaves_nothing_in_the_tree() {
     let mut store = Store::new();
     store.write(5);
     store.snapshot();
     store.write(1);
-    // Only the damaged snapshot has these sessions. They are at the beginning of the file, so they are read
-    // before the damage is found.
+    // Only the corrupt snapshot has these sessions. They are at the beginning of the file, so they are read
+    // before the corruption is found.
     let mut other = Builder::new(1);
     for id in 0..1000 {
         other.session(SessionId(id), 1000);
@@ -155,7 +155,7 @@ fn a_damaged_snapshot_leaves_nothing_in_the_tree() {
 fn without_a_usable_snapshot_the_whole_log_is_replayed() {
     let mut store = Store::new();
     store.write(10);
-    damage(&store.snapshot());
+    corrupt(&store.snapshot());
     store.write(2);
     let restored = store.restore().unwrap();
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(12), 12));
@@ -163,7 +163,7 @@ fn without_a_usable_snapshot_the_whole_log_is_replayed() {
 
 /// The log is only too short because of the snapshots, so they are to blame.
 #[test]
-fn if_all_snapshots_are_damaged_the_newest_of_them_is_named() {
+fn if_all_snapshots_are_corrupt_the_newest_of_them_is_named() {
     let mut store = Store::new();
     let mut snapshots = Vec::new();
     for _ in 0..2 {
@@ -175,7 +175,7 @@ fn if_all_snapshots_are_damaged_the_newest_of_them_is_named() {
         fs::remove_file(path).unwrap();
     }
     for path in snapshots.iter() {
-        damage(path);
+        corrupt(path);
     }
     refused(
         store.restore(),
@@ -257,15 +257,15 @@ fn zookeeper_2332_an_unfinished_segment_does_not_keep_the_server_down() {
     assert_eq!(store.restore().unwrap().tree.last_applied(), Zxid(3));
 }
 
-/// Before, a server whose snapshots were all damaged, and whose log was empty after a truncation, served an
+/// Before, a server whose snapshots were all corrupt, and whose log was empty after a truncation, served an
 /// empty tree and voted with it.
 #[test]
-fn a_restore_that_ends_before_a_damaged_snapshot_is_refused() {
+fn a_restore_that_ends_before_a_corrupt_snapshot_is_refused() {
     let mut store = Store::new();
     store.write(7);
     let snapshot = store.snapshot();
     store.write(1);
-    damage(&snapshot);
+    corrupt(&snapshot);
     assert_eq!(store.restore().unwrap().tree.last_applied(), Zxid(8), "the log has the whole history");
     for path in store.segments() {
         fs::remove_file(path).unwrap();
@@ -278,7 +278,7 @@ fn a_restore_that_ends_before_a_damaged_snapshot_is_refused() {
 
 /// Before, a wrong `chown` made a member give up its history.
 #[test]
-fn a_snapshot_that_cannot_be_opened_is_not_reported_as_damaged() {
+fn a_snapshot_that_cannot_be_opened_is_not_reported_as_corrupt() {
     let mut store = Store::new();
     store.write(7);
     store.snapshot();
@@ -291,7 +291,7 @@ fn a_snapshot_that_cannot_be_opened_is_not_reported_as_damaged() {
 }
 
 #[test]
-fn files_of_a_newer_version_are_not_reported_as_damaged() {
+fn files_of_a_newer_version_are_not_reported_as_corrupt() {
     let mut store = Store::new();
     store.write(7);
     store.snapshot();

@@ -75,7 +75,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     entries.flat_map(below).collect()
 }
 
-/// Damages the first batch, so that the start of the member sets its history aside.
+/// Corrupts the first batch, so that the start of the member sets its history aside.
 fn lose_history(layout: &DataLayout) {
     let (_, path) = segment::list(&layout.log_dir()).unwrap().remove(0);
     let mut bytes = fs::read(&path).unwrap();
@@ -287,7 +287,7 @@ fn a_copied_log_opens_on_a_full_disk() {
     let layout = layout(home.path());
 
     let disk = SimulatedDisk::new(home.path(), 1);
-    disk.set_room(0);
+    disk.set_free_space(0);
     assert_eq!(start(Arc::new(disk), layout.clone()).unwrap(), (Zxid(4), false));
 
     MARK.write(&*real(), &layout.data_dir).unwrap();

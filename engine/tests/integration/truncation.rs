@@ -230,9 +230,9 @@ fn a_leaders_snapshot_is_not_deleted_by_a_truncation_below_it() {
     assert_eq!(restored.tree.last_applied(), Zxid(4));
 }
 
-/// Regression: the log then ended before the damage, and the server refused it: the snapshot held more.
+/// Regression: the log then ended before the corruption, and the server refused it: the snapshot held more.
 #[test]
-fn a_cut_right_behind_damage_that_a_snapshot_covers_keeps_the_snapshot() {
+fn a_cut_right_behind_corruption_that_a_snapshot_covers_keeps_the_snapshot() {
     let mut store = Store::new();
     store.write(&[(3, 100), (4, 100), (3, 100)]);
     let later = store.history.split_off(7);
@@ -240,8 +240,8 @@ fn a_cut_right_behind_damage_that_a_snapshot_covers_keeps_the_snapshot() {
     store.history.extend(later);
     let (_, path) = segment::list(store.log.path()).unwrap().remove(0);
     let mut bytes = std::fs::read(&path).unwrap();
-    let damaged = &store.history[4];
-    let at = bytes.windows(damaged.len()).position(|part| part == damaged).expect("the segment has the record");
+    let corrupt = &store.history[4];
+    let at = bytes.windows(corrupt.len()).position(|part| part == corrupt).expect("the segment has the record");
     bytes[at] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let cut = truncate(store.snapshots.path(), &store.options(), Zxid(7)).unwrap();

@@ -47,7 +47,7 @@ pub trait Jute {
     /// The number of bytes that [`Jute::encode`] writes.
     fn encoded_len(&self) -> usize;
 
-    /// Encodes the record into `out`. Panics if `out` has room for fewer than [`Jute::encoded_len`] bytes.
+    /// Encodes the record into `out`. Panics if `out` has space for fewer than [`Jute::encoded_len`] bytes.
     fn encode<B: BufMut>(&self, out: &mut B);
 
     /// Encodes the record into a new vector.

@@ -1,4 +1,4 @@
-//! One section of a JAAS file: which mechanism it asks for, and its options.
+//! One section of a JAAS file: which mechanism it selects, and its options.
 //!
 //! **Invariant**: no message and no debug output has the value of an option. Some are passwords, and all of them may
 //! be.
@@ -45,7 +45,7 @@ impl Login {
         SaslError(format!("{}: {why}", self.location))
     }
 
-    /// Returns true if the section asks for Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any
+    /// Returns true if the section selects Kerberos, and false for DIGEST-MD5. As in ZooKeeper, Kerberos wins, and any
     /// other module, such as Kafka's, only carries the names and passwords.
     pub(super) fn is_kerberos(&self) -> Result<bool, SaslError> {
         if self.modules.is_empty() {

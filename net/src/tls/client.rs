@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Its own key and certificate, if servers ask for one.
+    /// Its own key and certificate, if servers request one.
     pub key_store: Option<StoreFile>,
     /// Whose certificates it accepts.
     pub trust_store: StoreFile,

@@ -2,7 +2,7 @@
 //!
 //! ACLs contain this text, and the servers of an ensemble compare it byte by byte. So it has to be exactly
 //! what a Java server writes (`X500Principal.getName()`), also where other tools write something else: the
-//! parts in reverse order, keywords for nine attributes only, and more escapes than RFC 2253 asks for.
+//! parts in reverse order, keywords for nine attributes only, and more escapes than RFC 2253 requires.
 //!
 //! **Invariant**: `text` and [`is_valid`] accept any bytes and any text.
 
@@ -148,7 +148,7 @@ fn put_value(text: &mut String, value: &str) {
     }
 }
 
-/// Returns true if a Java server reads the text as a name, which is what it asks of the id in an ACL.
+/// Returns true if a Java server reads the text as a name, which is what it requires of the id in an ACL.
 pub fn is_valid(text: &str) -> bool {
     if text.is_empty() {
         return true;

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The hosts of an ensemble. Whoever connects must prove to be one of them.
 ///
 /// Which one it is does not matter. Its address would tell, but not reliably: containers and gateways change it, and
-/// whoever has an address decides which name the DNS gives for it. So nobody asks the DNS.
+/// whoever has an address decides which name the DNS gives for it. So the DNS is never queried.
 #[derive(Debug, Default)]
 pub struct Hosts(Mutex<Vec<String>>);
 

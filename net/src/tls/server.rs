@@ -23,7 +23,7 @@ pub enum ClientAuth {
     Need,
     /// A client may show a certificate, which must be a good one then.
     Want,
-    /// Clients are not asked.
+    /// No client certificate is requested.
     None,
 }
 
@@ -36,7 +36,7 @@ pub struct ServerOptions {
     pub trust_store: Option<StoreFile>,
     /// Lists of certificates that it does not accept any more.
     pub revoked: Option<StoreFile>,
-    /// Whether it asks for certificates.
+    /// Whether it requests client certificates.
     pub client_auth: ClientAuth,
     /// Versions and cipher suites.
     pub offer: Offer,

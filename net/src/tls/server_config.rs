@@ -27,7 +27,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Without `clients`, nobody is asked for a certificate.
+    /// Without `clients`, no client certificate is requested.
     pub(super) fn new(offer: &Offer, own: &OwnKey, clients: Option<Clients>) -> Result<Arc<ServerConfig>, TlsError> {
         let clients = clients.map(Arc::new);
         let key = Arc::new(SingleCertAndKey::from(own.certified()));

@@ -169,7 +169,7 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// After [`ErrorKind::WouldBlock`]: returns true if this side waits for room in the socket, and not for the other
+    /// After [`ErrorKind::WouldBlock`]: returns true if this side waits for space in the socket, and not for the other
     /// side.
     pub fn wants_write(&self) -> bool {
         matches!(self, Stream::Secure(secure) if secure.connection.wants_write())

@@ -132,8 +132,8 @@ impl Trial {
         self.times.fastest(io)
     }
 
-    /// What a write takes in this mode and, if that is another one, in the first of the [`modes`].
-    pub fn figures(&self, mode: Mode) -> String {
+    /// Describes the median write latency in this mode and, if that is another one, in the first of the [`modes`].
+    pub fn latency_summary(&self, mode: Mode) -> String {
         let median_us = |mode| self.times.median_us(mode).unwrap_or_default();
         let mut text = format!("a write takes {} us with {}", median_us(mode), name(mode));
 
@@ -199,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn the_figures_name_the_gain() {
+    fn the_summary_names_the_gain() {
         let trial = trial(Path::new("."), &MODES);
         let mode = trial.fastest(None);
         let expected = "a write takes 1600 us with uring-direct/fdatasync, and 4000 us with uring-direct/dsync";
-        assert_eq!((mode, trial.figures(mode).as_str()), (MODES[1], expected));
-        assert_eq!(trial.figures(MODES[0]), "a write takes 4000 us with uring-direct/dsync");
+        assert_eq!((mode, trial.latency_summary(mode).as_str()), (MODES[1], expected));
+        assert_eq!(trial.latency_summary(MODES[0]), "a write takes 4000 us with uring-direct/dsync");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Each test case builds *one record of every type* from random fields. A record type that is added to a list
 //! below is covered by all properties. There are three kinds of hostile input: arbitrary bytes, valid
-//! encodings that were damaged (bits flipped, truncated, extended, absurd lengths), and counts of 2^31 - 1.
+//! encodings that were corrupted (bits flipped, truncated, extended, absurd lengths), and counts of 2^31 - 1.
 //! If a decoder accepts such input, the test iterates over the whole record, encodes it and decodes it again.
 //! The result must be equal.
 //!
@@ -202,9 +202,9 @@ fn read_as_every_transaction(body: &[u8]) {
     }
 }
 
-/// Ways to damage an encoding.
+/// Ways to corrupt an encoding.
 #[derive(Clone, Debug)]
-enum Damage {
+enum Corruption {
     Flip(Index, u32),
     Truncate(Index),
     Insert(Index, Vec<u8>),
@@ -212,7 +212,7 @@ enum Damage {
     Number(Index, i32),
 }
 
-fn damage() -> impl Strategy<Value = Damage> {
+fn corruption() -> impl Strategy<Value = Corruption> {
     let number = prop_oneof![
         Just(i32::MAX),
         Just(i32::MAX - 3),
@@ -224,30 +224,31 @@ fn damage() -> impl Strategy<Value = Damage> {
         0..64i32,
     ];
     prop_oneof![
-        1 => (any::<Index>(), 0..8u32).prop_map(|(at, bit)| Damage::Flip(at, bit)),
-        1 => any::<Index>().prop_map(Damage::Truncate),
-        1 => (any::<Index>(), prop::collection::vec(any::<u8>(), 1..9)).prop_map(|(at, new)| Damage::Insert(at, new)),
-        4 => (any::<Index>(), number).prop_map(|(at, number)| Damage::Number(at, number)),
+        1 => (any::<Index>(), 0..8u32).prop_map(|(at, bit)| Corruption::Flip(at, bit)),
+        1 => any::<Index>().prop_map(Corruption::Truncate),
+        1 => (any::<Index>(), prop::collection::vec(any::<u8>(), 1..9))
+            .prop_map(|(at, new)| Corruption::Insert(at, new)),
+        4 => (any::<Index>(), number).prop_map(|(at, number)| Corruption::Number(at, number)),
     ]
 }
 
-impl Damage {
+impl Corruption {
     fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
-            Damage::Flip(at, bit) if !bytes.is_empty() => {
+            Corruption::Flip(at, bit) if !bytes.is_empty() => {
                 let at = at.index(bytes.len());
                 bytes[at] ^= 1 << bit;
             }
-            Damage::Truncate(at) => bytes.truncate(at.index(bytes.len() + 1)),
-            Damage::Insert(at, new) => {
+            Corruption::Truncate(at) => bytes.truncate(at.index(bytes.len() + 1)),
+            Corruption::Insert(at, new) => {
                 let at = at.index(bytes.len() + 1);
                 bytes.splice(at..at, new.iter().copied());
             }
-            Damage::Number(at, number) if bytes.len() >= 4 => {
+            Corruption::Number(at, number) if bytes.len() >= 4 => {
                 let at = at.index(bytes.len() - 3);
                 bytes[at..at + 4].copy_from_slice(&number.to_be_bytes());
             }
-            Damage::Flip(..) | Damage::Number(..) => {}
+            Corruption::Flip(..) | Corruption::Number(..) => {}
         }
     }
 }
@@ -348,13 +349,13 @@ proptest! {
     }
 
     #[test]
-    fn damaged_records_neither_panic_nor_allocate(
-        parts in parts(), which: Index, damages in prop::collection::vec(damage(), 1..5),
+    fn corrupt_records_neither_panic_nor_allocate(
+        parts in parts(), which: Index, corruptions in prop::collection::vec(corruption(), 1..5),
     ) {
         let encodings = parts.encodings();
         let mut bytes = encodings[which.index(encodings.len())].clone();
-        for damage in &damages {
-            damage.apply(&mut bytes);
+        for corruption in &corruptions {
+            corruption.apply(&mut bytes);
             read_as_everything(&bytes);
         }
         read_as_every_transaction(&bytes);

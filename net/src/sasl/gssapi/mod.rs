@@ -3,11 +3,11 @@
 //! | who | token |
 //! |---|---|
 //! | client | its ticket |
-//! | server | only if the client asks for it: proof that it has read the ticket. The client answers with an empty token |
+//! | server | only if the client requests it: proof that it has read the ticket. The client answers with an empty token |
 //! | server | signed: what it offers, which is no encryption |
 //! | client | signed: that it agrees |
 //!
-//! The signature of the server proves that it has the key to the ticket, so our own clients do not ask for the other
+//! The signature of the server proves that it has the key to the ticket, so our own clients do not request the other
 //! proof.
 //!
 //! **Invariant**: the peer's messages are accepted only with a valid signature.
@@ -104,7 +104,7 @@ impl KeyTab {
 enum Phase {
     /// Tokens of Kerberos itself.
     Tickets,
-    /// The client has the proof that it has asked for.
+    /// The client has the proof that it has requested.
     Proved,
     /// Both sides know each other, and agree that they need no encryption.
     Agreeing,
@@ -197,7 +197,7 @@ impl Tickets {
                 store.push(("client_keytab", key_tab.to_owned()));
             }
             if !login.flag("useTicketCache") {
-                // A missing key shows now, and not at the first connection. The KDC is not asked.
+                // A missing key shows now, and not at the first connection. The KDC is not contacted.
                 if let Some(key_tab) = path(login, "keyTab") {
                     let keys = library
                         .name(owner, false)

@@ -140,7 +140,7 @@ fn tear(size: BlockSize, last: &[usize], rng: &mut SmallRng) {
             let records = check_torn(dir.path(), &history, &last, whole, &what);
 
             // A restart is slow, because it syncs. So there is one at every block, but not for every kind of
-            // damage.
+            // corruption.
             if (index < blocks || index % 16 == 0) && (index + way) % 3 == 0 {
                 append_and_restart(copy(dir.path()).path(), size, &records, last.heads[0].1 - record_overhead());
             }
@@ -172,7 +172,7 @@ fn a_torn_batch_in_a_new_segment_is_left_out() {
 }
 
 #[test]
-fn damage_in_the_padding_is_harmless() {
+fn corruption_in_the_padding_is_harmless() {
     let rng = &mut seeded();
     let (dir, history) = sample(rng, BlockSize::MAX, &[100]);
     for batch in batches(dir.path()) {
@@ -181,29 +181,29 @@ fn damage_in_the_padding_is_harmless() {
         fs::write(&batch.path, bytes).unwrap();
     }
     let (records, recovered) = read_back(dir.path()).unwrap();
-    assert_same(&records, &history, "with damaged padding");
+    assert_same(&records, &history, "with corrupt padding");
     assert_eq!(recovered.torn, None);
     append_and_restart(dir.path(), BlockSize::MAX, &history, 100);
 }
 
-/// Asserts that recovery reports damage of `file` at one of the `offsets` and changes no file. Returns the
+/// Asserts that recovery reports corruption of `file` at one of the `offsets` and changes no file. Returns the
 /// reason that it gives.
 #[track_caller]
 fn check_corrupt(dir: &Path, file: &Path, offsets: impl std::ops::RangeBounds<u64>, what: &str) -> String {
     let before = contents(dir);
     match read_back(dir) {
         Err(StorageError::Corrupt { file: named, offset, why }) => {
-            assert_eq!(named, file, "{what}: the error names the damaged file ({why})");
-            assert!(offsets.contains(&offset), "{what}: the damage is not at {offset} ({why})");
+            assert_eq!(named, file, "{what}: the error names the corrupt file ({why})");
+            assert!(offsets.contains(&offset), "{what}: the corruption is not at {offset} ({why})");
             assert!(contents(dir) == before, "{what}: recovery changes no file");
             why
         }
-        other => panic!("{what}: expected damage, got {:?}", other.map(|(_, recovered)| recovered)),
+        other => panic!("{what}: expected corruption, got {:?}", other.map(|(_, recovered)| recovered)),
     }
 }
 
 /// Flips a bit in every byte of the batch header and of the record heads, and in some bytes of the records.
-/// Every flip must be reported as damage.
+/// Every flip must be reported as corruption.
 fn flip_everywhere(first_of_segment: bool) {
     for block in [BlockSize::MIN, BlockSize::MAX] {
         flip_in(block, first_of_segment);
@@ -231,9 +231,9 @@ fn flip_in(block: BlockSize, first_of_segment: bool) {
 
         let intact = fs::read(&batch.path).unwrap();
         for offset in offsets {
-            let mut damaged = intact.clone();
-            flip(&mut damaged, offset, rng);
-            fs::write(&batch.path, &damaged).unwrap();
+            let mut corrupt = intact.clone();
+            flip(&mut corrupt, offset, rng);
+            fs::write(&batch.path, &corrupt).unwrap();
             let what = format!("byte {} of batch {index}", offset - batch.at);
             check_corrupt(dir.path(), &batch.path, batch.at as u64..batch.data_end() as u64, &what);
         }
@@ -245,23 +245,23 @@ fn flip_in(block: BlockSize, first_of_segment: bool) {
 }
 
 #[test]
-fn a_flipped_bit_is_damage_if_a_later_batch_says_that_this_one_was_durable() {
+fn a_flipped_bit_is_corruption_if_a_later_batch_says_that_this_one_was_durable() {
     flip_everywhere(false);
 }
 
-/// The chain ends in the previous segment, but that segment is intact. The error must name the damaged file.
+/// The chain ends in the previous segment, but that segment is intact. The error must name the corrupt file.
 #[test]
-fn a_flipped_bit_in_the_first_batch_of_a_later_segment_is_damage_of_that_segment() {
+fn a_flipped_bit_in_the_first_batch_of_a_later_segment_is_corruption_of_that_segment() {
     flip_everywhere(true);
 }
 
 #[test]
-fn the_report_of_damage_says_what_was_lost_and_what_to_do() {
+fn the_report_of_corruption_says_what_was_lost_and_what_to_do() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
     let batch = batches(dir.path()).remove(2);
     overwrite(&batch.path, batch.at + 60, &[0xaa; 4]);
-    let why = check_corrupt(dir.path(), &batch.path, batch.at as u64..batch.data_end() as u64, "a damaged record");
+    let why = check_corrupt(dir.path(), &batch.path, batch.at as u64..batch.data_end() as u64, "a corrupt record");
     let message = read_back(dir.path()).unwrap_err().to_string();
     let kept = batch.header.first.0 - 1;
     assert!(why.contains(&format!("the last transaction before it is {}", corral_proto::Zxid(kept))), "{why}");
@@ -270,19 +270,19 @@ fn the_report_of_damage_says_what_was_lost_and_what_to_do() {
 }
 
 #[test]
-fn a_whole_batch_that_was_zeroed_is_damage() {
+fn a_whole_batch_that_was_zeroed_is_corruption() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
     let found = batches(dir.path());
     for batch in &found[..found.len() - 1] {
-        let damaged = copy(dir.path());
-        overwrite(&moved(&batch.path, damaged.path()), batch.at, &vec![0; batch.end() - batch.at]);
-        assert!(matches!(read_back(damaged.path()), Err(StorageError::Corrupt { .. })), "{batch:?}");
+        let corrupt = copy(dir.path());
+        overwrite(&moved(&batch.path, corrupt.path()), batch.at, &vec![0; batch.end() - batch.at]);
+        assert!(matches!(read_back(corrupt.path()), Err(StorageError::Corrupt { .. })), "{batch:?}");
     }
 }
 
 #[test]
-fn a_missing_segment_in_the_middle_is_damage() {
+fn a_missing_segment_in_the_middle_is_corruption() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
     let last = batches(dir.path()).last().unwrap().segment;
@@ -295,16 +295,16 @@ fn a_missing_segment_in_the_middle_is_damage() {
 }
 
 #[test]
-fn a_damaged_segment_header_is_damage_of_that_segment() {
+fn a_corrupt_segment_header_is_corruption_of_that_segment() {
     let rng = &mut seeded();
     let (dir, history) = sample(rng, BlockSize::MAX, &[100]);
     for (_, path) in segment::list(dir.path()).unwrap() {
         let intact = fs::read(&path).unwrap();
         for offset in 0..40 {
-            let mut damaged = intact.clone();
-            flip(&mut damaged, offset, rng);
-            fs::write(&path, damaged).unwrap();
-            check_corrupt(dir.path(), &path, 0..1, "a damaged segment header");
+            let mut corrupt = intact.clone();
+            flip(&mut corrupt, offset, rng);
+            fs::write(&path, corrupt).unwrap();
+            check_corrupt(dir.path(), &path, 0..1, "a corrupt segment header");
         }
         fs::write(&path, &intact).unwrap();
     }
@@ -314,7 +314,7 @@ fn a_damaged_segment_header_is_damage_of_that_segment() {
 /// The size of a segment never changes until it is closed. So a file with another length was changed from
 /// outside. Recovery ignores everything behind the end of a closed segment.
 #[test]
-fn a_segment_file_with_the_wrong_length_is_damage() {
+fn a_segment_file_with_the_wrong_length_is_corruption() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[9000]);
     for (_, path) in segment::list(dir.path()).unwrap() {
@@ -335,7 +335,7 @@ fn a_segment_file_with_the_wrong_length_is_damage() {
 }
 
 #[test]
-fn a_segment_with_the_name_of_another_segment_is_damage() {
+fn a_segment_with_the_name_of_another_segment_is_corruption() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
     let segments = segment::list(dir.path()).unwrap();
@@ -356,7 +356,7 @@ fn a_segment_with_the_name_of_another_segment_is_damage() {
 /// The header of one file stands before the batches of another file with the same number. A failed restore from
 /// a backup can leave this. Only the salt differs.
 #[test]
-fn batches_with_another_salt_than_their_segment_are_damage() {
+fn batches_with_another_salt_than_their_segment_are_corruption() {
     let rng = &mut seeded();
     let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
     let found = batches(dir.path());
@@ -370,7 +370,7 @@ fn batches_with_another_salt_than_their_segment_are_damage() {
 /// A segment from the log of another server. Two members of an ensemble can have segments with the same number
 /// and with batches of the same sizes, but with other txns.
 #[test]
-fn a_segment_of_another_log_is_damage() {
+fn a_segment_of_another_log_is_corruption() {
     let logs = [7, 8].map(|cxid| {
         let dir = memory_dir();
         let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::MAX), SEGMENT, 1);
@@ -392,9 +392,9 @@ fn a_segment_of_another_log_is_damage() {
 
 /// No later batch says that the last batches of a log were durable. But once the next life has closed their
 /// segment, the name of the segment says so.
-/// A server repairs damage that its snapshot covers, but it may be restarted before it has done so.
+/// A server repairs corruption that its snapshot covers, but it may be restarted before it has done so.
 #[test]
-fn damage_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
+fn corruption_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
     let dir = memory_dir();
     let mode = plain(BlockSize::MIN);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
@@ -419,14 +419,14 @@ fn damage_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
 }
 
 #[test]
-fn damage_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
+fn corruption_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
     for batches in 1..=3 {
-        damage_the_last_of(batches);
+        corrupt_the_last_of(batches);
     }
 }
 
 /// The same for a log of this number of batches. With a single one, nothing of the log can be read.
-fn damage_the_last_of(batches: usize) {
+fn corrupt_the_last_of(batches: usize) {
     let dir = memory_dir();
     let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut life = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);

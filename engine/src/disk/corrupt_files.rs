@@ -14,12 +14,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Upper bound for the number of damaged files that are kept in one directory.
+/// Upper bound for the number of corrupt files that are kept in one directory.
 pub const KEPT: usize = 3;
 
 const PREFIX: &str = "damaged-";
 
-/// Keeps a damaged file under a second name, which is returned. Deletes others if there are too many.
+/// Keeps a corrupt file under a second name, which is returned. Deletes others if there are too many.
 ///
 /// # Errors
 /// [`StorageError`]: the file has no second name.
@@ -46,7 +46,7 @@ fn link_with_eviction(files: &dyn Files, dir: &Path, path: &Path, kept: &Path) -
 }
 
 /// Deletes all kept files in `dir`, because the disk is full. Returns false if there are none.
-pub fn make_room(files: &dyn Files, dir: &Path) -> bool {
+pub fn delete_all(files: &dyn Files, dir: &Path) -> bool {
     let kept = list(dir).unwrap_or_default();
     for path in &kept {
         let _ = removal::remove(files, path);
@@ -77,7 +77,7 @@ mod tests {
     use crate::disk::files::RealFiles;
 
     #[test]
-    fn the_newest_damaged_files_are_kept_until_their_room_is_needed() {
+    fn the_newest_corrupt_files_are_kept_until_their_space_is_needed() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let names =
             || list(dir.path()).unwrap().iter().map(|path| fs::read_to_string(path).unwrap()).collect::<Vec<_>>();
@@ -90,8 +90,8 @@ mod tests {
             assert!(names().len() <= KEPT);
         }
         assert_eq!(names(), ["log-0", "log-3", "log-4"]);
-        assert!(make_room(&RealFiles, dir.path()));
+        assert!(delete_all(&RealFiles, dir.path()));
         assert!(names().is_empty());
-        assert!(!make_room(&RealFiles, dir.path()));
+        assert!(!delete_all(&RealFiles, dir.path()));
     }
 }
