@@ -624,13 +624,19 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_a_later_epoch_and_a_corrupt_file_are_refused() {
+    fn a_log_of_a_later_epoch_is_refused() {
         let dir = tempfile::tempdir_in(".").unwrap();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         assert!(Epochs::open(real(), dir.path(), Zxid::new(4, 1)).unwrap_err().to_string().contains("epoch 3"));
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().promise(4).unwrap();
         let stopped = Epochs::open(real(), dir.path(), Zxid::new(4, 1)).expect("stopped before it was taken over");
         assert_eq!(numbers(&stopped), (4, 3));
+    }
+
+    #[test]
+    fn a_corrupt_file_without_a_copy_is_refused() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().promise(4).unwrap();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().mark_history_lost().unwrap();
         fs::write(dir.path().join(FILE), "damaged").unwrap();
         let refused = Epochs::open(real(), dir.path(), Zxid::ZERO).unwrap_err();

@@ -408,13 +408,19 @@ fn a_disowned_copy_of_the_log_is_not_taken_back() {
 }
 
 #[test]
-fn swapped_settings_and_dangling_links_are_named() {
+fn swapped_settings_are_named() {
     let home = member();
     let layout = layout(home.path());
 
     let swapped = DataLayout { data_dir: layout.log_home.clone(), log_home: layout.data_dir.clone(), ..layout.clone() };
     let refused = start(real(), swapped).unwrap_err().to_string();
     assert!(refused.contains("Set dataDir to the parent of corral-snapshots"), "{refused}");
+}
+
+#[test]
+fn a_dangling_link_is_named() {
+    let home = member();
+    let layout = layout(home.path());
 
     fs::remove_dir_all(layout.snapshot_dir()).unwrap();
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
