@@ -272,7 +272,8 @@ impl GroupCommit {
         self.sealed.push_front(batch);
     }
 
-    fn seal(&mut self) {
+    /// Seals the open batch, if there is one. A sealed batch is due at once, regardless of the delay.
+    pub(super) fn seal(&mut self) {
         if let Some(open) = self.open.take() {
             let sealed = self.finish(open.batch);
             self.sealed_bytes += sealed.padded;

@@ -664,11 +664,14 @@ impl<D: Disk> Log<D> {
 
 impl Log<Device> {
     /// Writes everything that was appended and blocks until it is durable. For callers without other work.
-    /// `ready` must receive a message for each call of `wake` ([`Log::open`]).
+    /// `ready` must receive a message for each call of `wake` ([`Log::open`]). The group commit delay does not apply.
     ///
     /// # Errors
     /// As [`Log::complete`], and when the disk is full: this call does not wait for space.
     pub fn flush_blocking(&mut self, ready: &Receiver<()>) -> Result<(), StorageError> {
+        // No time passes in this loop, so an open batch might never become due.
+        self.group.seal();
+
         while !self.is_idle() {
             self.submit(Duration::ZERO, |_| ())?;
             if let Some(error) = self.allocator.give_up() {

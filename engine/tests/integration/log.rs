@@ -7,6 +7,7 @@
 use crate::common::*;
 use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
+use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode, round_up};
 use corral_engine::txnlog::chain::BatchRef;
@@ -491,4 +492,36 @@ fn a_tool_that_writes_a_log_gets_an_error_if_the_disk_is_full() {
     log.group.append_encoded(Zxid(1), b"a transaction", NOW);
     let error = log.flush_blocking(&ready).unwrap_err();
     assert!(matches!(error, StorageError::Full { .. }), "{error}");
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a scope would wait for a thread that hangs")]
+fn a_blocking_flush_writes_a_batch_that_is_not_due_yet() {
+    for (group_commit_delay, appended_at) in [(Duration::from_secs(3600), Duration::ZERO), (Duration::ZERO, NOW)] {
+        let dir = tempdir();
+        let recovered = read_back(dir.path()).unwrap().1;
+        let options = LogOptions {
+            files: real(),
+            dir: dir.path().to_owned(),
+            mode: held_mode(),
+            segment_bytes: SMALL,
+            pipeline_depth: 1,
+            group_commit_delay,
+        };
+
+        // The flush has its own thread, so that the test fails instead of hanging.
+        let (done, flushed) = channel();
+        let writer = std::thread::spawn(move || {
+            let (wake, ready) = channel();
+            let wake = Arc::new(move || wake.send(()).unwrap_or(()));
+            let mut log = Log::open(&options, Device::open(&options.mode).unwrap(), &recovered, wake).unwrap();
+            log.group.append_encoded(Zxid(1), b"a transaction", appended_at);
+            log.flush_blocking(&ready).unwrap();
+            done.send(log.counters().records).unwrap();
+        });
+
+        let durable_records = flushed.recv_timeout(Duration::from_secs(60));
+        assert_eq!(durable_records, Ok(1), "with a delay of {group_commit_delay:?}");
+        writer.join().unwrap();
+    }
 }
