@@ -65,7 +65,7 @@ impl ChildList {
     }
 
     /// Accounts for a change of the tree. May append an encoded name to `names`.
-    pub fn note(&mut self, change: &Change, names: &mut Vec<u8>) {
+    pub fn on_change(&mut self, change: &Change, names: &mut Vec<u8>) {
         if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
             return;
         }
@@ -164,16 +164,19 @@ mod tests {
                 (1, name) => format!("{above}/{name}/below"),
                 (_, name) => format!("{above}/{name}"),
             };
-            (0..2 * names).for_each(|_| drop(toggle(&mut tree, &any(&mut random))));
+            for _ in 0..2 * names {
+                toggle(&mut tree, &any(&mut random));
+            }
             let id = tree.find(parent).unwrap();
-            let (mut wanted, mut listed) = (Vec::new(), Vec::new());
+            let mut wanted = Vec::new();
+            let mut listed = Vec::new();
             let count = tree.children(id, &mut wanted);
             let mut list = ChildList::new(&tree, id);
             loop {
                 for _ in 0..random.random_range(0..6) {
                     let path = if random.random_bool(0.2) { "/p".to_owned() } else { any(&mut random) };
                     for change in toggle(&mut tree, &path).iter() {
-                        list.note(change, &mut listed);
+                        list.on_change(change, &mut listed);
                     }
                 }
                 match list.step(&tree, random.random_range(1..4), &mut listed) {
@@ -189,8 +192,11 @@ mod tests {
     fn a_step_lists_fewer_children_if_their_names_are_long() {
         let mut tree = Tree::new(1);
         toggle(&mut tree, "/p");
-        (0..5).for_each(|number| drop(toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)))));
-        let (mut list, mut names) = (ChildList::new(&tree, tree.find("/p").unwrap()), Vec::new());
+        for number in 0..5 {
+            toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)));
+        }
+        let mut list = ChildList::new(&tree, tree.find("/p").unwrap());
+        let mut names = Vec::new();
         let steps = [(); 3].map(|()| (list.step(&tree, 9, &mut names), names.len() / (STEP_BYTES / 2)));
         assert_eq!(steps, [(Progress::Partial, 2), (Progress::Partial, 4), (Progress::Complete, 5)]);
     }

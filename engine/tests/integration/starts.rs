@@ -49,14 +49,18 @@ fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), Stor
 
 fn write(layout: &DataLayout, count: u32) {
     let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
-    (0..count).for_each(|_| run.commit_one(100));
+    for _ in 0..count {
+        run.commit_one(100);
+    }
 }
 
 /// A member with four transactions.
 fn member() -> TempDir {
     let home = memory_dir();
     let layout = layout(home.path());
-    layout.homes().into_iter().for_each(|dir| fs::create_dir(dir).unwrap());
+    for dir in layout.homes() {
+        fs::create_dir(dir).unwrap();
+    }
     start(real(), layout.clone()).unwrap();
     write(&layout, 4);
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
@@ -71,7 +75,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     entries.flat_map(below).collect()
 }
 
-/// Damages the first batch, so that the start of the member sets its history aside.
+/// Corrupts the first batch, so that the start of the member sets its history aside.
 fn lose_history(layout: &DataLayout) {
     let (_, path) = segment::list(&layout.log_dir()).unwrap().remove(0);
     let mut bytes = fs::read(&path).unwrap();
@@ -166,7 +170,8 @@ fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
 #[test]
 fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
     let home = member();
-    let (layout, theirs) = (layout(home.path()), Zxid::new(7, 0));
+    let layout = layout(home.path());
+    let theirs = Zxid::new(7, 0);
     lose_history(&layout);
     let mut epochs = layout.epochs(&real(), Zxid::ZERO).unwrap();
     epochs.promise(7).unwrap();
@@ -282,7 +287,7 @@ fn a_copied_log_opens_on_a_full_disk() {
     let layout = layout(home.path());
 
     let disk = SimulatedDisk::new(home.path(), 1);
-    disk.set_room(0);
+    disk.set_free_space(0);
     assert_eq!(start(Arc::new(disk), layout.clone()).unwrap(), (Zxid(4), false));
 
     MARK.write(&*real(), &layout.data_dir).unwrap();
@@ -403,13 +408,19 @@ fn a_disowned_copy_of_the_log_is_not_taken_back() {
 }
 
 #[test]
-fn swapped_settings_and_dangling_links_are_named() {
+fn swapped_settings_are_named() {
     let home = member();
     let layout = layout(home.path());
 
     let swapped = DataLayout { data_dir: layout.log_home.clone(), log_home: layout.data_dir.clone(), ..layout.clone() };
     let refused = start(real(), swapped).unwrap_err().to_string();
     assert!(refused.contains("Set dataDir to the parent of corral-snapshots"), "{refused}");
+}
+
+#[test]
+fn a_dangling_link_is_named() {
+    let home = member();
+    let layout = layout(home.path());
 
     fs::remove_dir_all(layout.snapshot_dir()).unwrap();
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();

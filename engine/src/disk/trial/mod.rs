@@ -132,8 +132,8 @@ impl Trial {
         self.times.fastest(io)
     }
 
-    /// What a write takes in this mode and, if that is another one, in the first of the [`modes`].
-    pub fn figures(&self, mode: Mode) -> String {
+    /// Describes the median write latency in this mode and, if that is another one, in the first of the [`modes`].
+    pub fn latency_summary(&self, mode: Mode) -> String {
         let median_us = |mode| self.times.median_us(mode).unwrap_or_default();
         let mut text = format!("a write takes {} us with {}", median_us(mode), name(mode));
 
@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn the_times_are_kept_for_the_device_on_which_they_were_measured() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (dir, file) = (dir.path(), dir.path().join(FILE));
+        let dir = dir.path();
+        let file = dir.join(FILE);
         assert_eq!(Trial::kept(dir, dir), None);
         let trial = trial(dir, modes());
         trial.keep(&RealFiles, dir).unwrap();
@@ -198,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn the_figures_name_the_gain() {
+    fn the_summary_names_the_gain() {
         let trial = trial(Path::new("."), &MODES);
         let mode = trial.fastest(None);
         let expected = "a write takes 1600 us with uring-direct/fdatasync, and 4000 us with uring-direct/dsync";
-        assert_eq!((mode, trial.figures(mode).as_str()), (MODES[1], expected));
-        assert_eq!(trial.figures(MODES[0]), "a write takes 4000 us with uring-direct/dsync");
+        assert_eq!((mode, trial.latency_summary(mode).as_str()), (MODES[1], expected));
+        assert_eq!(trial.latency_summary(MODES[0]), "a write takes 4000 us with uring-direct/dsync");
     }
 
     #[test]
