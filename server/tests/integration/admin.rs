@@ -159,12 +159,14 @@ fn parse_metrics(text: &str) -> BTreeMap<String, (String, Samples)> {
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
             && !name.is_empty()
     };
+
     while let Some(help) = lines.next() {
         let (name, help) = help.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')).expect(help);
         assert!(is_name(name), "{name}: {help}");
         assert!(help.ends_with('.'), "{name}: {help}");
         let kind = lines.next().and_then(|line| line.strip_prefix("# TYPE ")?.strip_prefix(name)?.strip_prefix(' '));
         let kind = kind.unwrap_or_else(|| panic!("{name} has no type"));
+
         let mut samples = Samples::new();
         while let Some(line) = lines.next_if(|line| !line.starts_with('#')) {
             let (key, value) = line.rsplit_once(' ').expect(line);
@@ -183,6 +185,7 @@ fn parse_metrics(text: &str) -> BTreeMap<String, (String, Samples)> {
             let value = value.parse().unwrap_or_else(|_| panic!("{line}"));
             assert!(samples.insert(key.to_owned(), value).is_none(), "{line} is there twice");
         }
+
         if kind == "histogram" {
             check_histogram(name, &samples);
         }
@@ -220,7 +223,9 @@ fn metrics_follow_the_rules_of_prometheus() {
     let (server, admin) =
         start(dir.path(), &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"]);
     let mut client = server.client();
-    (0..50).for_each(|nth| create(&mut client, &format!("/{nth}"), b"").unwrap());
+    for nth in 0..50 {
+        create(&mut client, &format!("/{nth}"), b"").unwrap();
+    }
     let metrics = eventually("all replies are counted", || {
         let metrics = parse_metrics(&get(admin, "/metrics").1);
         (metrics["stage_seconds"].1["stage_seconds_count{stage=\"reply\"}"] >= 50.0).then_some(metrics)
@@ -228,14 +233,14 @@ fn metrics_follow_the_rules_of_prometheus() {
     let value = |name: &str, key: &str| metrics[name].1[key];
     assert_eq!(value("znode_count", "znode_count"), 55.0);
     assert_eq!(value("server_state", "server_state{value=\"standalone\"}"), 1.0);
-    let (count, sum) =
-        (value("log_write_seconds", "log_write_seconds_count"), value("log_write_seconds", "log_write_seconds_sum"));
+    let count = value("log_write_seconds", "log_write_seconds_count");
+    let sum = value("log_write_seconds", "log_write_seconds_sum");
     assert!(count >= 50.0, "{count} writes took {sum} s");
     assert!(sum > 0.0, "{count} writes took {sum} s");
     assert!(sum < WAIT_MAX.as_secs_f64(), "{count} writes took {sum} s");
     assert!(value("updatelatency", "updatelatency_count") >= 50.0);
-    let (median, slowest) =
-        (value("updatelatency", "updatelatency{quantile=\"0.5\"}"), value("max_latency", "max_latency"));
+    let median = value("updatelatency", "updatelatency{quantile=\"0.5\"}");
+    let slowest = value("max_latency", "max_latency");
     assert!(median > 0.0, "{median} ms of {slowest}");
     assert!(median <= slowest, "{median} ms of {slowest}");
     assert!(value("log_disk_bytes_left", "log_disk_bytes_left") > 1e6);
@@ -328,7 +333,8 @@ fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
     // Some of the metrics exist only with TLS.
     let dir = temp_dir();
     let ca = Ca::new(dir.path(), "ca");
-    let (own, ca) = (ca.issue("server").display().to_string(), ca.path.display());
+    let own = ca.issue("server").display().to_string();
+    let ca = ca.path.display();
     let tls = format!(
         "secureClientPort=0\nssl.keyStore.location={own}\nssl.clientAuth=none\n\
          admin.portUnification=true\nssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={ca}"

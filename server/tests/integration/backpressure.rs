@@ -76,8 +76,10 @@ fn retry(address: SocketAddr, session: Session, value: &[u8]) -> RawClient {
 fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
     let ensemble = ensemble_with_long_timeouts();
     let leader = ensemble.address(3);
-    let (session, mut reader, value) = (client(leader).session(), client(leader), vec![7; VALUE]);
-    for id in [1, 2].into_iter() {
+    let session = client(leader).session();
+    let mut reader = client(leader);
+    let value = vec![7; VALUE];
+    for id in [1, 2] {
         ensemble.pause(id);
     }
     for _ in 0..200 {
@@ -116,12 +118,15 @@ fn a_member_that_takes_a_snapshot_holds_one_tree() {
     let mut restart = |missed: usize| {
         ensemble.kill(1);
         let mut writer = client(ensemble.address(3));
-        (0..missed).for_each(|_| set(&mut writer, "/", b"later").unwrap());
+        for _ in 0..missed {
+            set(&mut writer, "/", b"later").unwrap();
+        }
         ensemble.start(1, &CORRAL);
         ensemble.await_serving(1);
         (ensemble.high_water_mib(1), ensemble.log_text(1).matches("has arrived").count())
     };
-    let ((plain, before), (with_snapshot, after)) = (restart(0), restart(1100));
+    let (plain, before) = restart(0);
+    let (with_snapshot, after) = restart(1100);
     assert_eq!(after, before + 1, "it was sent a snapshot");
     assert!(with_snapshot < plain + TREE_MIB / 4, "{with_snapshot} MiB with a snapshot, {plain} MiB without");
 }

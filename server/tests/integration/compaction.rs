@@ -15,9 +15,12 @@ const WRITES: u64 = 1500;
 
 #[test]
 fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
-    let (dir, settings) = (temp_dir(), ["autopurge.purgeInterval=0", "snapCount=500", "scrub.intervalSeconds=1"]);
+    let dir = temp_dir();
+    let settings = ["autopurge.purgeInterval=0", "snapCount=500", "scrub.intervalSeconds=1"];
     let server = Server::start(dir.path(), &settings);
-    let (mut client, mut random, mut data) = (server.client(), SmallRng::seed_from_u64(1), [0; 100]);
+    let mut client = server.client();
+    let mut random = SmallRng::seed_from_u64(1);
+    let mut data = [0; 100];
     for n in 0..WRITES {
         random.fill_bytes(&mut data);
         create(&mut client, &format!("/n{n}"), &data).unwrap();
@@ -47,7 +50,9 @@ fn a_history_that_a_snapshot_replaces_is_kept_until_it_is_purged() {
     ensemble.start_each(&[&Implementation::Corral; 3]);
     create(&mut connect(&[ensemble.address(1)]), "/early", b"").unwrap();
     ensemble.kill(1);
-    (0..3).for_each(|n| create(&mut connect(&[ensemble.address(2)]), &format!("/n{n}"), b"").unwrap());
+    for n in 0..3 {
+        create(&mut connect(&[ensemble.address(2)]), &format!("/n{n}"), b"").unwrap();
+    }
     ensemble.start(1, &Implementation::Corral);
     create(&mut connect(&[ensemble.address(1)]), "/late", b"").unwrap();
     let kept = ensemble.dir(1).join("corral-log.superseded-1");
@@ -71,7 +76,9 @@ fn restarts_do_not_postpone_a_snapshot() {
     for _ in 0..3 {
         let server = start();
         let mut client = server.client();
-        (0..40).for_each(|_| set(&mut client, "/", b"").unwrap());
+        for _ in 0..40 {
+            set(&mut client, "/", b"").unwrap();
+        }
     }
     let _server = start();
     eventually("there is a snapshot", || snapshot::list(&dir.path().join("corral-snapshots")).unwrap().pop());

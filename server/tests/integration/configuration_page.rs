@@ -95,6 +95,7 @@ fn page() -> String {
     let waiting: Vec<&str> =
         KEYS.iter().filter(|key| matches!(key.support, KeySupport::NotYet)).map(|key| key.name).collect();
     put(&names(&waiting));
+
     put("\n## Rejected keys\n\nThe server does not start if one is set.\n\n| key | reason |\n|---|---|");
     for key in KEYS {
         if let KeySupport::Refused { reason, except } = key.support {
@@ -102,6 +103,7 @@ fn page() -> String {
             put(&format!("| `{}` | {reason}{except} |", key.name));
         }
     }
+
     put("\n## Ignored keys\n\nThey are accepted and have no effect on a running server, for the reason given.\n\n\
          | reason | keys |\n|---|---|");
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

@@ -29,6 +29,7 @@ fn connections(wanted: usize) {
     let settings = ["maxClientCnxns=0", "maxSessionTimeout=600000"];
     let server = Server::run(command_with_ulimit("-S -n 256", dir.path(), &settings));
     assert_eq!(server.metric("zk_max_file_descriptor_count"), most as f64);
+
     let began = Instant::now();
     let mut client = server.client();
     create(&mut client, "/x", b"").unwrap();
@@ -36,6 +37,7 @@ fn connections(wanted: usize) {
     let mut crowd = Crowd::default();
     crowd.grow(server.address, count, Duration::from_secs(600));
     let connected = began.elapsed();
+
     crowd.ask(&Request::Ping);
     crowd.ask(&Request::GetData(PathWatch { path: "/x", watch: false }));
     crowd.ask(&Request::SetData(SetDataRequest { path: "/x", data: Some(b"y"), version: -1 }));
@@ -45,6 +47,7 @@ fn connections(wanted: usize) {
         began.elapsed(),
         processor_time(server.pid())
     );
+
     assert!(server.metric("zk_num_alive_connections") >= count as f64);
     assert!(server.metric("zk_open_file_descriptor_count") > count as f64);
     assert_eq!(server.metric("zk_global_sessions"), count as f64);
@@ -69,6 +72,7 @@ fn replay(count: usize) {
     // `-n` sets the hard limit, too: the server cannot raise it, so it must not keep a descriptor open for each
     // segment.
     let start = || Server::run(command_with_ulimit("-n 100", dir.path(), &["preAllocSize=64", "snapCount=1000000"]));
+
     let server = start();
     let mut client = server.client();
     let mut written = 0;
@@ -77,6 +81,7 @@ fn replay(count: usize) {
         written += 1;
     }
     server.kill();
+
     for _ in 0..2 {
         let server = start();
         assert!(server.banner.contains("transactions replayed"), "{}", server.banner);
@@ -96,7 +101,9 @@ fn leaked_connections_do_not_stop_segments_or_snapshots_with_many_cores() {
     let mut client = server.client();
     let leak = |_| BlockingClient::connect(server.address, Session::new(WAIT_MAX), WAIT_MAX).ok();
     let leaked = Vec::from_iter((0..600).map_while(leak));
-    (0..100).for_each(|_| set(&mut client, "/", &[7; 30_000]).unwrap());
+    for _ in 0..100 {
+        set(&mut client, "/", &[7; 30_000]).unwrap();
+    }
     let log = server.log_text();
     assert!(leaked.len() > 100, "{log}");
     assert!(log.contains("the limit of open files"), "{log}");

@@ -56,7 +56,8 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
                 client.request(&Request::Delete(PathVersion { path: &oldest, version: -1 })).unwrap();
             }
         });
-        let (_stop, mut last) = (StopGuard(&stop), Zxid::ZERO);
+        let _stop = StopGuard(&stop);
+        let mut last = Zxid::ZERO;
         for _ in 0..20 {
             // A new session is a transaction, so the zxid grows even if the writer is slow.
             server.client();

@@ -88,7 +88,11 @@ fn a_disk_write_takes_more_commits_under_more_load() {
     let server = Server::start(dir.path(), &["preAllocSize=16384"]);
     let mut client = server.client();
     create(&mut client, "/x", b"").unwrap();
-    let alone = batch_size(&server, || (0..100).for_each(|n| set(&mut client, "/x", &[n]).unwrap()));
+    let alone = batch_size(&server, || {
+        for n in 0..100 {
+            set(&mut client, "/x", &[n]).unwrap();
+        }
+    });
     let together = batch_size(&server, || {
         std::thread::scope(|scope| {
             for _ in 0..8 {
@@ -160,7 +164,9 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     damage(&whole_snapshots()[0].1);
     let server = Server::start(dir.path(), &settings);
     let mut client = server.client();
-    (0..1000).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some()));
+    for n in 0..1000 {
+        assert!(get(&mut client, &format!("/n{n}")).is_some());
+    }
     server.kill();
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
@@ -188,7 +194,8 @@ fn hostile_connections_cost_bounded_memory_and_do_not_block_others() {
     let mut client = server.client();
     create(&mut client, "/big", &vec![1; 500_000]).unwrap();
     let before = resident_bytes(server.pid());
-    let (stop, served) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let served = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let steady = scope.spawn(|| {
             let mut client = server.client();
@@ -241,7 +248,9 @@ fn startup_releases_the_log_that_the_retained_snapshots_cover() {
     let server = Server::start(dir.path(), &[&settings[..], &["autopurge.purgeInterval=0"]].concat());
     let mut client = server.client();
     eventually("there are many snapshots", || {
-        (0..40).for_each(|_| set(&mut client, "/", &[7; 3000]).unwrap());
+        for _ in 0..40 {
+            set(&mut client, "/", &[7; 3000]).unwrap();
+        }
         (corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap().len() >= 12).then_some(())
     });
     server.kill();

@@ -14,7 +14,7 @@ fn a_candidate_whose_quorum_port_refuses_is_passed_over() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set_for_member(3, &format!("server.3={}:2889:3888", ensemble.address(3).ip()));
     ensemble.set("db.autocreate=true");
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_all();
@@ -35,7 +35,8 @@ fn an_observer_votes_for_its_own_promotion_when_the_leader_has_failed() {
     ensemble.grow(&[&CORRAL; 4], 3);
     ensemble.reconfigure(1, add(&ensemble.line(4, OBSERVER)));
     ensemble.await_mode(4, "observer");
-    let (mut client, line) = (connect(&[ensemble.address(1)]), ensemble.line(4, PARTICIPANT));
+    let mut client = connect(&[ensemble.address(1)]);
+    let line = ensemble.line(4, PARTICIPANT);
     ensemble.pause(2);
     std::thread::scope(|scope| {
         scope.spawn(|| reconfig(&mut client, add(&line)).expect_err("only two of the four new voters acknowledge"));
@@ -56,18 +57,18 @@ fn a_member_that_has_missed_the_activation_dials_the_pending_addresses() {
     // The new quorum needs server 2 or 4, so the change waits while they are paused.
     let lines = [&moved[..], &[ensemble.line(4, PARTICIPANT)]].concat().join(",");
     let mut client = connect(&[ensemble.address(1)]);
-    for id in [2, 4].into_iter() {
+    for id in [2, 4] {
         ensemble.pause(id);
     }
     std::thread::scope(|scope| {
         let request = scope.spawn(|| reconfig(&mut client, bulk(&lines)));
         wait_until("the change is logged", || is_logged(ensemble.dir(3), moved[0].as_bytes()));
         ensemble.kill(3);
-        for id in [2, 4].into_iter() {
+        for id in [2, 4] {
             ensemble.resume(id);
         }
         let active = request.join().unwrap().unwrap();
-        for id in [1, 2].into_iter() {
+        for id in [1, 2] {
             ensemble.await_files(id, &active);
         }
     });

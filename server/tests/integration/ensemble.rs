@@ -95,13 +95,17 @@ fn an_ensemble_recovers_after_all_members_are_killed() {
     let writers = Writers::start(&ensemble.addresses(), 3);
     for _ in 0..rounds(2) {
         writers.await_more(500);
-        (1..=3).for_each(|id| ensemble.kill(id));
+        for id in 1..=3 {
+            ensemble.kill(id);
+        }
         // A power loss may leave any bytes behind the last durable write.
         let (segment, end) = ensemble.end_of_log(2);
         if end < segment.metadata().unwrap().len() {
             overwrite(&segment, end, &[0xa5; 4096]);
         }
-        (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
+        for id in 1..=3 {
+            ensemble.start(id, &CORRAL);
+        }
     }
     writers.await_more(200);
     let promised = writers.finish();
@@ -160,7 +164,9 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.start_all(&CORRAL);
     create(&mut connect(&ensemble.addresses()), "/node", b"").unwrap();
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     ensemble.wipe(1);
     ensemble.start(1, &CORRAL);
     let mut early = eventually("member 1 listens", || TcpStream::connect(ensemble.address(1)).ok());
@@ -184,19 +190,28 @@ fn a_history_whose_zxids_were_reused_is_noticed() {
     ensemble.start_all(&CORRAL);
     let fill = |ensemble: &Ensemble, name: &str, count: usize| {
         let mut client = connect(&[ensemble.address(2)]);
-        (0..count).for_each(|n| create(&mut client, &format!("/{name}{n}"), b"").unwrap());
+        for n in 0..count {
+            create(&mut client, &format!("/{name}{n}"), b"").unwrap();
+        }
     };
     fill(&ensemble, "first", 100);
-    (1..=3).for_each(|id| ensemble.kill(id));
-    (2..=3).for_each(|id| ensemble.wipe(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    for id in 2..=3 {
+        ensemble.wipe(id);
+    }
     ensemble.set("db.autocreate=true");
-    (2..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_serving(2);
     fill(&ensemble, "second", 150);
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
     fill(&ensemble, "third", 1);
-    let (own, others) = (dump(ensemble.address(1)), dump(ensemble.address(2)));
+    let own = dump(ensemble.address(1));
+    let others = dump(ensemble.address(2));
     assert!(!own.contains_key("/first0"), "{:?}", own.keys());
     assert!(own.contains_key("/second149"), "{:?}", own.keys());
     assert_eq!(own.keys().collect::<Vec<_>>(), others.keys().collect::<Vec<_>>());
@@ -209,12 +224,20 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.start_all(&CORRAL);
     let mut client = connect(&ensemble.addresses());
-    (0..100).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..100 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     drop(client);
-    (1..=3).for_each(|id| ensemble.kill(id));
-    (2..=3).for_each(|id| ensemble.wipe(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    for id in 2..=3 {
+        ensemble.wipe(id);
+    }
     ensemble.set("db.autocreate=true");
-    (2..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
@@ -286,28 +309,43 @@ fn truncate_committed_txns(settings: &str) {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set(settings);
     ensemble.start_all(&CORRAL);
+
     let fill = |ensemble: &Ensemble, name: &str| {
         let mut client = connect(&[ensemble.address(1)]);
-        (0..50).for_each(|n| create(&mut client, &format!("/{name}{n}"), b"").unwrap());
+        for n in 0..50 {
+            create(&mut client, &format!("/{name}{n}"), b"").unwrap();
+        }
     };
     let copied = |from: &Path, to: &Path| {
         let copy = std::process::Command::new("cp").arg("-a").args([from, to]).status();
         assert!(copy.unwrap().success());
     };
+
     fill(&ensemble, "old");
-    (1..=3).for_each(|id| ensemble.kill(id));
-    (2..=3).for_each(|id| copied(ensemble.dir(id), &ensemble.dir(id).with_extension("old")));
-    (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    for id in 2..=3 {
+        copied(ensemble.dir(id), &ensemble.dir(id).with_extension("old"));
+    }
+
+    for id in 1..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     fill(&ensemble, "new");
+
     ensemble.pause(1);
     for id in 2..=3 {
         ensemble.kill(id);
         std::fs::remove_dir_all(ensemble.dir(id)).unwrap();
         std::fs::rename(ensemble.dir(id).with_extension("old"), ensemble.dir(id)).unwrap();
     }
-    (2..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_serving(2);
+
     ensemble.resume(1);
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
     eventually("the member keeps a copy", || ensemble.log_text(1).contains(aside.to_str().unwrap()).then_some(()));
@@ -316,6 +354,7 @@ fn truncate_committed_txns(settings: &str) {
     let tree = dump(ensemble.address(1));
     assert!(tree.contains_key("/old49"), "{:?}", tree.keys());
     assert!(!tree.contains_key("/new0"), "{:?}", tree.keys());
+
     let snapshots = ensemble.dir(1).join("corral-snapshots.given-up-1");
     let kept = corral_engine::history::restore::restore(&snapshots, &aside, 1, |_| ()).unwrap();
     assert!(kept.tree.find("/new49").is_some(), "the copy must have the truncated txns");
@@ -327,18 +366,24 @@ fn a_member_without_its_log_does_not_vote_until_it_has_the_leaders_history() {
     ensemble.set("snapCount=100");
     ensemble.start_all(&CORRAL);
     let mut client = connect(&ensemble.addresses());
-    (0..400).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..400 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     drop(client);
     let log = ensemble.dir(1).join("corral-log");
     let snapshots = ensemble.dir(1).join("corral-snapshots");
     eventually("member 1 has a snapshot", || snapshot::list(&snapshots).unwrap().pop());
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     // An unmounted disk leaves an empty mount point.
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::create_dir(&log).unwrap();
     ensemble.start(1, &CORRAL);
     eventually("the member reports it", || ensemble.log_text(1).contains("This server does not vote").then_some(()));
-    (2..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     assert!(dump(ensemble.address(1)).contains_key("/n399"));
 }
@@ -383,7 +428,11 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     writers.await_more(300);
     let promised = writers.finish();
     ensemble.check(&promised);
-    let kill_all = |ensemble: &mut Ensemble| (1..=3).for_each(|id| ensemble.kill(id));
+    let kill_all = |ensemble: &mut Ensemble| {
+        for id in 1..=3 {
+            ensemble.kill(id);
+        }
+    };
     let nobody_leads = |ensemble: &Ensemble, damaged: &[usize]| {
         for id in damaged {
             eventually("the damaged member does not vote", || {
@@ -396,7 +445,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 
     kill_all(&mut ensemble);
     ensemble.corrupt_log(1);
-    for id in [1, 3].into_iter() {
+    for id in [1, 3] {
         ensemble.start(id, &CORRAL);
     }
     nobody_leads(&ensemble, &[1]);
@@ -406,7 +455,9 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     kill_all(&mut ensemble);
     ensemble.corrupt_log(2);
     ensemble.corrupt_log(3);
-    (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     nobody_leads(&ensemble, &[2, 3]);
     // `docs/troubleshooting.md` describes this way out. The emptied member votes again, which gives a quorum. Its
     // leader then sends its history to the other damaged member.
@@ -425,12 +476,14 @@ fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize
     ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(200);
+
     let leader = ensemble.leader();
     let late = leader % 3 + 1;
     ensemble.kill(late);
     let before = [leader, late].map(|id| ensemble.log_text(id).len());
     writers.await_more(3000);
     meanwhile(&ensemble, leader);
+
     ensemble.start(late, &CORRAL);
     ensemble.await_serving(late);
     writers.await_more(200);
@@ -438,6 +491,7 @@ fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize
     ensemble.check(&promised);
     assert_eq!(ensemble.leader(), leader);
     let log_text = (ensemble.log_text(leader).split_off(before[0]), ensemble.log_text(late).split_off(before[1]));
+
     // A restart must find the received txns in the follower's log.
     ensemble.kill(late);
     ensemble.start(late, &CORRAL);
@@ -463,14 +517,18 @@ fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
     ensemble.set("commitLogCount=1\nsnapCount=50\nautopurge.purgeInterval=0");
     ensemble.start_all(&CORRAL);
     let mut client = connect(&ensemble.addresses());
-    (0..60).for_each(|n| create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap());
+    for n in 0..60 {
+        create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap();
+    }
     let leader = ensemble.leader();
     let late = leader % 3 + 1;
     ensemble.await_all();
     ensemble.kill(late);
     let before = ensemble.log_text(late).len();
     let mut client = connect(&[ensemble.address(leader)]);
-    (0..600).for_each(|_| set(&mut client, "/n0", b"small").unwrap());
+    for _ in 0..600 {
+        set(&mut client, "/n0", b"small").unwrap();
+    }
     ensemble.start(late, &CORRAL);
     ensemble.await_serving(late);
     assert!(ensemble.log_text(leader).contains("is synchronized from the log"), "{}", ensemble.log_text(leader));
@@ -567,14 +625,18 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
             create(&mut client, &format!("/filling-{end}"), b"").unwrap();
             None
         });
-        (1..=3).filter(|id| *id != leader).for_each(|id| ensemble.pause(id));
+        for id in (1..=3).filter(|id| *id != leader) {
+            ensemble.pause(id);
+        }
         let after = std::thread::scope(|scope| {
             scope.spawn(|| create(&mut client, "/never", &[7; 30_000]).expect_err("no quorum has the write"));
             eventually("the write is in the leader's log", || {
                 let (at, after) = ensemble.end_of_log(leader);
                 (at == segment && after > before + 30_000).then_some(after)
             });
-            (1..=3).for_each(|id| ensemble.kill(id));
+            for id in 1..=3 {
+                ensemble.kill(id);
+            }
             ensemble.end_of_log(leader).1
         });
         let (from, left) = lost(after - before);
@@ -603,7 +665,8 @@ fn a_session_moves_between_servers_and_ends_everywhere() {
     ensemble.set(STABLE_LEADER);
     ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
-    let (here, there) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let here = leader % 3 + 1;
+    let there = (leader + 1) % 3 + 1;
     let at =
         |id: usize, session: Session| BlockingClient::connect(ensemble.address(id), session, corral_testkit::WAIT_MAX);
     let mut client = at(here, Session::new(Duration::from_secs(4))).unwrap();

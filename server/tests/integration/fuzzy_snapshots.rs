@@ -18,8 +18,10 @@ const CORRAL: Implementation = Implementation::Corral;
 
 /// Replaces the history in `dir` by a snapshot that was sent while `/secret` got a new ACL.
 fn receive_snapshot(dir: &Path) {
-    let (snapshots, log) = (dir.join("corral-snapshots"), dir.join("corral-log"));
-    let (tree, mut image) = (restore(&snapshots, &log, 1, |_| ()).unwrap().tree, Builder::new(1));
+    let snapshots = dir.join("corral-snapshots");
+    let log = dir.join("corral-log");
+    let tree = restore(&snapshots, &log, 1, |_| ()).unwrap().tree;
+    let mut image = Builder::new(1);
     tree.walk(0, usize::MAX, |path, mut node| {
         node.stat.aversion += i32::from(path == "/secret");
         image

@@ -39,7 +39,9 @@ fn the_data_moves_to_corral_and_back_any_number_of_times() {
             tree = dump(server.address);
             assert!(stderr(&volumes.revert()).contains("another server is using"));
             server.kill();
-            (0..2).for_each(|_| assert!(volumes.revert().status.success()));
+            for _ in 0..2 {
+                assert!(volumes.revert().status.success());
+            }
             assert!(volumes.log.join("version-2").is_dir());
             assert!(!volumes.log.join("corral-log").exists());
             assert!(volumes.log.join(format!("corral.reverted-{round}/corral-log")).is_dir());
@@ -138,7 +140,8 @@ fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
     };
     refuses(too_large, &["the conversion needs about", "are free"]);
 
-    let (volumes, taken) = (Volumes::of_zookeeper(true), TcpListener::bind("127.0.0.1:0").unwrap());
+    let volumes = Volumes::of_zookeeper(true);
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = format!("clientPort={}", taken.local_addr().unwrap().port());
     assert_refused(&volumes.data, &[&volumes.setting, &port], 3, &["stop the ZooKeeper server first"]);
     // Regression: with a forgotten dataLogDir, the first snapshot was imported as the whole data.

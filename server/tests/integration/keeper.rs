@@ -123,7 +123,9 @@ fn a_protected_child_passes_every_filter_and_does_not_prevent_a_removal() {
 #[test]
 fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
     let (server, mut client, _dir) = start(&[]);
-    (0..3).for_each(|number| create(&mut server.client(), &format!("/{number}"), &[b'x'; 1_000_000]).unwrap());
+    for number in 0..3 {
+        create(&mut server.client(), &format!("/{number}"), &[b'x'; 1_000_000]).unwrap();
+    }
     let reads = |count| [vec![read(GetData, "/0"); count], vec![read(Exists, "/")]].concat();
     let values = |reply: String| reply.len() / 1_000_000;
     let request = (22, Batch::encode(&reads(69)));
@@ -133,7 +135,9 @@ fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
     std::thread::scope(|scope| {
         let second = scope.spawn(|| values(KeeperClient::connect(server.address).multi_read(&reads(69))));
         eventually("the second request has arrived", || (server.metric("zk_outstanding_requests") > 0.0).then_some(()));
-        (0..3).for_each(|_| assert_eq!(values(client.multi_read(&reads(30))), 30));
+        for _ in 0..3 {
+            assert_eq!(values(client.multi_read(&reads(30))), 30);
+        }
         assert!(!second.is_finished());
         drop(slow);
         assert_eq!(second.join().unwrap(), 69);
@@ -207,7 +211,8 @@ fn a_series_of_expensive_removals_is_interleaved_with_commits() {
     create_many(&mut server.client(), &["/a".to_owned()].into_iter().chain(paths).collect::<Vec<_>>(), 0);
     let batches = || server.metric("zk_log_batches");
     // Each search does more than 1 MiB of work before it exceeds the size of a transaction, and the window has 16 MiB.
-    let (before, replies) = (batches(), client.pipeline(&vec![encoded(&remove("/a", u32::MAX)); 160]));
+    let before = batches();
+    let replies = client.pipeline(&vec![encoded(&remove("/a", u32::MAX)); 160]);
     assert!(replies.iter().all(|reply| reply == "NotEmpty"));
     eventually("the requests were committed in many batches", || (batches() >= before + 10.0).then_some(()));
 }

@@ -62,14 +62,17 @@ fn silent_sessions_expire_and_active_ones_do_not() {
         create_with_flags(upgraded, &format!("/active-{at}"), 1).unwrap();
     }
     let silent = members.map(|at| {
-        let (local, mut upgraded) = (open(at, 2), open(at, 2));
+        let local = open(at, 2);
+        let mut upgraded = open(at, 2);
         create_with_flags(&mut upgraded, &format!("/silent-{at}"), 1).unwrap();
         assert_eq!(metric(ensemble.address(at), "zk_local_sessions"), 2.0, "member {at}");
         local.session()
     });
     for (at, session) in members.into_iter().zip(silent) {
         eventually("the silent sessions expire", || {
-            active.iter_mut().flatten().for_each(|client| _ = client.request(&Request::Ping).unwrap());
+            for client in active.iter_mut().flatten() {
+                client.request(&Request::Ping).unwrap();
+            }
             let is_upgraded_gone = owner(&ensemble, at, &format!("/silent-{at}")).is_none();
             (is_upgraded_gone && metric(ensemble.address(at), "zk_local_sessions") == 1.0).then_some(())
         });

@@ -21,7 +21,8 @@ fn path(number: usize) -> String {
 /// Until `stop`, puts an item behind the queue and then takes the first one.
 fn turn_over(client: &mut BlockingClient, stop: &AtomicBool) {
     for first in (0..).take_while(|_| !stop.load(Relaxed)) {
-        let (old, new) = (path(first), path(first + COUNT));
+        let old = path(first);
+        let new = path(first + COUNT);
         let put = CreateRequest { path: &new, data: None, acl: AclList::OPEN, flags: 0 };
         let both = [Request::Create(put), Request::Delete(PathVersion { path: &old, version: -1 })];
         client.pipeline(&both, |_, header, _| assert_eq!(header.error, 0)).unwrap();
@@ -33,7 +34,9 @@ fn a_queue_that_changes_is_listed_as_it_was_at_one_moment() {
     for own_core in ["replica.ownCore=false", "replica.ownCore=true"] {
         let dir = temp_dir();
         let server = Server::start(dir.path(), &[LONG_TICK, "coreThreads=2", own_core]);
-        let (mut writer, mut reader, stop) = (server.client(), server.client(), AtomicBool::new(false));
+        let mut writer = server.client();
+        let mut reader = server.client();
+        let stop = AtomicBool::new(false);
         create(&mut writer, "/queue", b"").unwrap();
         create_many(&mut writer, &(0..COUNT).map(path).collect::<Vec<_>>(), 0);
         std::thread::scope(|scope| {
@@ -64,10 +67,14 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
     let mut clients = [(); 3].map(|()| server.client());
     create(&mut clients[0], "/queue", b"").unwrap();
     let paths: Vec<String> = (0..4500).map(path).collect();
-    clients.iter_mut().zip(paths.chunks(1500)).for_each(|(client, own)| create_many(client, own, 1));
+    for (client, own) in clients.iter_mut().zip(paths.chunks(1500)) {
+        create_many(client, own, 1);
+    }
     let watches: Vec<_> = paths.iter().map(|path| Request::Exists(PathWatch { path, watch: true })).collect();
     for client in &mut clients[..2] {
-        watches.chunks(500).for_each(|some| client.pipeline(some, |_, _, _| {}).unwrap());
+        for some in watches.chunks(500) {
+            client.pipeline(some, |_, _, _| {}).unwrap();
+        }
     }
     let word = |word| four_letter_word(server.address, word, WAIT_MAX).unwrap();
     assert_eq!(word("wchs"), "2 connections watching 4500 paths\nTotal watches:9000\n");

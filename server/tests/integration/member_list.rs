@@ -15,12 +15,16 @@ const MISMATCH: &str = "zk_member_list_mismatch";
 /// Writes the voters 1 to `count` into the configuration of a stopped server, as a chart generates it.
 fn generate(ensemble: &Ensemble, id: usize, count: usize) {
     ensemble.unset(id, &["server.", "dynamicConfigFile"]);
-    (1..=count).for_each(|other| ensemble.set_for_member(id, &ensemble.line(other, PARTICIPANT)));
+    for other in 1..=count {
+        ensemble.set_for_member(id, &ensemble.line(other, PARTICIPANT));
+    }
 }
 
 /// Stops all servers, and starts the first `count` with generated files.
 fn restart_all(ensemble: &mut Ensemble, count: usize) {
-    ensemble.running().into_iter().for_each(|id| ensemble.kill(id));
+    for id in ensemble.running() {
+        ensemble.kill(id);
+    }
     for id in 1..=count {
         generate(ensemble, id, count);
         ensemble.start(id, &CORRAL);
@@ -58,19 +62,23 @@ fn an_edit_takes_effect_when_all_members_restart() {
 #[test]
 fn an_edited_server_does_not_go_back_to_an_older_list() {
     let mut ensemble = Ensemble::reconfigurable(5);
-    for count in [5, 3].into_iter() {
+    for count in [5, 3] {
         restart_all(&mut ensemble, count);
     }
     ensemble.kill(3);
     create(&mut connect(&[ensemble.address(ensemble.leader())]), "/without-3", b"").unwrap();
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.kill(id);
     }
-    (1..=5).for_each(|id| generate(&ensemble, id, 5));
-    (3..=5).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=5 {
+        generate(&ensemble, id, 5);
+    }
+    for id in 3..=5 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4, 5");
     ensemble.assert_nobody_serves_for(TICK * 6);
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     assert!(dump(ensemble.address(5)).contains_key("/without-3"));
@@ -95,16 +103,20 @@ fn servers_without_a_stored_list_can_lead_an_edit() {
 #[test]
 fn a_second_edit_does_not_go_back_behind_a_pending_list() {
     let mut ensemble = Ensemble::reconfigurable(5);
-    for count in [5, 3].into_iter() {
+    for count in [5, 3] {
         restart_all(&mut ensemble, count);
     }
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     // This is its state if it stops between `NEWLEADER` and `UPTODATE`.
     let list = |id| ensemble.dir(id).join("membership/zoo.cfg.dynamic");
     fs::rename(list(3), list(3).with_added_extension("next")).unwrap();
     fs::copy(list(4), list(3)).unwrap();
     generate(&ensemble, 3, 4);
-    (3..=5).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 3..=5 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4");
     ensemble.assert_nobody_serves_for(TICK * 6);
 }
@@ -168,7 +180,9 @@ fn a_list_does_not_outlive_a_revert() {
     restart_all(&mut ensemble, 1);
     create(&mut connect(&[ensemble.address(1)]), "/first", b"").unwrap();
     revert(&mut ensemble, 1);
-    (1..=3).for_each(|id| ensemble.unset(id, &["reconfigEnabled", "standaloneEnabled"]));
+    for id in 1..=3 {
+        ensemble.unset(id, &["reconfigEnabled", "standaloneEnabled"]);
+    }
     restart_all(&mut ensemble, 3);
     assert!(dump(ensemble.address(3)).contains_key("/first"));
     assert_eq!(["membership", "membership.retired-1"].map(|name| ensemble.dir(1).join(name).exists()), [false, true]);

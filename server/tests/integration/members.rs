@@ -42,7 +42,8 @@ fn other_members_are_accepted_when_there_are_free_descriptors_again() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
-    let (pid, host) = (ensemble.pid(leader), ensemble.address(leader).ip());
+    let pid = ensemble.pid(leader);
+    let host = ensemble.address(leader).ip();
     let limit = limit_files(pid, next_descriptor(pid));
     // The leader also answers servers that are not in its configuration.
     let sid = ServerId(200);
@@ -77,7 +78,9 @@ fn other_members_are_accepted_when_there_are_free_descriptors_again() {
 fn a_member_without_data_votes_only_if_it_is_declared_new() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("db.autocreate=false");
-    (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     for id in 1..=3 {
         eventually("it says why", || ensemble.log_text(id).find("db.autocreate is false"));
     }
@@ -88,10 +91,14 @@ fn a_member_without_data_votes_only_if_it_is_declared_new() {
     }
     ensemble.start_all(&CORRAL);
     // A member that has lost its data, and one that has not, are no quorum.
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     ensemble.wipe(1);
     ensemble.set("db.autocreate=false");
-    (1..=2).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=2 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.assert_nobody_serves_for(Duration::from_secs(1));
     ensemble.start(3, &CORRAL);
     ensemble.await_all();
@@ -105,8 +112,12 @@ fn a_member_without_data_votes_only_if_it_is_declared_new() {
 fn new_members_do_not_outvote_the_one_with_data() {
     let mut ensemble = Ensemble::new(3, 0);
     let mut alone = Server::start(ensemble.dir(1), &[]);
-    (0..50).for_each(|n| create(&mut alone.client(), &format!("/n{n}"), b"").unwrap());
-    (2..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for n in 0..50 {
+        create(&mut alone.client(), &format!("/n{n}"), b"").unwrap();
+    }
+    for id in 2..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     for id in 2..=3 {
         eventually("it says what it waits for", || ensemble.log_text(id).find("and server 1 may have it"));
     }
@@ -150,7 +161,9 @@ fn the_data_of_another_member_is_refused() {
 #[test]
 fn damaged_epochs_are_written_again_from_their_copy() {
     let dir = temp_dir();
-    let (data, log, members) = (dir.path().join("data"), dir.path().join("log"), three_members());
+    let data = dir.path().join("data");
+    let log = dir.path().join("log");
+    let members = three_members();
     let log_setting = format!("dataLogDir={}", log.display());
     let settings: Vec<&str> = members.iter().map(String::as_str).chain([&*log_setting]).collect();
     fs::create_dir(&data).unwrap();
@@ -187,7 +200,9 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/before", b"").unwrap();
     ensemble.kill(1);
-    (0..10).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..10 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     // In a new epoch without writes, the tree's zxid says nothing about the transactions that the member is sent.
     ensemble.kill(3);
     ensemble.start(3, &CORRAL);

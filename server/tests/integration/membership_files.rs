@@ -21,11 +21,11 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
     let settings = [1, 2].map(|id| ensemble.config_text(id));
     ensemble.set(&ensemble.participants(&[1, 2]).replace(',', "\n"));
     let originals = [1, 2].map(|id| ensemble.config_text(id));
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     let first = ensemble.configuration(1);
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.await_files(id, &first);
     }
     let second = ensemble.reconfigure(1, add(&ensemble.line(3, OBSERVER)));
@@ -37,10 +37,10 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
         let older = ensemble.beside_config(id, &format!("dynamic.{:x}", first.version()));
         assert_eq!(fs::read_to_string(older).unwrap(), first.members());
     }
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.kill(id);
     }
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.assert_configuration(&second);
@@ -52,12 +52,13 @@ fn a_pending_change_survives_two_restarts() {
     let mut ensemble = Ensemble::reconfigurable(2);
     ensemble.start_alone(1, &CORRAL);
     ensemble.start_joiners(1, &[(2, &CORRAL)]);
-    let (mut client, joiner) = (connect(&[ensemble.address(1)]), ensemble.line(2, PARTICIPANT));
+    let mut client = connect(&[ensemble.address(1)]);
+    let joiner = ensemble.line(2, PARTICIPANT);
     ensemble.pause(2);
     std::thread::scope(|scope| {
         scope.spawn(|| reconfig(&mut client, add(&joiner)).expect_err("the new quorum does not acknowledge"));
         eventually("the change is in the log", || is_logged(ensemble.dir(1), joiner.as_bytes()).then_some(()));
-        for id in [1, 2].into_iter() {
+        for id in [1, 2] {
             ensemble.kill(id);
         }
     });
@@ -77,7 +78,7 @@ fn a_pending_change_survives_two_restarts() {
     ensemble.start(2, &CORRAL);
     let completed = ensemble.configuration(2);
     assert_eq!(completed.text, pending.trim_end());
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.await_files(id, &completed);
     }
 }

@@ -76,7 +76,7 @@ fn idle_connections_return_their_buffers() {
     let mut crowd = Vec::from_iter((0..900).map(|_| client(&server)));
     let each = bytes_each(&server, "connections that were busy", crowd.len(), || {
         for it in crowd.iter_mut() {
-            _ = get(it, "/config")
+            get(it, "/config");
         }
     });
     assert!(each * crowd.len() < 12 << 20, "{each} bytes");
@@ -142,12 +142,16 @@ fn watches(count: usize) {
     let server = server(dir.path());
     let mut clients: Vec<BlockingClient> = (0..10).map(|_| client(&server)).collect();
     watch_again(&mut clients[0], "warm", 1000);
+
     let each = bytes_each(&server, "watches", 10 * count, || {
-        clients.iter_mut().enumerate().for_each(|(n, client)| watch_again(client, &format!("w{n}"), count));
+        for (n, client) in clients.iter_mut().enumerate() {
+            watch_again(client, &format!("w{n}"), count);
+        }
     });
     // The allocator may have free memory of threads that have ended, or not.
     let allocator = (1 << 20) / (10 * count);
     assert!(each <= 100 + allocator, "{each} bytes");
+
     // Check that the watches exist: the first and the last one of a client fire.
     let mut other = client(&server);
     create(&mut other, "/w7", b"").unwrap();
@@ -156,6 +160,7 @@ fn watches(count: usize) {
         create(&mut other, &path, b"").unwrap();
         assert_eq!(clients[7].wait_event().unwrap(), Some((EventType::NodeCreated, path)));
     }
+
     // The server removes the watches of closed connections.
     drop(clients);
     eventually("no watches are left", || {
@@ -196,7 +201,8 @@ fn recursive_watch_at_full_scale() {
 fn recursive_watch(count: usize) {
     let dir = temp_dir();
     let server = server(dir.path());
-    let (mut watcher, mut writer) = (client(&server), client(&server));
+    let mut watcher = client(&server);
+    let mut writer = client(&server);
     create(&mut writer, "/tree", b"").unwrap();
     watcher.request(&Request::AddWatch("/tree", AddWatchMode::Recursive)).expect("the watch is set");
     let paths: Vec<String> = (0..count).map(|n| format!("/tree/{n:06}")).collect();

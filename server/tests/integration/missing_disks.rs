@@ -61,7 +61,9 @@ impl Dirs {
     fn fill(&self) {
         let server = self.start();
         let mut client = server.client();
-        (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+        for n in 0..300 {
+            create(&mut client, &format!("/n{n}"), b"").unwrap();
+        }
         eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
         create(&mut client, "/last", b"").unwrap();
         server.kill();
@@ -71,7 +73,9 @@ impl Dirs {
     fn has_all(&self) {
         let server = self.start();
         let mut client = server.client();
-        (0..300).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}"));
+        for n in 0..300 {
+            assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
+        }
         assert!(get(&mut client, "/last").is_some());
     }
 }
@@ -99,7 +103,8 @@ fn the_directory_of_the_log_may_be_that_of_the_data_under_another_name() {
     fs::create_dir(&dirs.data).unwrap();
     std::os::unix::fs::symlink(&dirs.data, &dirs.log).unwrap();
     // At the first start, this directory does not exist yet.
-    (dirs.data, dirs.log) = (dirs.data.join("zk"), dirs.log.join("zk"));
+    dirs.data = dirs.data.join("zk");
+    dirs.log = dirs.log.join("zk");
     dirs.fill();
     dirs.has_all();
 }
@@ -195,14 +200,18 @@ fn a_damaged_identity_is_written_again() {
     let identity = Identity::read(&dirs.data).unwrap();
     let damage = |dir: &PathBuf| fs::write(dir.join("corral-identity"), "").unwrap();
     for damaged in [&identity_dirs[..1], &identity_dirs[1..2], &identity_dirs[2..], &identity_dirs[..2]] {
-        damaged.iter().for_each(damage);
+        for dir in damaged {
+            damage(dir);
+        }
         dirs.has_all();
         for dir in identity_dirs.iter() {
             assert_eq!(Identity::read(dir).unwrap(), identity, "{}", dir.display());
         }
     }
     // Without any copy, the message says what the file is for, and names it.
-    identity_dirs.iter().for_each(damage);
+    for dir in &identity_dirs {
+        damage(dir);
+    }
     for dir in &identity_dirs[..2] {
         let file = dir.join("corral-identity");
         fs::remove_file(dirs.data.join(high_water_mark::FILE)).unwrap_or_default();
@@ -224,7 +233,8 @@ fn a_server_whose_data_disk_is_not_mounted_does_not_start() {
 
 #[test]
 fn swapped_disks_are_noticed() {
-    let (one, other) = (Dirs::new(), Dirs::new());
+    let one = Dirs::new();
+    let other = Dirs::new();
     one.fill();
     other.fill();
     let away = move_away(&one.log);
@@ -349,14 +359,16 @@ fn a_deleted_snapshot_is_replaced_at_once() {
     let dirs = Dirs::new();
     let server = dirs.start();
     let mut client = server.client();
-    (0..1000).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..1000 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     let snapshots = dirs.data.join("corral-snapshots");
     let names = || snapshot::list(&snapshots).unwrap().into_iter().map(|(_, path)| path).collect::<Vec<_>>();
     eventually("snapshots are taken", || (server.metric("zk_cnt_snapshottime") > 3.0).then_some(()));
     fs::write(snapshots.join("added by somebody"), "").unwrap();
     eventually("the server notices that they are gone", || {
         for path in names().iter() {
-            _ = fs::remove_file(path)
+            let _ = fs::remove_file(path);
         }
         server.log_text().contains("was deleted by another program").then_some(())
     });
@@ -364,7 +376,9 @@ fn a_deleted_snapshot_is_replaced_at_once() {
     server.kill();
     let server = dirs.start();
     let mut client = server.client();
-    (0..1000).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}"));
+    for n in 0..1000 {
+        assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
+    }
 }
 
 /// A job that deletes old files finds all files of a server that had no writes for days.
@@ -377,7 +391,9 @@ fn deleted_files_lose_nothing() {
     server.paused(|| {
         for dir in [&dirs.data, &dirs.log, &dirs.log.join("corral-log")] {
             let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-            files.filter(|path| path.is_file()).for_each(|path| fs::remove_file(path).unwrap());
+            for path in files.filter(|path| path.is_file()) {
+                fs::remove_file(path).unwrap();
+            }
         }
     });
     eventually("a snapshot replaces the log", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
@@ -422,7 +438,9 @@ fn a_deleted_snapshot_directory_is_made_again() {
     assert_eq!(recreated, identity);
 
     let mut client = server.client();
-    (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..300 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
     assert!(server.log_text().contains("was deleted; recreating it"));
 }

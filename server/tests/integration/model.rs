@@ -80,10 +80,16 @@ fn apply(nodes: &mut Nodes, op: &Op, session: SessionId, zxid: Zxid) -> bool {
                 return false;
             }
             let parent = nodes.get_mut(self::parent(&path)).expect("looked at just now");
-            (parent.cversion, parent.children, parent.pzxid) = (parent.cversion + 1, parent.children + 1, zxid);
+            parent.cversion += 1;
+            parent.children += 1;
+            parent.pzxid = zxid;
             let owner = if flags & EPHEMERAL == 0 { SessionId::NONE } else { session };
-            let (version, cversion, children) = (0, 0, 0);
-            let (czxid, mzxid, pzxid) = (zxid, zxid, zxid);
+            let version = 0;
+            let cversion = 0;
+            let children = 0;
+            let czxid = zxid;
+            let mzxid = zxid;
+            let pzxid = zxid;
             nodes.insert(path, Node { data: data.clone(), version, cversion, children, owner, czxid, mzxid, pzxid });
             true
         }
@@ -93,13 +99,17 @@ fn apply(nodes: &mut Nodes, op: &Op, session: SessionId, zxid: Zxid) -> bool {
             }
             nodes.remove(path);
             if let Some(parent) = nodes.get_mut(parent(path)) {
-                (parent.cversion, parent.children, parent.pzxid) = (parent.cversion + 1, parent.children - 1, zxid);
+                parent.cversion += 1;
+                parent.children -= 1;
+                parent.pzxid = zxid;
             }
             true
         }
         Op::Set { path, data } => {
             let Some(node) = nodes.get_mut(path) else { return false };
-            (node.data, node.version, node.mzxid) = (data.clone(), node.version + 1, zxid);
+            node.data = data.clone();
+            node.version += 1;
+            node.mzxid = zxid;
             true
         }
         Op::Multi(ops) => ops.iter().all(|op| apply(nodes, op, session, zxid)),
@@ -124,7 +134,8 @@ pub(crate) fn choose(nodes: &Nodes, random: &mut SmallRng) -> Op {
         let crowded = nodes.len() > 60;
         match random.random_range(0..10) {
             0..=3 if !crowded => {
-                let (number, flags) = (random.random_range(0..12), random.random_range(0..=3));
+                let number = random.random_range(0..12);
+                let flags = random.random_range(0..=3);
                 let path = if flags & SEQUENTIAL == 0 { format!("{path}/n{number}") } else { format!("{path}/s") };
                 Op::Create { path, data, flags }
             }
@@ -133,6 +144,7 @@ pub(crate) fn choose(nodes: &Nodes, random: &mut SmallRng) -> Op {
             _ => Op::Set { path, data },
         }
     };
+
     match random.random_range(0..100) {
         0 => Op::CloseSession,
         1..20 => Op::Multi((0..random.random_range(1..5)).map(|_| one(random)).collect()),
@@ -161,6 +173,7 @@ pub(crate) fn send_write(client: &mut BlockingClient, op: &Op) -> Result<Option<
             Request::Multi(MultiRequest::from_encoded(ops.len(), &raw))
         }
     };
+
     let mut answer = None;
     client.pipeline(&[request], |_, header, body| {
         // A refused multi has no error in its header. Its first result is the error.

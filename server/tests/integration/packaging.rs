@@ -18,7 +18,7 @@ fn assert_valid(config: &Path, settings: &[String]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
     command.arg("--check-config").arg("--config").arg(config);
     for setting in settings.iter() {
-        _ = command.arg("-o").arg(setting)
+        command.arg("-o").arg(setting);
     }
     assert_eq!(without_data_report(&command.output().unwrap().stdout), "ok\n");
 }

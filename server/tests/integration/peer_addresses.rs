@@ -117,7 +117,9 @@ fn members_listen_on_all_their_addresses_and_a_reconfiguration_changes_them() {
     assert_eq!(both.members(), [1, 2, 3].map(|id| ensemble.line_with_two_addresses(id)).join("\n"));
     let leader = ensemble.leader();
     let ports = (1..=3).flat_map(|id| [(id, 3888), (id, 3889)]).chain([(leader, 2888), (leader, 2889)]);
-    ports.for_each(|(id, port)| _ = eventually("the member listens", || listener(ensemble.port(id, port))));
+    for (id, port) in ports {
+        eventually("the member listens", || listener(ensemble.port(id, port)));
+    }
     ensemble.restart(leader, &CORRAL);
     load.await_more(3);
 

@@ -63,7 +63,9 @@ fn create(path: &str) -> (i32, Vec<u8>) {
 /// A request that reads the same list of children `times` times.
 fn multi_read(path: &str, times: usize) -> (i32, Vec<u8>) {
     let mut reads = Vec::new();
-    (0..times).for_each(|_| ReadOp::GetChildren(path).encode_into(&mut reads));
+    for _ in 0..times {
+        ReadOp::GetChildren(path).encode_into(&mut reads);
+    }
     request(&Request::MultiRead(MultiReadRequest::from_encoded(times, &reads)))
 }
 

@@ -88,7 +88,9 @@ impl Pods {
         let smaller = reconfig(&mut self.service(), remove(&id.to_string())).unwrap();
         self.ensemble.kill(id);
         // If this pod was the leader, the others disconnect their clients when they activate the change.
-        (1..id).for_each(|other| self.ensemble.await_files(other, &smaller));
+        for other in 1..id {
+            self.ensemble.await_files(other, &smaller);
+        }
         self.ensemble.await_all();
     }
 
@@ -96,7 +98,9 @@ impl Pods {
         let configuration = self.ensemble.configuration(1);
         let expected = self.ensemble.participants(&(1..=size).collect::<Vec<_>>());
         assert_eq!(configuration.members(), expected.replace(',', "\n"));
-        (1..=size).for_each(|id| self.ensemble.await_files(id, &configuration));
+        for id in 1..=size {
+            self.ensemble.await_files(id, &configuration);
+        }
         self.ensemble.assert_configuration(&configuration);
     }
 }

@@ -23,7 +23,9 @@ fn without_quorum(settings: &str) -> (Ensemble, Session) {
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/a", b"data").unwrap();
     assert_eq!(word(&ensemble, "isro"), "rw");
-    (2..=3).for_each(|id| ensemble.kill(id));
+    for id in 2..=3 {
+        ensemble.kill(id);
+    }
     eventually("it has no quorum", || (ensemble.mode(1).as_deref() == Some("read-only")).then_some(()));
     (ensemble, client.session())
 }
@@ -102,7 +104,9 @@ fn handshakes_and_words_of_a_read_only_server_are_like_apaches() {
     assert_eq!(reply[8..12], 20_000u32.to_be_bytes());
     let unknown = Session { id: SessionId(0x77), ..new };
     let mut expired = vec![0; 41];
-    (expired[3], expired[23], expired[40]) = (37, 16, 1);
+    expired[3] = 37;
+    expired[23] = 16;
+    expired[40] = 1;
     assert_eq!(shake_hands(&ensemble, Some(true), &unknown), expired);
 
     assert_eq!(word(&ensemble, "isro"), "ro", "it is allowed without being listed");

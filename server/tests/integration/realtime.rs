@@ -74,7 +74,8 @@ impl Client {
 
     fn read(&mut self) {
         let key = self.random.random_range(0..KEYS.len());
-        let (path, watch) = (KEYS[key], self.random.random());
+        let path = KEYS[key];
+        let watch = self.random.random();
         match self.random.random_range(0..4) {
             0 => self.ask(key, &Request::Exists(PathWatch { path, watch })),
             1 => {
@@ -124,7 +125,9 @@ fn a_later_request_never_sees_an_older_version() {
         let dir = temp_dir();
         let server = Server::start(dir.path(), settings);
         let mut maker = server.client();
-        KEYS.iter().chain(&PAIR).for_each(|path| create(&mut maker, path, b"").expect("the node is created"));
+        for path in KEYS.iter().chain(&PAIR) {
+            create(&mut maker, path, b"").expect("the node is created");
+        }
         let begun = Instant::now();
         let clients = (0..WRITERS + READERS).map(|number| Client {
             client: server.client(),
@@ -136,7 +139,13 @@ fn a_later_request_never_sees_an_older_version() {
         let seen = std::thread::scope(|scope| {
             let threads = clients.into_iter().enumerate().map(|(number, mut client)| {
                 scope.spawn(move || {
-                    (0..ops()).for_each(|_| if number < WRITERS { client.write() } else { client.read() });
+                    for _ in 0..ops() {
+                        if number < WRITERS {
+                            client.write()
+                        } else {
+                            client.read()
+                        };
+                    }
                     client.seen
                 })
             });

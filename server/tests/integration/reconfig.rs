@@ -44,18 +44,18 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
         load.await_more(3);
     }
     ensemble.start_joiners(2, &[(4, &CORRAL), (5, &CORRAL)]);
-    for id in [4, 5].into_iter() {
+    for id in [4, 5] {
         load.add_client(id);
     }
     let five = ensemble.reconfigure(2, add(&ensemble.participants(&[4, 5])));
     assert_eq!(five.members(), ensemble.participants(&[1, 2, 3, 4, 5]).replace(',', "\n"));
 
     // The new members really vote: they are two of the three that are left.
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.kill(id);
     }
     load.await_more(3);
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_all();
@@ -74,7 +74,7 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
     let leaving: Vec<usize> = three.into_iter().filter(|id| *id != last).collect();
     let one = ensemble.reconfigure(last, remove(&format!("{},{}", leaving[0], leaving[1])));
     assert_eq!(one.members(), ensemble.line(last, PARTICIPANT));
-    for id in leaving.into_iter() {
+    for id in leaving {
         ensemble.kill(id);
     }
     load.await_more(3);
@@ -93,7 +93,8 @@ fn the_leader_hands_over_when_it_is_removed_becomes_an_observer_or_changes_its_p
     for _ in 0..rounds(1) {
         for way in ["removed", "observer", "port"] {
             let old = ensemble.leader();
-            let (id, observer) = (old.to_string(), ensemble.line(old, OBSERVER));
+            let id = old.to_string();
+            let observer = ensemble.line(old, OBSERVER);
             let moved = ensemble.line_with_ports(old, PARTICIPANT, [2889, 3888, 2181]);
             let (request, mode) = match way {
                 "removed" => (remove(&id), "follower"),
@@ -181,8 +182,10 @@ fn groups_replace_a_majority_and_back() {
     let all = ensemble.participants(&[1, 2, 3]);
     let weighted = ensemble.reconfigure(2, bulk(&format!("{all},group.1=1:2:3,weight.1=3")));
     assert!(weighted.members().ends_with("\ngroup.1=1:2:3\nweight.1=3\nweight.2=1\nweight.3=1"), "{weighted:?}");
-    (1..=3).for_each(|id| ensemble.await_files(id, &weighted));
-    for id in [2, 3].into_iter() {
+    for id in 1..=3 {
+        ensemble.await_files(id, &weighted);
+    }
+    for id in [2, 3] {
         ensemble.kill(id);
     }
     let mut client = connect(&[ensemble.address(1)]);
@@ -210,7 +213,8 @@ fn a_refused_request_changes_nothing() {
         format!("server.4={host}:2888:3888:king;2181"),
         format!("server.4={host}:2888:3888|{host}:2889:3889;2181"),
     ];
-    let (unnumbered, absent) = (format!("server.x={host}:2888:3888;2181"), ensemble.participants(&[1, 4, 5]));
+    let unnumbered = format!("server.x={host}:2888:3888;2181");
+    let absent = ensemble.participants(&[1, 4, 5]);
     let with_setting = format!("{},tickTime=1", ensemble.participants(&[1, 2, 3]));
     let mut cases = vec![
         (ReconfigRequest { version: before.version() + 1, ..remove("3") }, BAD_VERSION),
@@ -233,14 +237,18 @@ fn a_refused_request_changes_nothing() {
         assert!(matches!(closed, Ok(()) | Err(ClientError::Closed { .. } | ClientError::Broken { .. })), "{closed:?}");
     }
     ensemble.assert_configuration(&before);
-    (1..=3).for_each(|id| ensemble.await_files(id, &before));
+    for id in 1..=3 {
+        ensemble.await_files(id, &before);
+    }
 
     // The first request needs member 2, which does not answer until the second one has arrived.
-    let (mut client, mut codes) = (connect(&[ensemble.address(1)]), Vec::new());
+    let mut client = connect(&[ensemble.address(1)]);
+    let mut codes = Vec::new();
     ensemble.pause(2);
     std::thread::scope(|scope| {
         let requests = [remove("3"), remove("2")].map(Request::Reconfig);
-        let (client, codes) = (&mut client, &mut codes);
+        let client = &mut client;
+        let codes = &mut codes;
         scope.spawn(move || client.pipeline(&requests, |_, header, _| codes.push(header.error)).unwrap());
         eventually("the change is proposed", || ensemble.beside_config(3, "dynamic.next").exists().then_some(()));
         ensemble.resume(2);
@@ -334,7 +342,8 @@ fn a_change_fires_a_watch_once_and_gives_every_member_the_same_node() {
 
 #[test]
 fn with_tls_the_accepted_hosts_follow_the_configuration() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::reconfigurable(2));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::reconfigurable(2);
     let ca = Ca::new(dir.path(), "ca");
     for id in [1, 2] {
         let own = ca.issue_for(&format!("member-{id}"), &[ensemble.address(id).ip().to_string()], 4000);

@@ -40,7 +40,10 @@ fn unpack(version: &Path, server: &str, dir: &Path) -> BTreeMap<String, Value> {
 fn read(client: &mut BlockingClient, paths: &[&String]) -> (Vec<Value>, usize) {
     let both =
         paths.iter().flat_map(|path| [Request::GetData(PathWatch { path, watch: false }), Request::GetAcl(path)]);
-    let (requests, mut nodes, mut children) = (Vec::from_iter(both), Vec::new(), 0);
+    let requests = Vec::from_iter(both);
+
+    let mut nodes = Vec::new();
+    let mut children = 0;
     let read = client.pipeline(&requests, |index, header, body| {
         assert_eq!(header.error, 0, "{:?}", requests[index]);
         match Response::decode(requests[index].op(), &mut Decoder::new(body)).unwrap() {
@@ -73,7 +76,9 @@ fn read(client: &mut BlockingClient, paths: &[&String]) -> (Vec<Value>, usize) {
 fn assert_has(client: &mut BlockingClient, nodes: &BTreeMap<String, Value>, what: &str) {
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") }).unwrap();
     let (found, children) = read(client, &Vec::from_iter(nodes.keys()));
-    nodes.iter().zip(&found).for_each(|((path, node), found)| assert_eq!(found, node, "{what}: {path}"));
+    for ((path, node), found) in nodes.iter().zip(&found) {
+        assert_eq!(found, node, "{what}: {path}");
+    }
     assert_eq!(children + 1, nodes.len(), "{what}: there is no other node below /app");
 }
 

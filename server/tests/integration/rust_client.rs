@@ -30,7 +30,8 @@ fn open(mode: CreateMode) -> CreateOptions<'static> {
 /// Fails the case with both values unless they are equal.
 macro_rules! equal {
     ($got:expr, $want:expr) => {
-        let (got, want) = ($got, $want);
+        let got = $got;
+        let want = $want;
         if got != want {
             return Err(format!("line {}: got {got:?}, want {want:?}", line!()).into());
         }
@@ -56,6 +57,7 @@ async fn run_all(cluster: &str) -> Result<(), String> {
             }
         )*};
     }
+
     run!(
         nodes,
         kinds,
@@ -77,7 +79,8 @@ async fn run_case<F: Future<Output = Outcome>>(
     name: &str,
     case: impl FnOnce(Client, Client) -> F,
 ) -> Outcome {
-    let (one, other) = (Client::connect(cluster).await?, Client::connect(cluster).await?);
+    let one = Client::connect(cluster).await?;
+    let other = Client::connect(cluster).await?;
     let root = format!("/{name}");
     one.create(&root, b"", &open(CreateMode::Persistent)).await?;
     other.sync(&root).await?;
@@ -164,10 +167,12 @@ async fn watches_once(one: Client, other: Client) -> Outcome {
 async fn watches_that_stay(one: Client, other: Client) -> Outcome {
     let mut all = one.watch("/", AddWatchMode::PersistentRecursive).await?;
     let mut here = one.watch("/a", AddWatchMode::Persistent).await?;
+
     other.create("/a", b"", &open(CreateMode::Persistent)).await?;
     other.create("/a/b", b"", &open(CreateMode::Persistent)).await?;
     other.set_data("/a/b", b"x", None).await?;
     other.delete("/a/b", None).await?;
+
     for (kind, path) in [
         (EventType::NodeCreated, "/a"),
         (EventType::NodeCreated, "/a/b"),

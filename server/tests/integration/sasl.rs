@@ -106,11 +106,12 @@ fn bad_logins_harm_nobody() {
         let mut client = server.client();
         let (last, first) = tokens.split_last().unwrap();
         for token in first.iter() {
-            _ = client.request(&Request::Sasl(*token)).unwrap()
+            client.request(&Request::Sasl(*token)).unwrap();
         }
         client.request(&Request::Sasl(*last)).err().and_then(|error| error.code())
     };
-    let (long, failed) = (vec![b'a'; 1_000_000], Some(ErrorCode::AuthFailed));
+    let long = vec![b'a'; 1_000_000];
+    let failed = Some(ErrorCode::AuthFailed);
     for _ in 0..50 {
         assert_eq!(refusal(&[Some(b""), Some(&long)]), failed);
         assert_eq!(refusal(&[Some(&long), Some(b"\xff\0=\"")]), failed);

@@ -110,7 +110,9 @@ fn members_in_all_roles_replace_damaged_files() {
     let roles = [leader, leader % 3 + 1, 4];
     for (count, damage) in (1..).zip(DAMAGES) {
         let damaged = roles.map(|id| damage(ensemble.dir(id)));
-        roles.iter().zip(&damaged).for_each(|(id, path)| check_repaired(ensemble.address(*id), count, path));
+        for (id, path) in roles.iter().zip(&damaged) {
+            check_repaired(ensemble.address(*id), count, path);
+        }
         writers.await_more(100);
     }
     assert_eq!(ensemble.leader(), leader, "nobody had to leave the ensemble");

@@ -35,7 +35,8 @@ const FOLLOWERINFO: &[u8] =
 
 #[test]
 fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(3, 0);
     give_to_members(&Ca::new(dir.path(), "ca"), &ensemble);
     ensemble.give_password();
     ensemble.start_all(&CORRAL);
@@ -63,7 +64,8 @@ fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
 /// Snapshots are large, and a member with TLS takes them in pieces of any length.
 #[test]
 fn histories_travel_over_tls() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(3, 0);
     let ca = Ca::new(dir.path(), "ca");
     give_to_members(&ca, &ensemble);
     ensemble.set("sslQuorum=true");
@@ -88,7 +90,8 @@ fn histories_travel_over_tls() {
 
 #[test]
 fn whoever_says_nothing_keeps_no_member_out() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(3, 0);
     give_to_members(&Ca::new(dir.path(), "ca"), &ensemble);
     ensemble.set("sslQuorum=true");
     ensemble.start_all(&CORRAL);
@@ -108,7 +111,8 @@ fn whoever_says_nothing_keeps_no_member_out() {
 
 #[test]
 fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(3, 0);
     let ca = Ca::new(dir.path(), "ca");
     give_to_members(&ca, &ensemble);
     ensemble.give_password();
@@ -126,11 +130,11 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     let both = [&ca.path, &other_ca.path].map(|path| std::fs::read(path).unwrap());
     std::fs::write(elsewhere.join("both.pem"), both.concat()).unwrap();
     ensemble.set_for_member(3, &peer_stores(&own, &elsewhere.join("both.pem")));
-    for id in [1, 2, 3].into_iter() {
+    for id in [1, 2, 3] {
         ensemble.start(id, &CORRAL);
     }
-    for id in [1, 2].into_iter() {
-        _ = ensemble.await_serving(id)
+    for id in [1, 2] {
+        ensemble.await_serving(id);
     }
     let wait_for_log = |id: usize, words: &str| {
         eventually(&format!("member {id} says {words:?}: {}", ensemble.log_text(id)), || {
@@ -167,13 +171,14 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
 /// Regression: the log advised `ssl.quorum.quorum.clientHostnameVerification`.
 #[test]
 fn the_advice_about_a_certificate_for_another_host_works() {
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(2, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(2, 0);
     let ca = Ca::new(dir.path(), "ca");
     give_to_members(&ca, &ensemble);
     ensemble.set("sslQuorum=true");
     let lost = ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000);
     ensemble.set_for_member(2, &format!("{}\nssl.quorum.hostnameVerification=false", peer_stores(&lost, &ca.path)));
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     let advice =

@@ -30,7 +30,8 @@ fn clients_go_to_other_members_with_their_sessions() {
         ensemble.set_for_member(id, &format!("{settings}{}", admin.ip()));
     }
     ensemble.start_all(&Implementation::Corral);
-    let (crowded, other) = (ensemble.address(1), ensemble.address(2));
+    let crowded = ensemble.address(1);
+    let other = ensemble.address(2);
     let connect = |address, session| BlockingClient::connect(address, session, WAIT_MAX).expect("the session lives");
     let mut clients: Vec<BlockingClient> = (0..20).map(|_| connect(crowded, Session::new(WAIT_MAX))).collect();
     for (n, client) in clients.iter_mut().enumerate() {

@@ -41,11 +41,15 @@ fn stages_of_writes(settings: &[&str]) {
     let mut client = server.client();
     let set = Request::SetData(SetDataRequest { path: "/", data: Some(&[7; 100]), version: -1 });
     client.request(&set).unwrap();
+
     let slow_before = slowest_writes(server.address);
     let before = histograms(server.address);
     let begin = Instant::now();
-    (0..WRITES).for_each(|_| drop(client.request(&set).unwrap()));
+    for _ in 0..WRITES {
+        client.request(&set).unwrap();
+    }
     let waited = begin.elapsed().as_nanos() as f64;
+
     // The server counts a reply after it has written it. The client may receive the reply a moment earlier.
     let between = corral_testkit::eventually("every reply is counted", || {
         let after = histograms(server.address);
@@ -53,6 +57,7 @@ fn stages_of_writes(settings: &[&str]) {
         (between["zk_stage_reply_ns"].count() == WRITES).then(|| after.clone())
     });
     let between = |name: &str| between[name].since(&before[name]).summary();
+
     let mut inside = 0.0;
     for stage in STAGES {
         let stage = between(&format!("zk_stage_{stage}_ns"));
@@ -63,6 +68,7 @@ fn stages_of_writes(settings: &[&str]) {
     let write = between("zk_log_write_ns");
     assert_eq!(write.count, WRITES);
     assert!(write.sum + between("zk_log_flush_ns").sum <= between("zk_stage_log_ns").sum * 1.02);
+
     // Each write was a batch of its own, so the slowest 20 are there. None is faster than the longest stage of any
     // write.
     let mut slowest = slowest_writes(server.address);
@@ -80,6 +86,7 @@ fn stages_of_writes(settings: &[&str]) {
         let facts = ["op", "bytes", "batch_txns"].map(|name| write[name].as_str());
         assert_eq!(facts, ["SetData", "113", "1"]);
     }
+
     let mntr = four_letter_word(server.address, "mntr", WAIT_MAX).unwrap();
     for key in ["zk_stage_sequence_us_p50\t", "zk_log_write_us_p99_9\t", "zk_log_batch_records_max\t1.0"] {
         assert!(mntr.contains(key), "{key} is missing:\n{mntr}");
@@ -106,7 +113,8 @@ fn a_separate_fsync_is_counted_apart_from_the_write() {
 fn a_list_is_made_only_for_the_word_that_prints_it_and_writes_that_wait_name_it() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["4lw.commands.whitelist=*", "log.groupCommitDelayUs=100000"]);
-    let (address, mut client) = (server.address, server.client());
+    let address = server.address;
+    let mut client = server.client();
     let mut is_named_beside = |word| {
         std::thread::scope(|scope| {
             let write = scope.spawn(|| corral_testkit::set(&mut client, "/", b"").unwrap());

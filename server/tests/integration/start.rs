@@ -96,7 +96,8 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
 
 #[test]
 fn a_port_in_use_is_one_line() {
-    let (one, two) = (temp_dir(), temp_dir());
+    let one = temp_dir();
+    let two = temp_dir();
     let server = Server::start(one.path(), &[]);
     let port = format!("clientPort={}", server.address.port());
     assert_refused(two.path(), &[&port], 1, &[&server.address.to_string(), "in use"]);
@@ -170,7 +171,9 @@ fn restarts_do_not_postpone_a_snapshot() {
     for life in 0..8 {
         let server = Server::start(dir.path(), &settings);
         let mut client = server.client();
-        (0..4).for_each(|n| create(&mut client, &format!("/{life}-{n}"), &[7; 5000]).unwrap());
+        for n in 0..4 {
+            create(&mut client, &format!("/{life}-{n}"), &[7; 5000]).unwrap();
+        }
         if life < 7 {
             server.kill();
         } else {
@@ -211,7 +214,9 @@ fn a_log_of_many_segments_is_restored_with_few_open_files() {
     let server = Server::start(dir.path(), &["preAllocSize=64", "snapCount=1000000"]);
     let mut client = server.client();
     let data = vec![7; 30_000];
-    (0..250).for_each(|n| create(&mut client, &format!("/n{n}"), &data).unwrap());
+    for n in 0..250 {
+        create(&mut client, &format!("/n{n}"), &data).unwrap();
+    }
     server.kill();
     assert!(segments(dir.path()).len() > 100);
     let mut child = std::process::Command::new("sh")
@@ -233,7 +238,8 @@ fn a_log_of_many_segments_is_restored_with_few_open_files() {
 fn the_disk_of_a_log_is_measured_once() {
     let dir = temp_dir();
     let works = WriteMode::choose(dir.path(), None, None, None).unwrap().io == LogIo::UringDirect;
-    let (with, times) = ("log.measure=true", dir.path().join(trial::FILE));
+    let with = "log.measure=true";
+    let times = dir.path().join(trial::FILE);
     let trials = |settings: &[&str]| {
         let log_text = Server::start(dir.path(), settings).log_text();
         log_text.lines().filter(|line| line.contains("measured the log's disk: a write takes")).count()

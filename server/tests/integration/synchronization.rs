@@ -86,7 +86,8 @@ fn a_member_that_knows_its_tree_is_wrong_votes_for_another_one() {
     ensemble.kill(3);
     ensemble.kill(2);
     // Member 3 gets a wrong snapshot from before its last transaction, whose digest then shows the difference.
-    let (own, older) = (ensemble.dir(3).join("corral-snapshots"), ensemble.dir(1).join("corral-snapshots"));
+    let own = ensemble.dir(3).join("corral-snapshots");
+    let older = ensemble.dir(1).join("corral-snapshots");
     ensemble.alter_tree(1, "/");
     let (_, snapshot) = corral_engine::snapshot::list(&older).unwrap().remove(0);
     std::fs::copy(&snapshot, own.join(snapshot.file_name().unwrap())).unwrap();

@@ -35,7 +35,9 @@ fn a_certificate_is_an_identity_for_access_lists() {
     let dir = temp_dir();
     let (server, ca) = start(dir.path(), &["X509AuthenticationProvider.superUser=CN=root,O=Lab"]);
     let as_client = |name: &str| connect(secure(&server), &config(&options(Some(&ca.issue(name)), &ca.path))).unwrap();
-    let (mut bob, mut eve, mut root) = (as_client("bob"), as_client("eve"), as_client("root"));
+    let mut bob = as_client("bob");
+    let mut eve = as_client("eve");
+    let mut root = as_client("root");
     let id = |scheme: &str, id: &str| (scheme.to_owned(), id.to_owned());
     assert_eq!(who_am_i(&mut bob), [id("ip", "127.0.0.1"), id("x509", "CN=bob,O=Lab")]);
     let ids = [id("ip", "127.0.0.1"), id("super", "CN=root,O=Lab"), id("x509", "CN=root,O=Lab")];
@@ -88,7 +90,8 @@ fn large_nodes_words_and_both_versions_work_with_tls() {
 fn one_port_may_serve_clients_with_tls_and_without() {
     let dir = temp_dir();
     let ca = Ca::new(dir.path(), "ca");
-    let (own, trusted) = (ca.issue("server"), ca.path.display());
+    let own = ca.issue("server");
+    let trusted = ca.path.display();
     let own = [
         "client.portUnification=true".to_owned(),
         format!("ssl.keyStore.location={}", own.display()),
@@ -324,7 +327,8 @@ fn a_client_that_says_nothing_is_closed_in_time() {
 fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
     let dir = temp_dir();
     let ca = Ca::new(dir.path(), "ca");
-    let (data, missing) = (dir.path().join("data"), dir.path().join("nothing.pem"));
+    let data = dir.path().join("data");
+    let missing = dir.path().join("nothing.pem");
     let old = ca.issue_until("old", 2001);
     let refused = |own: &Path, trusted: &Path, words: &str| {
         let settings = settings(own, trusted);

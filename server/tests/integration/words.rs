@@ -48,7 +48,8 @@ fn envi_describes_the_storage_of_the_log() {
     let server = Server::start(dir.path(), &["log.io=pwrite", "log.sync=fdatasync"]);
     let system = corral_engine::disk::filesystem::FileSystem::of(dir.path()).unwrap();
     let reply = word(&server, "envi");
-    let (kind, device) = (format!("log.fileSystem={}", system.kind), format!("log.device={}", system.device));
+    let kind = format!("log.fileSystem={}", system.kind);
+    let device = format!("log.device={}", system.device);
     for expected in [&kind, &device, "log.writeMode=pwrite/fdatasync"] {
         assert!(reply.lines().any(|line| line == expected), "{expected}: {reply}");
     }
@@ -198,7 +199,8 @@ fn sessions_their_nodes_and_connections_are_dumped() {
     };
     assert!(is_date(lines[2]), "{reply}");
     assert!(is_date(lines[10]), "{reply}");
-    let (id, rest) = (format!("\t{session}"), [lines[2], lines[10]]);
+    let id = format!("\t{session}");
+    let rest = [lines[2], lines[10]];
     let ip = lines[11].strip_suffix(&format!(" sessionId: {session}")).expect("the session");
     assert!(ip.starts_with("\tip: /127.0.0.1:"), "{reply}");
     let all = [
@@ -226,7 +228,9 @@ fn hash_reports_the_tree_digest_of_every_128th_txn() {
     assert_eq!(word(&server, "hash"), "");
     let mut client = server.client();
     // The first txn opened the session.
-    (2..=300).for_each(|n| create(&mut client, &format!("/n{n}"), b"data").unwrap());
+    for n in 2..=300 {
+        create(&mut client, &format!("/n{n}"), b"data").unwrap();
+    }
     let reply = word(&server, "hash");
     let lines: Vec<(&str, &str)> = reply.lines().filter_map(|line| line.split_once(": ")).collect();
     assert_eq!(lines.iter().map(|line| line.0).collect::<Vec<_>>(), ["80", "100"], "{reply}");
@@ -250,5 +254,7 @@ fn a_standalone_server_without_tls_reports_zero_where_zookeeper_does() {
     create(&mut server.client(), "/a", b"").unwrap();
     let names = "diff_count snap_count looking_count revalidate_count avg_election_time cnt_election_time proposal_count \
         cnt_follower_sync_time unsuccessful_handshake outstanding_tls_handshake";
-    names.split(' ').for_each(|name| assert_eq!(server.metric(&format!("zk_{name}")), 0.0, "{name}"));
+    for name in names.split(' ') {
+        assert_eq!(server.metric(&format!("zk_{name}")), 0.0, "{name}");
+    }
 }

@@ -95,8 +95,10 @@ impl Client {
             }
             Ask::Sync => Request::Sync(Some("/")),
         };
+
         self.last_xid += 1;
-        let (xid, op) = (Xid(self.last_xid), request.op());
+        let xid = Xid(self.last_xid);
+        let op = request.op();
         self.sent.push_back((xid, op, ask));
         let mut frame = RequestHeader { xid, op: op.code() }.to_vec();
         request.encode(&mut frame);
@@ -108,6 +110,7 @@ impl Client {
         if self.sent.pop_front_if(|(_, _, ask)| *ask == Ask::Connect).is_some() {
             return;
         }
+
         let mut d = Decoder::new(frame);
         let header = ReplyHeader::decode(&mut d).expect("every frame has a header");
         if header.xid == Xid::NOTIFICATION {
@@ -117,11 +120,13 @@ impl Client {
             assert!(self.watches.len() < watches, "R3: an event for {}, which is not watched", event.path);
             return;
         }
+
         let (xid, op, ask) = self.sent.pop_front().expect("R1: a reply without a request");
         assert!(header.xid == xid, "R1: a reply to request {}, not to {}", header.xid.0, xid.0);
         assert!(header.error == 0, "{ask:?} fails with error {}", header.error);
         assert!(header.zxid >= self.last_zxid, "R2: a reply as of {} after {}", header.zxid, self.last_zxid);
         self.last_zxid = header.zxid;
+
         match (ask, Response::decode(op, &mut d).expect("the body of a reply")) {
             (Ask::Set(path), Response::Stat(stat)) | (Ask::Get(path), Response::Data(_, stat)) => {
                 self.sees(path, stat.version);
@@ -136,7 +141,9 @@ impl Client {
                     other => panic!("{other:?}"),
                 };
                 let versions: Vec<i32> = results.iter().map(version).collect();
-                NODES.iter().zip(&versions).for_each(|(path, version)| self.sees(path, *version));
+                for (path, version) in NODES.iter().zip(&versions) {
+                    self.sees(path, *version);
+                }
                 assert!(versions[0] == versions[1], "R4: half of a multi: {versions:?}");
             }
             _ => {}

@@ -130,7 +130,8 @@ fn messages() {
         let poll = Poll::default();
         let wake_up = Arc::new(WakeUp::new(&poll, Token).expect("it cannot fail"));
         let messages = Arc::new([AtomicBool::new(false), AtomicBool::new(false)]);
-        let (sender, sent) = (wake_up.clone(), messages.clone());
+        let sender = wake_up.clone();
+        let sent = messages.clone();
         thread::spawn(move || {
             for message in &*sent {
                 message.store(true, Ordering::Relaxed);

@@ -109,6 +109,7 @@ fn run(plan: Plan, is_contended: bool) {
         Shared { sleepers: (0..plan.len()).map(sleeper).collect(), busy: AtomicUsize::new(plan.len()), is_contended };
     let shared = Arc::new(shared);
     let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len()));
+
     let mut member = Some(member(&exchange, dir.path()));
     let core = |index: usize| {
         let mut machine = CoreMachine::new(exchange.clone(), worker_options(index), member.take(), TICK);
@@ -123,6 +124,7 @@ fn run(plan: Plan, is_contended: bool) {
         Core { index, shared: shared.clone(), machine, clients }
     };
     let mut cores: Vec<Core> = (0..plan.len()).map(core).collect();
+
     cores[0].clients.0[0].to_send.extend(NODES.map(Ask::Create));
     // The other threads do not run yet, so the checker has nothing to decide here.
     while !cores.iter().all(|core| core.clients.are_done()) {
@@ -131,9 +133,13 @@ fn run(plan: Plan, is_contended: bool) {
             cores[0].turn();
         }
     }
+
     for (core, plan) in cores.iter_mut().zip(plan) {
-        core.clients.0.iter_mut().zip(*plan).for_each(|(client, asks)| client.to_send.extend(*asks));
+        for (client, asks) in core.clients.0.iter_mut().zip(*plan) {
+            client.to_send.extend(*asks);
+        }
     }
+
     for mut core in cores.drain(1..) {
         thread::Builder::new().stack_size(STACK).spawn(move || core.run()).expect("it cannot fail");
     }
@@ -151,7 +157,9 @@ impl Core {
             if is_busy && self.clients.are_done() {
                 is_busy = false;
                 if shared.busy.fetch_sub(1, Ordering::SeqCst) == 1 {
-                    shared.sleepers.iter().for_each(|(_, wake_up)| wake_up.wake());
+                    for (_, wake_up) in &shared.sleepers {
+                        wake_up.wake();
+                    }
                 }
             }
             wake_up.about_to_sleep();
@@ -223,6 +231,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
         throttle: None,
         cores: exchange.cores(),
     };
+
     let [data_dir, log_home] = [dir; 2].map(Path::to_owned);
     let layout = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
     let log = LogOptions {
@@ -233,6 +242,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
         pipeline_depth: 1,
         group_commit_delay: Duration::ZERO,
     };
+
     let snapshots =
         SnapshotOptions { files: real(), dir: layout.snapshot_dir(), compression: Compression::None, rate_limit: 0 };
     let options = MemberOptions {
@@ -248,11 +258,13 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
         bounds: Bounds::PRODUCTION,
         seed: 1,
     };
+
     let history = History::open(real(), layout, Identity(1)).expect("the directory is new");
     let recovered = recover(&log.dir, |_| ()).expect("the directory is empty");
     let (supply, maker) = SegmentAllocator::new(log.segment_bytes, recovered.next_segment);
     maker.step(&mut SegmentFactory::new(&log, SmallRng::seed_from_u64(1)));
     let log = Log::with_allocator(&log, Pwrite::new(LogSync::None), &recovered, supply);
+
     let member_epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
     let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut exchange.tree.write(), NOW.uptime);
     ReplicaDriver::new(exchange.clone(), options, replica, log, history, None).expect("the directory is readable")
@@ -271,7 +283,9 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
         for slot in dirty {
             let (out, is_closing) = worker.output(slot).expect("connections stay open");
             assert!(!is_closing, "a connection is closed");
-            split_frames(out.rest()).for_each(|frame| self.0[slot as usize].on_frame(frame));
+            for frame in split_frames(out.rest()) {
+                self.0[slot as usize].on_frame(frame);
+            }
             out.advance(out.rest().len());
             worker.sent(slot);
         }

@@ -129,14 +129,17 @@ impl Pki {
     /// settings.
     fn compare(&self, apache: &Implementation, key: &str, own: &str, javas: &str) -> Server {
         self.issue("server", "root", key, "", &["subjectAltName=DNS:localhost"]);
-        let (server, trusted) = (self.at("server.pem"), self.at("trust.pem"));
+        let server = self.at("server.pem");
+        let trusted = self.at("trust.pem");
         let settings = tls::settings(&server, &trusted);
         let corral = Server::start(&self.at("data"), &Vec::from_iter(settings.iter().map(String::as_str).chain([own])));
+
         let mut java = Ensemble::new(1, 0);
         let addresses = [corral.secure.unwrap(), SocketAddr::new(java.address(1).ip(), 2281)];
         java.set(&tls::settings_at(addresses[1], &server, &trusted).join("\n"));
         java.set(&format!("{NETTY}\nssl.enabledProtocols=TLSv1.2,TLSv1.3\n{javas}"));
         java.start_all(apache);
+
         let manual = include_str!("../../../docs/reference/compatibility.md");
         let mut wrong = Vec::new();
         for ((name, more, expected), version) in
@@ -158,12 +161,13 @@ impl Pki {
             }
         }
         assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), corral.log_text());
+
         // Regression: with TLS 1.2, a client must list the curve of the server's key, and members are clients of each
         // other.
         let mut options = options(Some(&self.at("usual.pem")), &trusted);
         options.offer.set_versions("TLSv1.2");
         for address in addresses.iter() {
-            _ = tls::connect(*address, &options.load(now()).unwrap()).unwrap()
+            tls::connect(*address, &options.load(now()).unwrap()).unwrap();
         }
         corral
     }
@@ -202,6 +206,7 @@ fn algorithms(pki: &mut Pki) {
             pki.expect(&format!("by-{kind}{hash}"), Served);
         }
     }
+
     for (name, key, signing, expected) in [
         ("pss-signature", P256, "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest", Served),
         ("pss-key", "rsa-pss", "", OnlyHereRefused("a key of the type RSASSA-PSS")),
@@ -214,6 +219,7 @@ fn algorithms(pki: &mut Pki) {
         pki.issue(name, "rsa", key, signing, &[LEAF]);
         pki.expect(name, expected);
     }
+
     // With TLS 1.2, the groups must include the curve of the server's key.
     pki.cases.extend([("usual".into(), "-groups P-384", Served), ("usual".into(), "-groups P-521:P-384", Served)]);
 }
@@ -227,15 +233,18 @@ fn versions_and_usages(pki: &mut Pki) {
     pki.intermediate("for-servers", "root", "", &[CA, "extendedKeyUsage=serverAuth"]);
     pki.intermediate("last-ca", "root", "", &["basicConstraints=critical,CA:TRUE,pathlen:0"]);
     pki.intermediate("too-deep", "last-ca", "", &[CA]);
+
     pki.issue("foreign", "foreign", P256, "", &[CA]);
     pki.issue("root+impostor", "root+impostor", P256, "", &[CA]);
     pki.trusted("old-root", "old-root", P256, "", &[]);
     pki.trusted("root-no-signer", "root-no-signer", P256, "", &[CA, "keyUsage=digitalSignature"]);
     pki.trusted("pinned", "foreign", P256, "", &[LEAF, "extendedKeyUsage=serverAuth"]);
     pki.trusted("pinned-expired", "foreign", P256, "-days 0", &[LEAF]);
+
     pki.expect("pinned", Served);
     pki.expect("old-root", Served);
     pki.expect("pinned-expired", OnlyHereRefused("an expired certificate that is itself in the trust store"));
+
     for (name, issuer, extensions, expected) in [
         ("version-1", "root", &[][..], Served),
         ("version-1-below", "issuing", &[], Served),
@@ -275,14 +284,17 @@ fn constraints(pki: &mut Pki) {
     pki.intermediate("excluding-one", "root", "", &[CA, "nameConstraints=critical,excluded;DNS:a.zk.example"]);
     pki.intermediate("for-email", "root", "", &[CA, "nameConstraints=critical,permitted;email:apps.example"]);
     pki.intermediate("demands-policy", "root", "", &[CA, "policyConstraints=requireExplicitPolicy:0"]);
+
     pki.run(
         "openssl req -new -key usual.key -subj '/CN=Bob S/emailAddress=bob@other.example' |
            openssl x509 -req -CA for-email.crt -CAkey for-email.key | cat usual.key - >subject-email.pem
          cp for-email.crt subject-email.chain",
     );
     pki.expect("subject-email", Refused);
+
     pki.intermediate("with-policy", "root", "", &[CA, "certificatePolicies=critical,1.2.3.4"]);
     pki.trusted("limited-root", "limited-root", P256, "", &[CA, permitted]);
+
     for (name, issuer, extensions, expected) in [
         ("a.apps.example", "limited", &[LEAF][..], Served),
         ("10.1.2.3", "limited", &[LEAF], Served),

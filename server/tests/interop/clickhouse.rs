@@ -33,7 +33,8 @@ struct Engine {
 
 impl Engine {
     fn start(servers: &[SocketAddr]) -> Engine {
-        let (dir, mut command) = (temp_dir(), Command::new(installed("chdb/bin/python")));
+        let dir = temp_dir();
+        let mut command = Command::new(installed("chdb/bin/python"));
         command.arg(script("clickhouse.py")).arg(dir.path()).args(servers.iter().map(SocketAddr::to_string));
         let mut child = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         Engine { answers: BufReader::new(child.stdout.take().expect("piped")), child, _dir: dir }
@@ -152,7 +153,7 @@ fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["jute.maxbuffer=12000000"]);
     let mut client = server.client();
-    for path in ["/maps", "/sessions"].into_iter() {
+    for path in ["/maps", "/sessions"] {
         create(&mut client, path, b"").unwrap();
     }
     client.request(&Request::SetAcl(SetAclRequest { path: "/", acl: AclList::READ_ONLY, version: -1 })).unwrap();
@@ -175,7 +176,7 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     let elections = |ensemble: &Ensemble| ensemble.log_text(1).matches("LEADER ELECTION TOOK").count();
     let elections_before = elections(&ensemble);
     assert!(elections_before > 0);
-    for id in [2, 3].into_iter() {
+    for id in [2, 3] {
         check_writes(ensemble.address(id), &format!("/{id}"));
     }
 
@@ -196,15 +197,15 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     // last ones.
     ensemble.kill(2);
     create(&mut client, "/last", b"").unwrap();
-    for id in [1, 3, 4].into_iter() {
+    for id in [1, 3, 4] {
         ensemble.kill(id);
     }
-    for (id, kind) in [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)].into_iter() {
+    for (id, kind) in [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)] {
         ensemble.start(id, kind);
     }
     ensemble.await_all();
     assert_eq!(ensemble.leader(), 1);
-    for id in [2, 4].into_iter() {
+    for id in [2, 4] {
         check_only_reads(ensemble.address(id));
     }
     assert!(dump(ensemble.address(1)).keys().eq(["/", "/2", "/2/c", "/3", "/3/c", "/last"]));
@@ -257,7 +258,9 @@ fn requests_and_time() {
         println!("| {name}, ms | {} |", cells.join(" | "));
     };
     row("all steps", &|times| times.iter().sum());
-    workload().iter().enumerate().for_each(|(step, (name, _))| row(name, &|times| times[step]));
+    for (step, (name, _)) in workload().iter().enumerate() {
+        row(name, &|times| times[step]);
+    }
 }
 
 /// Returns the mean number of requests of the [`workload`], and the mean time of each step. ClickHouse is a follower's
@@ -267,10 +270,14 @@ fn measure(kind: &Implementation, setting: &str) -> (u64, [Duration; 5]) {
     ensemble.set(&format!("{SETTINGS}\n{setting}"));
     ensemble.set_variable("_JAVA_OPTIONS", JVM_OPTIONS.into());
     ensemble.start_each(&[kind; 3]);
-    let (mut engine, steps) = (Engine::start(&[ensemble.address(1)]), workload());
+    let mut engine = Engine::start(&[ensemble.address(1)]);
+    let steps = workload();
     let (warm_up, measured) = REPETITIONS;
-    (0..warm_up).flat_map(|_| &steps).for_each(|(_, sql)| drop(engine.sql(sql)));
-    let (before, mut times) = (engine.event("ZooKeeperTransactions"), [Duration::ZERO; 5]);
+    for (_, sql) in (0..warm_up).flat_map(|_| &steps) {
+        engine.sql(sql);
+    }
+    let before = engine.event("ZooKeeperTransactions");
+    let mut times = [Duration::ZERO; 5];
     for (step, (_, sql)) in (0..measured).flat_map(|_| steps.iter().enumerate()) {
         let expected = if sql.starts_with("SELECT") { "1000" } else { "" };
         times[step] += timed(|| assert_eq!(engine.sql(sql), expected)) / measured as u32;

@@ -60,8 +60,10 @@ fn a_client_in_javascript() {
 fn curators_recipes() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set(NODE_TYPE_SETTINGS);
-    let (ca, addresses) = (Ca::new(ensemble.dir(1), "ca"), ensemble.addresses());
-    let (mut hosts, mut servers) = (vec!["localhost".to_owned(), "127.0.0.1".to_owned()], Vec::new());
+    let ca = Ca::new(ensemble.dir(1), "ca");
+    let addresses = ensemble.addresses();
+    let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
+    let mut servers = Vec::new();
     hosts.extend(addresses.iter().map(|address| address.ip().to_string()));
     let own = ca.issue_for("everybody", &hosts, 4000);
     for (id, address) in (1..).zip(addresses) {

@@ -26,15 +26,20 @@ fn log_in_as(ensemble: &Ensemble, kdc: &Kdc, id: usize, name: &str) -> PathBuf {
 
 /// An ensemble whose members need tickets. None of them runs yet.
 fn prepared(dir: &Path) -> (Ensemble, Kdc) {
-    let (mut ensemble, kdc) = (Ensemble::new(3, 0), Kdc::start(dir));
-    (1..=3).for_each(|id| kdc.add(&name_of(&ensemble, id)));
+    let mut ensemble = Ensemble::new(3, 0);
+    let kdc = Kdc::start(dir);
+    for id in 1..=3 {
+        kdc.add(&name_of(&ensemble, id));
+    }
     for id in 1..=3 {
         let jaas = log_in_as(&ensemble, &kdc, id, &name_of(&ensemble, id));
         ensemble.set_for_member(id, &format!("sasl.jaasFile={}", jaas.display()));
     }
     ensemble.set(SASL);
     ensemble.set("quorum.auth.kerberos.servicePrincipal=zkquorum/_HOST");
-    kdc.environment().into_iter().for_each(|(name, path)| ensemble.set_variable(name, path));
+    for (name, path) in kdc.environment() {
+        ensemble.set_variable(name, path);
+    }
     (ensemble, kdc)
 }
 

@@ -100,7 +100,11 @@ fn fields(admin: SocketAddr) -> BTreeSet<String> {
 
 fn add_fields(path: &str, json: &serde_json::Value, all: &mut BTreeSet<String>) {
     match json {
-        serde_json::Value::Array(items) => items.iter().for_each(|item| add_fields(path, item, all)),
+        serde_json::Value::Array(items) => {
+            for item in items {
+                add_fields(path, item, all);
+            }
+        }
         serde_json::Value::Object(fields) => {
             for (key, value) in fields {
                 // Members, sessions and times are keys, too.
@@ -132,8 +136,11 @@ pub(crate) fn replace_and_back<E: Clone + Into<Endpoint>>(
     servers: &[E],
     prepare: impl Fn(&Ensemble, usize),
 ) {
-    (1..=3).for_each(|id| prepare(&ensemble, id));
+    for id in 1..=3 {
+        prepare(&ensemble, id);
+    }
     ensemble.start_all(apache);
+
     let writers = Writers::start(servers, 3);
     for newcomer in [&CORRAL, apache] {
         for id in 1..=3 {
@@ -148,6 +155,7 @@ pub(crate) fn replace_and_back<E: Clone + Into<Endpoint>>(
             assert!(ensemble.log_text(id)[before..].contains(words), "member {id} must be sent a snapshot");
         }
     }
+
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);
@@ -166,7 +174,8 @@ fn empty_corral_members_join_a_busy_apache_leader() {
     // Nothing holds these leaders up.
     ensemble.set("forceSync=no\nsnapCount=10000000");
     ensemble.start_each(&[&ZOOKEEPER; 3]);
-    let (busy, is_over) = (ensemble.address(3), AtomicBool::new(false));
+    let busy = ensemble.address(3);
+    let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _end = StopGuard(&is_over);
         scope.spawn(|| {
@@ -218,9 +227,12 @@ fn assert_synced_by(ensemble: &Ensemble, kinds: [&Implementation; 3], id: usize,
         SyncMode::Trunc => ("Truncating log to get in sync", ""),
         SyncMode::Snap => ("Getting a snapshot from leader", "Sending snapshot last zxid"),
     };
+
     let new_log_text = |id: usize| ensemble.log_text(id)[before[id - 1]..].to_owned();
-    let (learner_log, leader_log) = (new_log_text(id), new_log_text(leader));
+    let learner_log = new_log_text(id);
+    let leader_log = new_log_text(leader);
     let all = format!("{by:?} to {id}: {learner_log}\n--- {leader}:\n{leader_log}");
+
     if kinds[id - 1] != &CORRAL {
         assert!(learner_log.contains(of_learner), "{all}");
         return;
@@ -312,7 +324,9 @@ fn a_tail_that_no_quorum_has_is_truncated_by_either_leader() {
         std::thread::scope(|scope| {
             scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
             eventually("the write is in the leader's log", || is_logged(ensemble.dir(3), b"/never").then_some(()));
-            (1..=3).for_each(|id| ensemble.kill(id));
+            for id in 1..=3 {
+                ensemble.kill(id);
+            }
         });
         for id in [1, 2] {
             ensemble.start(id, new);
@@ -335,7 +349,9 @@ fn each_observes_the_other() {
     for kinds in [[&ZOOKEEPER, &ZOOKEEPER, &CORRAL], [&CORRAL, &CORRAL, &ZOOKEEPER]] {
         let mut ensemble = Ensemble::new(3, 1);
         ensemble.set("snapshotSizeFactor=-1");
-        (1..=3).for_each(|id| ensemble.start(id, kinds[id - 1]));
+        for id in 1..=3 {
+            ensemble.start(id, kinds[id - 1]);
+        }
         ensemble.await_all();
         assert_eq!(ensemble.mode(3).as_deref(), Some("observer"));
         // Write through the observer, too.
@@ -428,7 +444,8 @@ fn a_session_with_many_ephemerals_ends_under_a_corral_leader() {
     ensemble.start_each(&[&ZOOKEEPER, &ZOOKEEPER, &CORRAL]);
     let mut client = connect(&[ensemble.address(3)]);
     let name = "x".repeat(60);
-    let (count, at_once) = (20_000, 1000);
+    let count = 20_000;
+    let at_once = 1000;
     for from in (0..count).step_by(at_once) {
         let paths: Vec<String> = (from..from + at_once).map(|n| format!("/{name}-{n}")).collect();
         let mut ops = Vec::new();

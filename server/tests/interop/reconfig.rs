@@ -27,7 +27,7 @@ fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
             let refusals = || [2, 4].map(|id| ensemble.log_text(id).matches(" is ahead: ").count());
             let before = (elections(), refusals());
             let handed_over = ensemble.reconfigure(ensemble.leader(), bulk(&ensemble.participants(&others)));
-            for id in leading.into_iter() {
+            for id in leading {
                 ensemble.await_mode(id, "follower");
             }
             assert!(others.contains(&ensemble.leader()));
@@ -36,7 +36,9 @@ fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
             if leading == [2, 4] || refusals() == before.1 {
                 assert_eq!(elections(), before.0, "a handover needs no election");
             }
-            (1..=4).for_each(|id| ensemble.await_files(id, &handed_over));
+            for id in 1..=4 {
+                ensemble.await_files(id, &handed_over);
+            }
             load.await_more(3);
             ensemble.reconfigure(leading[0], add(&ensemble.participants(&leading)));
         }
@@ -47,7 +49,9 @@ fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
 
 /// Changes the role, the ports and the membership of member `id`. The requests go through member `at`.
 fn change_a_member(ensemble: &Ensemble, load: &Load, [id, at]: [usize; 2]) {
-    let (name, observer, participant) = (id.to_string(), ensemble.line(id, OBSERVER), ensemble.line(id, PARTICIPANT));
+    let name = id.to_string();
+    let observer = ensemble.line(id, OBSERVER);
+    let participant = ensemble.line(id, PARTICIPANT);
     let moved = ensemble.line_with_ports(id, PARTICIPANT, [2889, 3889, 2181]);
     for (request, mode) in [
         (add(&observer), "observer"),
@@ -103,16 +107,21 @@ fn relayed(kinds: [&Implementation; 3]) {
         }
         ensemble.start(id, kinds[id - 1]);
     }
-    for (id, mode) in [(1, "follower"), (2, "leader"), (3, "observer")].into_iter() {
+    for (id, mode) in [(1, "follower"), (2, "leader"), (3, "observer")] {
         ensemble.await_mode(id, mode);
     }
     assert!(has_connection(ensemble.port(1, 2191)), "the observer is connected to the follower");
+
     for (at, other) in [(1, 2), (2, 1), (3, 1)] {
         check_with_upgrade(&ensemble, at, other);
     }
+
     let load = Load::start(&ensemble, &[1, 2, 3]);
     let configuration = ensemble.reconfigure(3, NO_CHANGE);
-    (1..=3).for_each(|id| ensemble.await_files(id, &configuration));
+    for id in 1..=3 {
+        ensemble.await_files(id, &configuration);
+    }
+
     // Our member starts again, so the observer synchronizes with its master during writes.
     let ours = if *kinds[0] == CORRAL { 1 } else { 3 };
     ensemble.restart(ours, &CORRAL);
@@ -127,7 +136,7 @@ fn local_sessions_without_upgrading() {
         let mut ensemble = Ensemble::new(2, 0);
         ensemble.set("localSessionsEnabled=true");
         ensemble.start_each(&kinds);
-        for (at, other) in [(1, 2), (2, 1)].into_iter() {
+        for (at, other) in [(1, 2), (2, 1)] {
             check_without_upgrade(&ensemble, at, other);
         }
     }
@@ -155,7 +164,7 @@ fn both_kinds_have_several_addresses() {
     ensemble.await_mode(2, "follower");
     let both = ensemble.reconfigure(2, add(&typed[1]));
     assert_eq!(both.members(), lines.join("\n"));
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.await_files(id, &both);
     }
     load.finish(&ensemble);

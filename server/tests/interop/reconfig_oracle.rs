@@ -131,7 +131,8 @@ impl Run {
         let [joining, leaving, members] = texts.each_ref().map(Option::as_deref);
         let reply = reconfig(&mut self.client, ReconfigRequest { joining, leaving, members, ..request });
         let described = reply.as_ref().map(|reply| self.describe(reply)).unwrap_or_default();
-        let (code, zxid) = (code_of(reply), self.client.session().last_zxid_seen);
+        let code = code_of(reply);
+        let zxid = self.client.session().last_zxid_seen;
         let read = read_configuration(&mut self.client).expect("the node exists");
         self.transcript
             .push(format!("{request:?}\n  code {code} at {zxid}: {described}\n  read {}", self.describe(&read)));
@@ -140,7 +141,9 @@ impl Run {
 
     /// The second request arrives while the first one waits for member 2.
     fn send_two_at_once(&mut self) {
-        let (ensemble, client, mut codes) = (&self.ensemble, &mut self.client, Vec::new());
+        let ensemble = &self.ensemble;
+        let client = &mut self.client;
+        let mut codes = Vec::new();
         ensemble.pause(2);
         std::thread::scope(|scope| {
             let requests = [Request::Reconfig(NO_CHANGE); 2];
@@ -179,20 +182,23 @@ fn transcript(kind: &Implementation) -> Vec<String> {
     }
     run.send(ReconfigRequest { version: 0, ..add("nonsense") });
     run.send_two_at_once();
+
     for lines in JOINING.iter() {
-        _ = run.send(add(lines))
+        run.send(add(lines));
     }
     for ids in LEAVING.iter() {
-        _ = run.send(remove(ids))
+        run.send(remove(ids));
     }
     run.send(ReconfigRequest { leaving: Some("2"), ..add(TWO) });
     run.send(ReconfigRequest { joining: Some("nonsense"), leaving: Some("x"), ..bulk(&format!("{ONE},{TWO}")) });
+
     for lines in ["", "server.1=@1:2888:3888:observer;@1:2181", "server.3=@3:2888:3888;2181"] {
         run.send(bulk(lines));
     }
     for rest in BULK.iter() {
-        _ = run.send(bulk(&format!("{ONE},{TWO}{rest}")))
+        run.send(bulk(&format!("{ONE},{TWO}{rest}")));
     }
+
     // The configuration has groups now.
     run.send(remove("2"));
     run.send(NO_CHANGE);

@@ -51,7 +51,8 @@ fn longest_pause() {
 /// The median and the range, in ms.
 pub(crate) fn summary(mut pauses: Vec<Duration>) -> String {
     pauses.sort();
-    let (last, ms) = (pauses.len() - 1, |pause: Duration| pause.as_secs_f64() * 1000.0);
+    let last = pauses.len() - 1;
+    let ms = |pause: Duration| pause.as_secs_f64() * 1000.0;
     let median = (pauses[last / 2] + pauses[last.div_ceil(2)]) / 2;
     format!("{:.0} ({:.0} to {:.0})", ms(median), ms(pauses[0]), ms(pauses[last]))
 }
@@ -64,12 +65,15 @@ fn measure(kind: &Implementation) -> ([Duration; 3], f64) {
     ensemble.grow(&[kind; 3], 3);
     let members: Vec<usize> = (1..=3).cycle().take(CLIENTS).collect();
     let load = Load::with_interval(&ensemble, &members, Duration::from_secs(1) / RATE as u32);
-    (0..WARM_UP_SECONDS).for_each(|_| load.await_more(RATE));
+    for _ in 0..WARM_UP_SECONDS {
+        load.await_more(RATE);
+    }
     load.take_longest_pause();
 
     let before = load.acknowledged();
     let took = timed(|| load.await_more(2 * RATE));
-    let (rate, steady) = ((load.acknowledged() - before) as f64 / took.as_secs_f64(), load.take_longest_pause());
+    let rate = (load.acknowledged() - before) as f64 / took.as_secs_f64();
+    let steady = load.take_longest_pause();
     let [follower, leader] = [(3, 4), (1, 5)].map(|(old, new)| {
         assert_eq!(ensemble.leader(), 1);
         replace(&mut ensemble, &load, kind, old, new)
@@ -83,10 +87,13 @@ fn measure(kind: &Implementation) -> ([Duration; 3], f64) {
 fn replace(ensemble: &mut Ensemble, load: &Load, kind: &Implementation, old: usize, new: usize) -> Duration {
     ensemble.spawn_joiners(2, &[(new, kind)]);
     eventually_within(JOIN_TIMEOUT, "the new server follows", || ensemble.mode(new).filter(|mode| mode == "follower"));
+
     let mut operator = connect(&[ensemble.address(2)]);
     load.await_more(2 * RATE);
     load.take_longest_pause();
-    let (joining, leaving) = (ensemble.line(new, PARTICIPANT), old.to_string());
+
+    let joining = ensemble.line(new, PARTICIPANT);
+    let leaving = old.to_string();
     // Apache's follower may drop the client before it replies. The configuration below shows whether the request
     // succeeded.
     if let Err(error) = reconfig(&mut operator, ReconfigRequest { leaving: Some(&leaving), ..add(&joining) }) {
@@ -96,6 +103,7 @@ fn replace(ensemble: &mut Ensemble, load: &Load, kind: &Implementation, old: usi
     ensemble.kill(old);
     load.await_more(RATE);
     let pause = load.take_longest_pause();
+
     let members = ensemble.configuration(new).text;
     assert!(members.contains(&joining), "{members}");
     assert!(!members.contains(&format!("server.{old}=")), "{members}");

@@ -53,42 +53,57 @@ fn with_short_records() {
 fn matrix(release: Release, settings: &[&str]) {
     for settings in settings {
         for role in [Role::Standalone, Role::Member, Role::WithTail] {
-            (0..4).for_each(|bits| round_trip(release, settings, role, bits & 1 == 1, bits & 2 == 2));
+            for bits in 0..4 {
+                round_trip(release, settings, role, bits & 1 == 1, bits & 2 == 2);
+            }
         }
     }
 }
 
 fn round_trip(release: Release, settings: &str, role: Role, has_log_dir: bool, has_snapshot: bool) {
     println!("{release:?}, {settings:?}, {role:?}, dataLogDir: {has_log_dir}, snapshot: {has_snapshot}");
-    let (apache, mut ensemble) =
-        (Implementation::Apache(release), Ensemble::new(if role == Role::Standalone { 1 } else { 3 }, 0));
+    let apache = Implementation::Apache(release);
+    let mut ensemble = Ensemble::new(if role == Role::Standalone { 1 } else { 3 }, 0);
     let all = 1..=ensemble.count();
     let log_dirs =
         Vec::from_iter(all.clone().map(|id| ensemble.dir(id).with_extension(if has_log_dir { "datalog" } else { "" })));
     for id in all.clone() {
-        let (log_dir, count) = (log_dirs[id - 1].display(), if has_snapshot { 20 } else { 2000 });
+        let log_dir = log_dirs[id - 1].display();
+        let count = if has_snapshot { 20 } else { 2000 };
         ensemble.set_for_member(id, &format!("{settings}\ndataLogDir={log_dir}\nsnapCount={count}"));
     }
     ensemble.start_all(&apache);
+
     let first = if role == Role::Standalone { 1 } else { ensemble.leader() };
-    let (address, others) = (ensemble.address(first), all.clone().filter(|id| *id != first));
+    let address = ensemble.address(first);
+    let others = all.clone().filter(|id| *id != first);
     let mut client = connect(&[address]);
-    (0..30).for_each(|n| create(&mut client, &format!("/n{n}"), b"value").unwrap());
+    for n in 0..30 {
+        create(&mut client, &format!("/n{n}"), b"value").unwrap();
+    }
     let mut tree = dump(address);
-    others.clone().for_each(|id| assert_eq!(dump(ensemble.address(id)), tree));
+    for id in others.clone() {
+        assert_eq!(dump(ensemble.address(id)), tree);
+    }
+
     std::thread::scope(|scope| {
         if role == Role::WithTail {
-            others.clone().for_each(|id| ensemble.pause(id));
+            for id in others.clone() {
+                ensemble.pause(id);
+            }
             scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
             wait_until("the leader logs the write", || is_logged(&log_dirs[first - 1], b"/uncommitted"));
         }
-        all.clone().for_each(|id| ensemble.kill(id));
+        for id in all.clone() {
+            ensemble.kill(id);
+        }
     });
     for file in fs::read_dir(ensemble.dir(first).join("version-2")).unwrap().flatten() {
         if !has_snapshot && file.file_name().to_string_lossy().starts_with("snapshot.") {
             fs::remove_file(file.path()).unwrap();
         }
     }
+
     if role == Role::WithTail {
         ensemble.start(first, &CORRAL);
         ensemble.await_log(first, "restored in");
@@ -101,17 +116,22 @@ fn round_trip(release: Release, settings: &str, role: Role, has_log_dir: bool, h
         client.close().unwrap();
         tree = dump(address);
     }
+
     let converted = ensemble.running();
     for id in converted.iter() {
         ensemble.kill(*id);
     }
     for id in converted.iter() {
-        _ = succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert"))
+        succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert"));
     }
-    others.for_each(|id| ensemble.start(id, &apache));
+
+    for id in others {
+        ensemble.start(id, &apache);
+    }
     ensemble.await_all();
     ensemble.start(first, &apache);
     ensemble.await_all();
+
     for id in all {
         assert_eq!(dump(ensemble.address(id)), tree, "server {id}");
         assert!(!ensemble.log_text(id).contains("Digests are not matching"));

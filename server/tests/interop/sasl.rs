@@ -131,7 +131,8 @@ fn kazoo_with_ticket() {
 /// Apache follower of a Corral leader.
 #[test]
 fn logins_count_everywhere() {
-    let (corral, apache) = (Implementation::Corral, ZOOKEEPER);
+    let corral = Implementation::Corral;
+    let apache = ZOOKEEPER;
     for [follower, leader] in [[&corral, &apache], [&apache, &corral]] {
         let mut ensemble = Ensemble::new(3, 0);
         let jaas = write_jaas(ensemble.dir(1), &bobs_sections());

@@ -44,6 +44,7 @@ fn rolling_swap(apache: &Implementation) {
         ensemble.set_for_member(id, &format!("dataLogDir={}", ensemble.dir(id).with_extension("datalog").display()));
     }
     ensemble.start_each(&[apache; 3]);
+
     let load = Load::start(&ensemble, &[1, 2, 3]);
     for newcomer in [&CORRAL, apache] {
         // The leader comes first, so that each implementation takes part in elections with converted data.
@@ -78,12 +79,16 @@ fn an_uncommitted_tail_is_truncated_after_each_conversion() {
         std::thread::scope(|scope| {
             scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
             eventually("the leader logs the write", || is_logged(ensemble.dir(3), b"/uncommitted").then_some(()));
-            (1..=3).for_each(|id| ensemble.kill(id));
+            for id in 1..=3 {
+                ensemble.kill(id);
+            }
         });
         if after == &ZOOKEEPER {
             revert(&ensemble, 3);
         }
-        (1..=2).for_each(|id| ensemble.start(id, &CORRAL));
+        for id in 1..=2 {
+            ensemble.start(id, &CORRAL);
+        }
         ensemble.await_all();
         ensemble.start(3, after);
         ensemble.await_all();
@@ -96,7 +101,8 @@ fn an_uncommitted_tail_is_truncated_after_each_conversion() {
 
 fn forgotten_revert(apache: &Implementation) {
     let mut server = Ensemble::new(1, 0);
-    let (address, fence) = (server.address(1), server.dir(1).join("version-2"));
+    let address = server.address(1);
+    let fence = server.dir(1).join("version-2");
     let write = |server: &mut Ensemble, kind, path| {
         server.start_all(kind);
         create(&mut connect(&[address]), path, b"").unwrap();

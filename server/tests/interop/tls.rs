@@ -36,7 +36,8 @@ fn start() -> (Server, tempfile::TempDir, SocketAddr) {
 #[track_caller]
 pub(crate) fn assert_prints(command: &mut Command, expected: &str) {
     let output = command.output().expect("the program is installed");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(out.contains(expected), "{out}\n{err}");
 }
 
@@ -92,7 +93,8 @@ fn openssl() {
 /// Apache follower of a Corral leader.
 #[test]
 fn certificates_count_everywhere() {
-    let (corral, apache) = (Implementation::Corral, ZOOKEEPER);
+    let corral = Implementation::Corral;
+    let apache = ZOOKEEPER;
     for [follower, leader] in [[&corral, &apache], [&apache, &corral]] {
         let mut ensemble = Ensemble::new(3, 0);
         let ca = Ca::new(ensemble.dir(1), "ca");
@@ -124,9 +126,11 @@ fn certificates_count_everywhere() {
 
 /// Lets members of each kind follow and lead the other, while clients write.
 fn each_leads(settings: &str) {
-    let (corral, apache) = (Implementation::Corral, ZOOKEEPER);
+    let corral = Implementation::Corral;
+    let apache = ZOOKEEPER;
     for kinds in [[&corral, &apache, &corral], [&apache, &corral, &apache]] {
-        let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+        let dir = temp_dir();
+        let mut ensemble = Ensemble::new(3, 0);
         give_to_members(&Ca::new(dir.path(), "ca"), &ensemble);
         ensemble.give_password();
         ensemble.set(settings);
@@ -152,7 +156,8 @@ pub(crate) const SASL: &str =
 /// All connections use TLS, and members log in at each other.
 #[test]
 fn secure_members_are_replaced_one_by_one_and_back() {
-    let (dir, ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let ensemble = Ensemble::new(3, 0);
     let ca = Ca::new(dir.path(), "ca");
     let addresses = [1, 2, 3].map(|id| SocketAddr::new(ensemble.address(id).ip(), 2281));
     let mut hosts = vec!["127.0.0.1".to_owned()];
@@ -171,9 +176,11 @@ fn secure_members_are_replaced_one_by_one_and_back() {
 /// Members of both kinds change from connections without TLS to such with it, in the order that Apache recommends.
 #[test]
 fn members_of_both_kinds_change_to_tls_one_by_one() {
-    let (corral, apache) = (Implementation::Corral, ZOOKEEPER);
+    let corral = Implementation::Corral;
+    let apache = ZOOKEEPER;
     let kinds = [&corral, &apache, &corral];
-    let (dir, mut ensemble) = (temp_dir(), Ensemble::new(3, 0));
+    let dir = temp_dir();
+    let mut ensemble = Ensemble::new(3, 0);
     give_to_members(&Ca::new(dir.path(), "ca"), &ensemble);
     ensemble.start_each(&kinds);
     let writers = Writers::start(&ensemble.addresses(), 3);

@@ -45,7 +45,7 @@ fn a_disk_is_replaced_under_a_released_leader() {
     ensemble.corral = released();
     ensemble.start(3, &CORRAL);
     ensemble.corral = built("corral-server");
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_all();

@@ -14,7 +14,8 @@ use std::process::{Command, Stdio};
 
 /// Writes the files of member `id` below `dir`. Returns the configuration.
 fn configure(dir: &Path, id: usize, text: &str) -> PathBuf {
-    let (data, config) = (dir.join(id.to_string()), dir.join(format!("{id}.cfg")));
+    let data = dir.join(id.to_string());
+    let config = dir.join(format!("{id}.cfg"));
     fs::create_dir(&data).expect("the build directory is writable");
     fs::write(data.join("myid"), id.to_string()).expect("the directory exists");
     let text = format!(
@@ -43,7 +44,8 @@ fn serve(addresses: [SocketAddr; 3]) {
 /// Regression: "all addresses" were those of IPv4, so nobody could connect.
 #[test]
 fn an_ensemble_serves_in_a_network_without_ipv4() {
-    let (network, dir) = (Network::without_ipv4(), temp_dir());
+    let network = Network::without_ipv4();
+    let dir = temp_dir();
     let members: String = (1..=3).map(|id| format!("server.{id}=[::1]:288{id}:388{id}\n")).collect();
     let servers = [1, 2, 3].map(|id| {
         let text = format!("clientPort=218{id}\nquorumListenOnAllIPs={}\n{members}", id != 1);

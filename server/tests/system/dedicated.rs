@@ -43,11 +43,14 @@ fn a_core_has_a_processor_of_its_own() {
     let pin = format!("cpu.pin={own}");
     let server = Server::start(dir.path(), &[&pin, "cpu.busyPollUs=100", "memory.lock=true", "snapCount=10"]);
     let mut client = server.client();
-    (0..100).for_each(|n| create(&mut client, &format!("/{n}"), b"").unwrap());
+    for n in 0..100 {
+        create(&mut client, &format!("/{n}"), b"").unwrap();
+    }
     let mut cores = 0;
     for task in fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap() {
         let Ok(status) = fs::read_to_string(task.unwrap().path().join("status")) else { continue };
-        let (name, allowed) = (field(&status, "Name"), field(&status, "Cpus_allowed_list"));
+        let name = field(&status, "Name");
+        let allowed = field(&status, "Cpus_allowed_list");
         match name.as_str() {
             "core-0" => {
                 cores += 1;

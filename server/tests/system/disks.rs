@@ -82,7 +82,8 @@ fn prevent_snapshots(data_dir: &Path) {
 
 #[test]
 fn a_full_log_disk_delays_writes_and_loses_nothing() {
-    let (image, data) = (Image::new("ext4", 64), temp_dir());
+    let image = Image::new("ext4", 64);
+    let data = temp_dir();
     let log_dir = format!("dataLogDir={}", image.path().display());
     let settings = [log_dir.as_str(), "preAllocSize=4096", "snapCount=1000000", "snapSizeLimitInKb=0"];
     let acknowledged = AtomicU64::new(0);
@@ -125,7 +126,8 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
         });
         let _ = std::fs::remove_file(image.path().join("ballast"));
         server = Server::start(data.path(), &settings);
-        let (found, promised) = (value(&mut server.client()), acknowledged.load(Ordering::SeqCst));
+        let found = value(&mut server.client());
+        let promised = acknowledged.load(Ordering::SeqCst);
         assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
         acknowledged.store(found, Ordering::SeqCst);
     }
@@ -165,8 +167,12 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     assert!(log_text.contains("its log disk is full"), "{log_text}");
     assert!(log_text.contains("syncLimit"), "{log_text}");
     // The member with the full disk must not be elected again after a restart of all members.
-    (1..=3).for_each(|id| ensemble.kill(id));
-    (1..=3).for_each(|id| ensemble.start(id, &Implementation::Corral));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    for id in 1..=3 {
+        ensemble.start(id, &Implementation::Corral);
+    }
     writers.await_more(200);
     assert_ne!(ensemble.leader(), full);
     // It can take snapshots again, so it frees its log by itself.
@@ -253,7 +259,7 @@ fn a_log_in_memory_is_not_called_durable() {
         create(&mut server.client(), "/n", b"").unwrap();
     }
     for name in ["merged", "mounted", ""].iter() {
-        _ = succeed(external("umount").args(["--lazy", &path(name)]))
+        succeed(external("umount").args(["--lazy", &path(name)]));
     }
 }
 
@@ -272,15 +278,21 @@ impl Served {
         isolate_mounts();
         let dir = temp_dir();
         let path = |name: &str| dir.path().join(name);
-        let (at, syncs) = (path("mounted"), path("syncs"));
+        let at = path("mounted");
+        let syncs = path("syncs");
         let dirs = ["lower", "upper", "work"].map(path);
-        dirs.iter().chain([&at]).for_each(|dir| std::fs::create_dir(dir).expect("the build directory is writable"));
+        for dir in dirs.iter().chain([&at]) {
+            std::fs::create_dir(dir).expect("the build directory is writable");
+        }
+
         let [lower, upper, work] = dirs.each_ref().map(|dir| dir.display());
         let layers = format!("lowerdir={lower},upperdir={upper},workdir={work}");
         let program = Process::spawn(external("fuse-overlayfs").args(["-f", "-o", &layers]).arg(&at));
+
         let mut watch = external("strace");
         watch.args(["-f", "-qq", "-e", "trace=fsync,fdatasync", "-p", &program.id().to_string(), "-o"]).arg(&syncs);
         let served = Served { _programs: [program, Process::spawn(&mut watch)], at, syncs, _dir: dir };
+
         wait_until("the directory is mounted", || {
             rustix::fs::statfs(&served.at).unwrap().f_type == libc::FUSE_SUPER_MAGIC
         });
@@ -306,8 +318,11 @@ fn each_write_is_synced_where_a_program_stores_the_files() {
     let served = Served::new();
     let server = Server::start(&served.at.join("data"), &["preAllocSize=64"]);
     assert!(server.banner.contains("pwrite / fdatasync"), "{}", server.banner);
-    let (mut client, before) = (server.client(), served.synced());
-    (0..20).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    let mut client = server.client();
+    let before = served.synced();
+    for n in 0..20 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     eventually("each write was synced", || (served.synced() >= before + 20).then_some(()));
     server.kill();
 }
@@ -318,7 +333,9 @@ fn the_log_is_overwritten_in_place_on_btrfs() {
     let image = Image::new("btrfs", 320);
     let server = Server::start(image.path(), &["preAllocSize=64"]);
     let mut client = server.client();
-    (0..50).for_each(|n| create(&mut client, &format!("/n{n}"), &[7; 5000]).unwrap());
+    for n in 0..50 {
+        create(&mut client, &format!("/n{n}"), &[7; 5000]).unwrap();
+    }
 
     // This leaves out the next segment, which gets the attribute only after it is created.
     let segments = corral_engine::txnlog::segment::list(&image.path().join("corral-log")).unwrap();
@@ -349,10 +366,12 @@ fn the_log_keeps_its_checksums_on_a_redundant_btrfs() {
 /// After the copy, a write to a segment that was filled before needs new blocks. Regression test: the server stopped.
 #[test]
 fn a_full_disk_delays_writes_to_blocks_that_a_copy_shares() {
-    let (image, data) = (Image::new("xfs", 320), temp_dir());
+    let image = Image::new("xfs", 320);
+    let data = temp_dir();
     let log_dir = format!("dataLogDir={}", image.path().display());
     let settings = [log_dir.as_str(), "preAllocSize=4096", "snapCount=1000000", "snapSizeLimitInKb=0"];
-    let (mut server, acknowledged) = (Server::start(data.path(), &settings), AtomicU64::new(0));
+    let mut server = Server::start(data.path(), &settings);
+    let acknowledged = AtomicU64::new(0);
     let mut reader = server.client();
     create(&mut reader, "/value", b"0 ").unwrap();
     // A session needs a write, too.
@@ -374,7 +393,8 @@ fn a_full_disk_delays_writes_to_blocks_that_a_copy_shares() {
         });
         server.terminate(libc::SIGKILL);
     });
-    let (server, promised) = (Server::start(data.path(), &settings), acknowledged.load(Ordering::SeqCst));
+    let server = Server::start(data.path(), &settings);
+    let promised = acknowledged.load(Ordering::SeqCst);
     let found = value(&mut server.client());
     assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
 }
@@ -389,7 +409,9 @@ fn single_writes_do_not_fill_a_small_disk() {
     create(&mut client, "/value", b"").unwrap();
     // Each write takes two blocks. Together the writes need one and a half times the size of the disk.
     let data = [7; 5000];
-    (0..12_000).for_each(|n| set(&mut client, "/value", &data).unwrap_or_else(|error| panic!("write {n}: {error}")));
+    for n in 0..12_000 {
+        set(&mut client, "/value", &data).unwrap_or_else(|error| panic!("write {n}: {error}"));
+    }
     assert!(server.metric("zk_log_written_bytes") > 96e6);
     assert!(server.metric("zk_log_segment_failures") == 0.0);
 }
@@ -410,7 +432,8 @@ fn blocks_too_small_for_direct_writes_are_refused() {
 
 #[test]
 fn a_full_data_disk_delays_snapshots_only() {
-    let (image, log) = (Image::new("ext4", 32), temp_dir());
+    let image = Image::new("ext4", 32);
+    let log = temp_dir();
     let log_dir = format!("dataLogDir={}", log.path().display());
     // A compressed snapshot of these values has a few blocks, which even a full file system may still find.
     let settings = [&log_dir, "preAllocSize=64", "snapCount=100", "snapshot.compression=none"];
@@ -418,7 +441,9 @@ fn a_full_data_disk_delays_snapshots_only() {
     let mut client = server.client();
     let ballast = image.fill(0);
     let payload = vec![7; 10_000];
-    (0..300).for_each(|n| create(&mut client, &format!("/n{n}"), &payload).unwrap());
+    for n in 0..300 {
+        create(&mut client, &format!("/n{n}"), &payload).unwrap();
+    }
     let failures = || server.metric("zk_snapshot_failures");
     eventually("a snapshot has failed", || (failures() > 0.0).then_some(()));
     let snapshots = || {
@@ -455,7 +480,9 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     ensemble.await_all();
     ensemble.kill(3);
     let mut client = connect(&ensemble.addresses()[..2]);
-    (0..100).for_each(|n| create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap());
+    for n in 0..100 {
+        create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap();
+    }
     let ballast = image.fill(1 << 20);
     ensemble.start(3, &Implementation::Corral);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
@@ -492,13 +519,15 @@ fn a_full_disk_does_not_change_how_the_log_is_written() {
 /// The member is a quorum by itself, so each start is an election. Without a spare for its epochs it waits for room.
 #[test]
 fn a_member_with_a_full_data_disk_is_elected() {
-    let (image, log) = (Image::new("ext4", 32), temp_dir());
+    let image = Image::new("ext4", 32);
+    let log = temp_dir();
     let data = image.path().join("data");
     std::fs::create_dir(&data).unwrap();
     for name in ["myid", "initialize"].iter() {
         std::fs::write(data.join(name), "1").unwrap();
     }
-    let (members, log_dir) = (three_members(), format!("dataLogDir={}", log.path().display()));
+    let members = three_members();
+    let log_dir = format!("dataLogDir={}", log.path().display());
     let settings: Vec<&str> =
         members.iter().map(String::as_str).chain(["group.1=1:2:3", "weight.1=3", "tickTime=200", &log_dir]).collect();
     let serves = |server: &Server| {
@@ -530,12 +559,16 @@ fn write_and_find_again(dir: &Path, settings: &[&str]) -> String {
     let payload = |n: u32| format!("{n}").repeat(200).into_bytes();
     let server = Server::start(dir, settings);
     let mut client = server.client();
-    (0..200).for_each(|n| create(&mut client, &format!("/n{n}"), &payload(n)).unwrap());
+    for n in 0..200 {
+        create(&mut client, &format!("/n{n}"), &payload(n)).unwrap();
+    }
     let banner = server.banner.clone();
     server.kill();
     let server = Server::start(dir, settings);
     let mut client = server.client();
-    (0..200).for_each(|n| assert_eq!(get(&mut client, &format!("/n{n}")), Some(payload(n)), "{settings:?}"));
+    for n in 0..200 {
+        assert_eq!(get(&mut client, &format!("/n{n}")), Some(payload(n)), "{settings:?}");
+    }
     banner
 }
 
@@ -546,6 +579,7 @@ fn every_mode_works_or_is_refused(kind: &str) {
     let ios = [None, Some(LogIo::UringDirect), Some(LogIo::UringBuffered), Some(LogIo::Pwrite)];
     let syncs = [None, Some(LogSync::Dsync), Some(LogSync::Fdatasync), Some(LogSync::Fsync), Some(LogSync::None)];
     let name = |wish: Option<&dyn std::fmt::Display>| wish.map_or("auto".to_owned(), |wish| wish.to_string());
+
     for wished in ios {
         for sync_wished in syncs {
             let io = name(wished.as_ref().map(|io| io as _));
@@ -574,15 +608,18 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
     let image = Image::new(kind, 320);
     let settings = [settings[0], settings[1], "preAllocSize=256", "snapCount=200"];
     let acknowledged = AtomicU64::new(0);
+
     for round in 1..=4 {
         let mut server = Server::start(image.path(), &settings);
         let mut client = server.client();
         if round == 1 {
             create(&mut client, "/value", b"0 ").unwrap();
         }
-        let (found, promised) = (value(&mut client), acknowledged.load(Ordering::SeqCst));
+        let found = value(&mut client);
+        let promised = acknowledged.load(Ordering::SeqCst);
         assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
         acknowledged.store(found, Ordering::SeqCst);
+
         std::thread::scope(|scope| {
             scope.spawn(|| count_up(client, &acknowledged));
             eventually("writes are acknowledged", || {
@@ -590,6 +627,7 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
             });
             image.fail();
         });
+
         let status = server.wait();
         assert_eq!(status.code(), Some(1), "{}", server.log_text());
         let log_text = server.log_text();
@@ -597,6 +635,7 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
         assert!(last.starts_with("corral-server: "), "{log_text}");
         assert!(last.contains("corral-log"), "{log_text}");
         assert!(last.contains("os error 5"), "{log_text}");
+
         drop(server);
         image.unmount();
         image.mount();

@@ -20,7 +20,7 @@ fn propose_unheard(ensemble: &Ensemble, leader: usize, followers: [usize; 2]) ->
     writer.send([create("/before")]).unwrap();
     let before = ReplyHeader::decode(&mut Decoder::new(&writer.receive().unwrap())).unwrap().zxid;
     for reader in readers.iter_mut() {
-        _ = eventually("the follower is up to date", || get(reader, "/before"))
+        eventually("the follower is up to date", || get(reader, "/before"));
     }
     ensemble.network().drop_packets(&followers, &[leader]);
     writer.send([create("/early")]).unwrap();

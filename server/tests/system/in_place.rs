@@ -13,7 +13,8 @@ const STEPS: [&str; 8] = ["rename", "renameat", "renameat2", "mkdir", "mkdirat",
 
 /// Runs the server, and kills it before the `nth` call of `step`. Returns false if it ends before that.
 fn kill_at(volumes: &Volumes, step: &str, nth: usize, can_exchange: bool, arguments: &[&str]) -> bool {
-    let (server, mut strace) = (command(&volumes.data, &volumes.settings()), external("strace"));
+    let server = command(&volumes.data, &volumes.settings());
+    let mut strace = external("strace");
     strace.args(["-o", "/dev/null", "-e", &format!("inject=?{step}:signal=KILL:when={nth}")]);
     strace.args(["-e", "inject=epoll_create1:error=EMFILE"]);
     if !can_exchange {
@@ -107,7 +108,8 @@ fn a_directory_that_cannot_be_renamed_stops_a_conversion_before_its_commit_point
     assert!(volumes.has_zookeepers_files("version-2"));
     succeed(external("umount").arg(&volumes.log));
 
-    let (tree, log) = (volumes.tree(), volumes.log.join("corral-log"));
+    let tree = volumes.tree();
+    let log = volumes.log.join("corral-log");
     let refuses = |mounted: &Path, why: &str| {
         assert!(String::from_utf8_lossy(&volumes.revert().stderr).contains(why));
         assert_eq!(volumes.tree(), tree);

@@ -25,21 +25,27 @@ fn an_observer_whose_disk_hangs_stops_serving() {
 /// Regression: the leader kept its whole log for the learner until its disk was full, and so did the next leader.
 #[test]
 fn a_stalled_learner_does_not_fill_the_leaders_disk() {
-    let (image, mut ensemble) = (Image::new("ext4", 64), Ensemble::new(3, 0));
+    let image = Image::new("ext4", 64);
+    let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("initLimit=4000\nsnapSizeLimitInKb=4096");
     ensemble.set_for_member(3, &format!("dataLogDir={}", image.path().display()));
     ensemble.start_each(&[&CORRAL; 3]);
-    let (leader, value) = (ensemble.address(3), vec![7; 500_000]);
+    let leader = ensemble.address(3);
+    let value = vec![7; 500_000];
     let mut client = connect(&[leader]);
     // More than the sockets' buffers take, so that the snapshot stays on its way.
-    (0..30).for_each(|n| create(&mut client, &format!("/n{n}"), &value).unwrap());
+    for n in 0..30 {
+        create(&mut client, &format!("/n{n}"), &value).unwrap();
+    }
     let mut learner = TcpStream::connect(SocketAddr::new(leader.ip(), 2888)).unwrap();
     let info = LearnerInfo { sid: ServerId(200), protocol: PROTOCOL, config_version: 0 }.to_vec();
     learner.write_all(&Packet::with_data(PacketKind::ObserverInfo, Zxid::ZERO, &info).to_vec()).unwrap();
     learner.read_exact(&mut [0; 4]).unwrap();
     learner.write_all(&Packet::with_data(PacketKind::AckEpoch, Zxid::ZERO, &[0; 8]).to_vec()).unwrap();
     eventually("the learner is dropped", || {
-        (0..5).for_each(|_| set(&mut client, "/n0", &value).unwrap());
+        for _ in 0..5 {
+            set(&mut client, "/n0", &value).unwrap();
+        }
         ensemble.log_text(3).contains("server 200 is dropped: it is too slow to catch up").then_some(())
     });
     assert_eq!((metric(leader, "zk_log_learner_bytes"), metric(leader, "zk_log_segment_failures")), (0.0, 0.0));
@@ -48,10 +54,12 @@ fn a_stalled_learner_does_not_fill_the_leaders_disk() {
 
 /// Regression: observers acknowledge nothing, so nobody noticed, and it served a frozen tree for days.
 fn observer_without_a_disk(is_full: bool) {
-    let (image, mut ensemble) = (Image::new("ext4", 32), Ensemble::new(4, 1));
+    let image = Image::new("ext4", 32);
+    let mut ensemble = Ensemble::new(4, 1);
     ensemble.set_for_member(4, &format!("dataLogDir={}", image.path().display()));
     ensemble.use_short_sync_limit();
     ensemble.start_all(&CORRAL);
+
     let ballast = is_full.then(|| image.fill(0));
     if !is_full {
         image.freeze();
@@ -61,6 +69,7 @@ fn observer_without_a_disk(is_full: bool) {
         ensemble.log_text(4).contains("more than syncLimit ticks behind the leader's: its log disk").then_some(())
     });
     assert_eq!(ensemble.mode(4), None);
+
     match ballast {
         Some(ballast) => std::fs::remove_file(ballast).unwrap(),
         None => image.thaw(),

@@ -56,11 +56,15 @@ fn refused(data: &Path, log: &Path) -> String {
 
 /// Creates 200 nodes, so that a snapshot becomes due.
 fn fill(client: &mut BlockingClient, name: &str) {
-    (0..200).for_each(|n| create(client, &format!("/{name}{n}"), b"").expect("writes must go on"));
+    for n in 0..200 {
+        create(client, &format!("/{name}{n}"), b"").expect("writes must go on");
+    }
 }
 
 fn has(client: &mut BlockingClient, name: &str) {
-    (0..200).for_each(|n| assert!(get(client, &format!("/{name}{n}")).is_some(), "/{name}{n} is lost"));
+    for n in 0..200 {
+        assert!(get(client, &format!("/{name}{n}")).is_some(), "/{name}{n} is lost");
+    }
 }
 
 fn await_snapshot(server: &Server) {
@@ -70,7 +74,8 @@ fn await_snapshot(server: &Server) {
 
 #[test]
 fn a_log_disk_that_is_not_mounted_is_missed_and_not_replaced() {
-    let (data, log) = (temp_dir(), Image::new("ext4", 64));
+    let data = temp_dir();
+    let log = Image::new("ext4", 64);
     let mut server = start(data.path(), log.path());
     create(&mut server.client(), "/a", b"").unwrap();
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
@@ -106,7 +111,8 @@ fn swapped_log_disks_are_refused() {
 /// The server has begun before its log's disk was mounted.
 #[test]
 fn a_disk_mounted_over_the_log_stops_the_server_and_loses_nothing() {
-    let (data, log) = (temp_dir(), Image::new("ext4", 64));
+    let data = temp_dir();
+    let log = Image::new("ext4", 64);
     log.unmount();
     let mut server = start(data.path(), log.path());
     create(&mut server.client(), "/a", b"").unwrap();
@@ -122,7 +128,8 @@ fn a_disk_mounted_over_the_log_stops_the_server_and_loses_nothing() {
 
 #[test]
 fn a_disk_mounted_over_the_snapshots_does_not_stop_writes() {
-    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    let data = Image::new("ext4", 64);
+    let log = temp_dir();
     data.unmount();
     let server = start(data.path(), log.path());
     let mut client = server.client();
@@ -140,14 +147,15 @@ fn a_disk_mounted_over_the_snapshots_does_not_stop_writes() {
     await_snapshot(&server);
     server.kill();
     let server = start(data.path(), log.path());
-    for name in ["a", "b"].into_iter() {
+    for name in ["a", "b"] {
         has(&mut server.client(), name);
     }
 }
 
 #[test]
 fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
-    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    let data = Image::new("ext4", 64);
+    let log = temp_dir();
     let path = data.path().to_str().expect("the path is UTF-8");
     let mut server = start(data.path(), log.path());
     let mut client = server.client();
@@ -167,7 +175,7 @@ fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
     data.mount();
     let server = start(data.path(), log.path());
     let mut client = server.client();
-    for name in ["a", "b"].into_iter() {
+    for name in ["a", "b"] {
         has(&mut client, name);
     }
     fill(&mut client, "c");
@@ -176,7 +184,8 @@ fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
 
 #[test]
 fn a_broken_disk_of_the_snapshots_does_not_stop_writes() {
-    let (data, log) = (Image::new("ext4", 64), temp_dir());
+    let data = Image::new("ext4", 64);
+    let log = temp_dir();
     let server = start(data.path(), log.path());
     let mut client = server.client();
     fill(&mut client, "a");
@@ -188,7 +197,7 @@ fn a_broken_disk_of_the_snapshots_does_not_stop_writes() {
     data.unmount();
     data.mount();
     let server = start(data.path(), log.path());
-    for name in ["a", "b", "c"].into_iter() {
+    for name in ["a", "b", "c"] {
         has(&mut server.client(), name);
     }
 }
@@ -196,7 +205,8 @@ fn a_broken_disk_of_the_snapshots_does_not_stop_writes() {
 #[test]
 fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
     isolate_mounts();
-    let (data, log) = (temp_dir(), temp_dir());
+    let data = temp_dir();
+    let log = temp_dir();
     let mut server = start(data.path(), log.path());
     let mut client = server.client();
     let hanging = Hanging::over(data.path());
@@ -208,7 +218,9 @@ fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
         write();
         server.log_text().contains(&message).then_some(())
     });
-    (0..200).for_each(|_| write());
+    for _ in 0..200 {
+        write();
+    }
     assert!(server.metric("zk_directory_waits_ms") >= 3000.0);
     drop(hanging);
     eventually("the server says that it is over", || server.log_text().contains("is responding again").then_some(()));
@@ -222,7 +234,10 @@ fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
     drop(hanging);
     let server = start(data.path(), log.path());
-    let (mut client, last) = (server.client(), names.next().expect("there is no last one"));
+    let mut client = server.client();
+    let last = names.next().expect("there is no last one");
     let count: usize = last[2..].parse().expect("a number");
-    (0..count).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some(), "/n{n} of {count} is lost"));
+    for n in 0..count {
+        assert!(get(&mut client, &format!("/n{n}")).is_some(), "/n{n} of {count} is lost");
+    }
 }

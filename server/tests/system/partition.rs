@@ -129,7 +129,8 @@ fn a_leader_that_is_silent_for_less_than_the_sync_limit_is_kept() {
         value.parse::<u64>().expect("a number")
     };
     let elections = || (1..=3).map(|id| metric(id, "zk_looking_count")).collect::<Vec<_>>();
-    let (before, since_ms) = (elections(), metric(follower, "zk_uptime"));
+    let before = elections();
+    let since_ms = metric(follower, "zk_uptime");
     ensemble.network().partition(&[leader], &[follower]);
     eventually("time passes", || (metric(follower, "zk_uptime") > since_ms + silence_ms).then_some(()));
     ensemble.network().heal();
@@ -147,7 +148,11 @@ fn members_that_are_all_cut_off_acknowledge_nothing_until_they_hear_each_other()
             // The leader has logged this write. It may be committed once the leader leads again.
             assert_unanswered(client, &format!("/perhaps-{round}-{index}"));
         }
-        (1..=3).for_each(|id| await_mode(ensemble, id, None));
-        (1..=3).for_each(|id| assert_takes_nobody(ensemble, id));
+        for id in 1..=3 {
+            await_mode(ensemble, id, None);
+        }
+        for id in 1..=3 {
+            assert_takes_nobody(ensemble, id);
+        }
     });
 }

@@ -87,7 +87,8 @@ fn start(mut command: Command) -> Start {
 /// each start.
 fn each_call_fails_once(dir: &Path, server: &Command, is_sound: impl Fn(&str)) {
     let trace = dir.with_extension("trace");
-    let (mut starts, mut refusals) = (0, 0);
+    let mut starts = 0;
+    let mut refusals = 0;
     for (calls, errors) in FAULTS {
         for nth in 1.. {
             let error = errors[nth % errors.len()];
@@ -115,6 +116,7 @@ fn each_call_fails_once(dir: &Path, server: &Command, is_sound: impl Fn(&str)) {
             is_sound(&what);
         }
     }
+
     println!("{starts} starts, {refusals} of them refused");
     assert!(starts > 20, "too few calls to prove anything");
     assert!(refusals > 5, "too few calls to prove anything");
@@ -130,7 +132,9 @@ fn filled() -> (tempfile::TempDir, PathBuf) {
     fs::create_dir(&dir).unwrap();
     let server = Server::start(&dir, &SETTINGS);
     let mut client = server.client();
-    (0..200).for_each(|n| create(&mut client, &format!("/n{n}"), b"").unwrap());
+    for n in 0..200 {
+        create(&mut client, &format!("/n{n}"), b"").unwrap();
+    }
     eventually("snapshots are taken", || (server.metric("zk_cnt_snapshottime") > 1.0).then_some(()));
     server.kill();
     (home, dir)
@@ -145,7 +149,9 @@ fn a_standalone_server_with_read_errors_loses_nothing() {
     });
     let server = Server::start(&dir, &SETTINGS);
     let mut client = server.client();
-    (0..200).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}"));
+    for n in 0..200 {
+        assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
+    }
 }
 
 /// Regression: a member set its history aside because of a read error, and no longer voted.
@@ -168,5 +174,7 @@ fn a_member_with_read_errors_keeps_its_history() {
         assert!(!epochs.is_lost(), "{what}");
     });
     let restored = restore(&dir.join("corral-snapshots"), &dir.join("corral-log"), 1, |_| ()).unwrap();
-    (0..200).for_each(|n| assert!(restored.tree.find(&format!("/n{n}")).is_some(), "{n}"));
+    for n in 0..200 {
+        assert!(restored.tree.find(&format!("/n{n}")).is_some(), "{n}");
+    }
 }

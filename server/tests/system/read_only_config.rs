@@ -13,7 +13,8 @@ const CORRAL: Implementation = Implementation::Corral;
 fn a_read_only_configuration_directory_is_left_alone() {
     let mut ensemble = Ensemble::reconfigurable(2);
     ensemble.set_for_member(1, &ensemble.line(1, PARTICIPANT));
-    let (dir, original) = (ensemble.config(1).with_file_name(""), ensemble.config_text(1));
+    let dir = ensemble.config(1).with_file_name("");
+    let original = ensemble.config_text(1);
     let _mounted = ReadOnlyMount::new(&dir);
     ensemble.start(1, &CORRAL);
     ensemble.start_joiners(1, &[(2, &CORRAL)]);
@@ -25,7 +26,7 @@ fn a_read_only_configuration_directory_is_left_alone() {
     assert_eq!(ensemble.config_text(1), original);
 
     // The file still says that member 1 is alone, and the server knows better.
-    for id in [1, 2].into_iter() {
+    for id in [1, 2] {
         ensemble.kill(id);
     }
     ensemble.start(1, &CORRAL);

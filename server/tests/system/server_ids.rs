@@ -17,7 +17,9 @@ fn three_and_a_twin(twin: usize, settings: impl Fn(usize) -> String) -> Ensemble
         ensemble.set_for_member(host, &settings(if host == 4 { twin } else { host }));
     }
     fs::write(ensemble.dir(4).join("myid"), twin.to_string()).unwrap();
-    (1..=3).for_each(|id| ensemble.start(id, &CORRAL));
+    for id in 1..=3 {
+        ensemble.start(id, &CORRAL);
+    }
     ensemble.await_all();
     create(&mut connect(&[ensemble.address(1)]), "/before", b"").unwrap();
     ensemble
@@ -120,7 +122,9 @@ fn a_paused_server_no_longer_counts_once_its_copy_has_taken_over() {
 fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards() {
     let mut ensemble = three_and_a_twin(3, |_| RECONFIGURABLE.to_owned());
     let first = ensemble.configuration(3);
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     let pending = ensemble.dir(3).join("membership/zoo.cfg.dynamic.next");
     fs::write(&pending, format!("{}\nversion=900000000", first.members())).unwrap();
     ensemble.unset(3, &["server.", "dynamicConfigFile"]);
@@ -128,7 +132,7 @@ fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards
         3,
         &format!("{}\n{};2181", ensemble.participants(&[1, 2, 4]).replace(',', "\n"), own_wildcard(3)),
     );
-    for id in [3, 1].into_iter() {
+    for id in [3, 1] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_log(3, "a leader needs all of");
@@ -142,10 +146,13 @@ fn members_with_wildcard_lines_publish_one_text_with_real_hosts() {
     let mut ensemble = three_and_a_twin(3, |id| format!("{RECONFIGURABLE}\n{}", own_wildcard(id)));
     let first = ensemble.configuration(1);
     assert!(!first.text.contains("=0.0.0.0"), "{}", first.text);
-    (1..=3).for_each(|id| _ = ensemble.restart(id, &CORRAL));
+    for id in 1..=3 {
+        ensemble.restart(id, &CORRAL);
+    }
     ensemble.assert_configuration(&first);
     // A request may still bring one in.
-    let (leader, follower) = (ensemble.leader(), ensemble.leader() % 3 + 1);
+    let leader = ensemble.leader();
+    let follower = ensemble.leader() % 3 + 1;
     let second = ensemble.reconfigure(leader, add(&(own_wildcard(6 - leader - follower) + ";2181")));
     ensemble.restart(follower, &CORRAL);
     ensemble.assert_configuration(&second);

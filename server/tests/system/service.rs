@@ -150,5 +150,7 @@ fn a_feature_that_is_off_makes_none_of_its_system_calls() {
     let server = command(dir.path(), &["log.io=pwrite", "scrub.intervalSeconds=0", "snapCount=2"]);
     let server =
         Server::run(with_fault(&server, "sched_setaffinity,setpriority,mlockall,io_uring_setup", "signal=KILL"));
-    (0..10).for_each(|n| create(&mut server.client(), &format!("/n{n}"), b"").unwrap());
+    for n in 0..10 {
+        create(&mut server.client(), &format!("/n{n}"), b"").unwrap();
+    }
 }

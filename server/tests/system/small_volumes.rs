@@ -17,8 +17,12 @@ fn snapshots_are_taken_early_and_fewer_are_retained() {
     let settings = ["snapSizeLimitInKb=1000000", "snapshot.compression=none"];
     let server = Server::start(image.path(), &settings);
     let mut client = server.client();
-    (0..20).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 100_000]).unwrap());
-    (0..=255).for_each(|n| set(&mut client, "/n0", &[n; 200_000]).unwrap());
+    for n in 0..20 {
+        create(&mut client, &format!("/n{n}"), &[0; 100_000]).unwrap();
+    }
+    for n in 0..=255 {
+        set(&mut client, "/n0", &[n; 200_000]).unwrap();
+    }
     let log = server.log_text();
     assert!(log.contains("taking a snapshot early"), "{log}");
     assert!(log.contains("disk space is short"), "{log}");
@@ -31,7 +35,8 @@ fn snapshots_are_taken_early_and_fewer_are_retained() {
 #[test]
 fn a_full_snapshot_volume_is_purged_at_startup() {
     isolate_mounts();
-    let (image, log) = (Image::new("ext4", 64), temp_dir());
+    let image = Image::new("ext4", 64);
+    let log = temp_dir();
     let log_dir = format!("dataLogDir={}", log.path().display());
     let count = || snapshot::list(&image.path().join("corral-snapshots")).unwrap().len();
     let server = Server::start(image.path(), &[&log_dir, "snapCount=4", "autopurge.purgeInterval=0"]);
@@ -51,11 +56,17 @@ fn a_volume_that_was_full_for_a_while_recovers() {
     image.fill(32 << 20);
     let server = Server::start(image.path(), &["snapSizeLimitInKb=1000000", "snapshot.compression=none"]);
     let mut client = server.client();
-    (0..30).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap());
+    for n in 0..30 {
+        create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap();
+    }
     let other = image.path().join("other");
     fs::write(&other, vec![1; free_bytes(image.path()).unwrap().unwrap() as usize - (2 << 20)]).unwrap();
     std::thread::scope(|scope| {
-        scope.spawn(|| (0..=255).for_each(|n| set(&mut client, "/n0", &[n; 200_000]).unwrap()));
+        scope.spawn(|| {
+            for n in 0..=255 {
+                set(&mut client, "/n0", &[n; 200_000]).unwrap();
+            }
+        });
         wait_until("two snapshots have failed", || server.metric("zk_snapshot_failures") >= 2.0);
         fs::remove_file(other).unwrap();
     });
@@ -65,17 +76,22 @@ fn a_volume_that_was_full_for_a_while_recovers() {
 #[test]
 fn a_returning_member_makes_space_for_its_leaders_snapshot() {
     isolate_mounts();
-    let (image, mut ensemble) = (Image::new("ext4", 64), Ensemble::new(3, 0));
+    let image = Image::new("ext4", 64);
+    let mut ensemble = Ensemble::new(3, 0);
     fs::write(image.path().join("myid"), "1").unwrap();
     ensemble.set("snapSizeLimitInKb=1000000\nsnapshot.compression=none\ncommitLogCount=1\nsnapshotSizeFactor=-1");
     ensemble.set_for_member(1, &format!("dataDir={}", image.path().display()));
     ensemble.start_each(&[&Implementation::Corral; 3]);
     let mut client = connect(&[ensemble.address(1)]);
-    (0..50).for_each(|n| set(&mut client, "/", &[n; 200_000]).unwrap());
+    for n in 0..50 {
+        set(&mut client, "/", &[n; 200_000]).unwrap();
+    }
     ensemble.kill(1);
     image.fill(5 << 20);
     let mut client = connect(&[ensemble.address(3)]);
-    (0..40).for_each(|n| create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap());
+    for n in 0..40 {
+        create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap();
+    }
     ensemble.start(1, &Implementation::Corral);
     ensemble.await_all();
     assert!(ensemble.log_text(1).contains("is replaced by a snapshot"));

@@ -43,7 +43,8 @@ fn set_request<'a>(path: &'a str, data: &'a [u8]) -> Request<'a> {
 /// writes waited.
 #[test]
 fn when_descriptors_are_scarce_only_new_clients_are_refused() {
-    let (limit, dir) = (4_000, temp_dir());
+    let limit = 4_000;
+    let dir = temp_dir();
     assert!(raise_descriptor_limit() > limit + SPARE_DESCRIPTORS);
     let settings = ["maxClientCnxns=0", "maxSessionTimeout=600000", "preAllocSize=64", "snapCount=100"];
     let start = || Server::run(command_with_ulimit(&format!("-n {limit}"), dir.path(), &settings));
@@ -114,14 +115,16 @@ fn leader_and_epoch(ensemble: &Ensemble) -> (usize, u64) {
 fn write_and_read(server: SocketAddr, path: &str, stop: &AtomicBool, done: &AtomicU64) -> (Duration, Duration) {
     let session = Session::new(Duration::from_secs(40));
     let mut client = BlockingClient::connect(server, session, WAIT_MAX).expect("the server accepts a session");
-    let (mut write, mut read) = (Duration::ZERO, Duration::ZERO);
+    let mut write = Duration::ZERO;
+    let mut read = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
         let text = done.load(Ordering::Relaxed).to_string();
         let began = Instant::now();
         set(&mut client, path, text.as_bytes()).expect("the server keeps serving");
         let written = Instant::now();
         assert_eq!(get(&mut client, path).as_deref(), Some(text.as_bytes()), "a session reads its own writes");
-        (write, read) = (write.max(written - began), read.max(written.elapsed()));
+        write = write.max(written - began);
+        read = read.max(written.elapsed());
         done.fetch_add(1, Ordering::Relaxed);
     }
     client.close().expect("the server keeps serving");
@@ -131,7 +134,8 @@ fn write_and_read(server: SocketAddr, path: &str, stop: &AtomicBool, done: &Atom
 #[test]
 fn sessions_that_expire_at_once_do_not_block_other_clients() {
     const TICK: Duration = Duration::from_millis(500);
-    let (count, timeout) = (100_000, 120);
+    let count = 100_000;
+    let timeout = 120;
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.use_short_sync_limit();
     ensemble.set(&format!("maxSessionTimeout=600000\ntickTime={}\nsnapCount=20000", TICK.as_millis()));
@@ -154,10 +158,13 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
     let owned = count / BATCH * (BATCH / 4);
     let opened = began.elapsed();
     // A new leader restarts all session timeouts. So all sessions will expire at the same time.
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     ensemble.start_all(&CORRAL);
     let before = leader_and_epoch(&ensemble);
-    let (leader, follower) = (before.0, before.0 % 3 + 1);
+    let leader = before.0;
+    let follower = before.0 % 3 + 1;
     let counts = |id: usize| ["zk_global_sessions", "zk_ephemerals_count"].map(|name| metric(&ensemble, id, name));
     let restarted = Instant::now();
     assert!(
@@ -165,12 +172,14 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
         "{:?}: some sessions expired before the restart",
         counts(leader)
     );
-    let (stop, writes) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; 2]);
+    let stop = AtomicBool::new(false);
+    let writes = [const { AtomicU64::new(0) }; 2];
     let slowest = thread::scope(|scope| {
         let _stops = StopGuard(&stop);
         let writers =
             [("/leader", leader), ("/follower", follower)].into_iter().zip(&writes).map(|((path, id), done)| {
-                let (address, stop) = (ensemble.address(id), &stop);
+                let address = ensemble.address(id);
+                let stop = &stop;
                 scope.spawn(move || write_and_read(address, path, stop, done))
             });
         let writers: Vec<_> = writers.collect();
@@ -217,7 +226,7 @@ fn slow_down(ensemble: &Ensemble, id: usize, stop: &AtomicBool) {
 
 /// Writes `bytes` bytes once every `pace` until `stop` is set, and the first `rush` times twice as often. Returns the
 /// number of writes.
-fn write_at(server: SocketAddr, path: &str, bytes: usize, (pace, rush): (Duration, u64), stop: &AtomicBool) -> u64 {
+fn write_at(server: SocketAddr, path: &str, bytes: usize, pace: Duration, rush: u64, stop: &AtomicBool) -> u64 {
     let mut client = connect(&[server]);
     let mut written = 0;
     let mut next = Instant::now();
@@ -242,11 +251,13 @@ fn common_tree(ensemble: &Ensemble) -> Tree {
         tree.set_config("the same");
         Some(tree)
     };
+
     let [tree, others @ ..] = eventually("all members have the same txns on disk", || {
         let [Some(one), Some(two), Some(three)] = [1, 2, 3].map(restored) else { return None };
         let trees = [one, two, three];
         trees.iter().all(|tree| tree.last_applied() == trees[0].last_applied()).then_some(trees)
     });
+
     for other in others {
         assert_eq!((other.len(), other.sessions()), (tree.len(), tree.sessions()));
         tree.walk(0, usize::MAX, |path, image| {
@@ -264,7 +275,7 @@ fn with_history(paths: &[String], init_limit: u32) -> Ensemble {
         "tickTime=500\ninitLimit={init_limit}\nsyncLimit={SHORT_SYNC_LIMIT}\nsnapCount=1000000\n\
          preAllocSize=16384\ndb.autocreate=true"
     ));
-    for id in [2, LEADER].into_iter() {
+    for id in [2, LEADER] {
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_all();
@@ -292,15 +303,18 @@ fn a_member_with_a_fifth_of_a_cpu_joins_under_load() {
     let mut ensemble = with_history(&paths, INIT_LIMIT);
     let before = leader_and_epoch(&ensemble);
     ensemble.start(JOINS, &CORRAL);
-    let (stop_writes, stop_pauses) = (AtomicBool::new(false), AtomicBool::new(false));
+    let stop_writes = AtomicBool::new(false);
+    let stop_pauses = AtomicBool::new(false);
     let (joined, mib) = thread::scope(|scope| {
         let _stops = (StopGuard(&stop_writes), StopGuard(&stop_pauses));
         scope.spawn(|| slow_down(&ensemble, JOINS, &stop_pauses));
-        let (address, stop) = (ensemble.address(LEADER), &stop_writes);
+        let address = ensemble.address(LEADER);
+        let stop = &stop_writes;
+        let pace = Duration::from_millis(5);
         // The first writes alone are more than the leader keeps in memory for a learner.
-        let pace = (Duration::from_millis(5), (160 << 20) / (WRITERS * VALUE) as u64);
+        let rush = (160 << 20) / (WRITERS * VALUE) as u64;
         let writers =
-            paths[..WRITERS].iter().map(|path| scope.spawn(move || write_at(address, path, VALUE, pace, stop)));
+            paths[..WRITERS].iter().map(|path| scope.spawn(move || write_at(address, path, VALUE, pace, rush, stop)));
         let writers: Vec<_> = writers.collect();
         eventually("the leader sends the snapshot", || {
             ensemble.log_text(JOINS).contains("receiving a snapshot").then_some(())
@@ -313,7 +327,8 @@ fn a_member_with_a_fifth_of_a_cpu_joins_under_load() {
         (joined, (written as usize * VALUE) >> 20)
     });
     let log_text = [ensemble.log_text(LEADER), ensemble.log_text(JOINS)];
-    let (sent, high) = (log_text[0].matches("SNAP of").count(), ensemble.high_water_mib(LEADER));
+    let sent = log_text[0].matches("SNAP of").count();
+    let high = ensemble.high_water_mib(LEADER);
     eprintln!(
         "{} nodes: joined {joined:?} after {sent} snapshots, {mib} MiB were written in the meantime, leader {high} MiB",
         paths.len()
@@ -349,7 +364,8 @@ fn open_handshakes_keep_nobody_out() {
     let began = Instant::now();
     let mut client = tls::connect(address, &config).expect("there is a place for it");
     create(&mut client, "/a", b"").expect("it is served");
-    let (took, high) = (began.elapsed(), high_water_mib(server.pid()));
+    let took = began.elapsed();
+    let high = high_water_mib(server.pid());
     eprintln!("{count} handshakes are open: a client is served after {took:?}, {high} MiB");
     assert!(took < Duration::from_secs(10), "{took:?}");
     assert!(high < 250, "{high} MiB");

@@ -11,10 +11,12 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 pub fn own_net() -> [u8; 3] {
     /// A reservation is a listener on the network's last address, which no other process can bind meanwhile.
     static RESERVED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
+
     let mut reserved = RESERVED.lock();
     let first = std::process::id() as usize * 7 + reserved.len();
     for number in first..first + 1000 {
-        let (b, c) = ((100 + number / 150 % 150) as u8, (100 + number % 150) as u8);
+        let b = (100 + number / 150 % 150) as u8;
+        let c = (100 + number % 150) as u8;
         if let Ok(listener) = TcpListener::bind((Ipv4Addr::new(127, b, c, 254), 2181)) {
             reserved.push(listener);
             return [127, b, c];

@@ -66,8 +66,10 @@ pub fn measure(hosts: &[&Stub], arguments: &str) -> (Option<i32>, Value, String)
 /// The exit code, the report and the table of a run with `--json -`. The exit code of a load must match the problems in
 /// its report.
 pub fn outcome(output: &Output) -> (Option<i32>, Value, String) {
-    let (code, table) = (output.status.code(), text(&output.stderr));
+    let code = output.status.code();
+    let table = text(&output.stderr);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {table}"));
+
     if report["benchmark"] == "load" {
         let expected = match problems(&report).as_slice() {
             _ if report["interrupted"] == true => 130,
@@ -90,7 +92,9 @@ pub fn finish(mut process: Process) -> Output {
         }
         bytes
     }
-    let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
+
+    let stdout = process.stdout.take();
+    let stderr = process.stderr.take();
     thread::scope(|scope| {
         let stderr = scope.spawn(|| drain(stderr));
         Output { stdout: drain(stdout), stderr: stderr.join().unwrap(), status: wait(&mut process) }

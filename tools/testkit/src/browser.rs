@@ -55,8 +55,11 @@ impl Browser {
         if Path::new("/proc/self").metadata().unwrap().uid() == 0 {
             command.arg("--no-sandbox");
         }
+
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (commands, answers) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let commands = child.stdin.take().unwrap();
+        let answers = child.stdout.take().unwrap();
+
         let (sender, messages) = mpsc::channel();
         std::thread::spawn(move || {
             for message in BufReader::new(answers).split(0) {
@@ -66,8 +69,10 @@ impl Browser {
                 }
             }
         });
-        let (sent, session, events) = (0, None, Vec::new());
-        let mut browser = Browser { child, commands, messages, sent, session, events, _profile: profile };
+
+        let mut browser =
+            Browser { child, commands, messages, sent: 0, session: None, events: Vec::new(), _profile: profile };
+
         let target = browser.call("Target.createTarget", json!({"url": "about:blank"}));
         let target = json!({"targetId": target["targetId"], "flatten": true});
         let session = browser.call("Target.attachToTarget", target)["sessionId"].as_str().unwrap().to_owned();

@@ -67,7 +67,8 @@ pub type Node = (Option<Vec<u8>>, Stat);
 pub fn dump(address: SocketAddr) -> BTreeMap<String, Node> {
     let mut client = connect(&[address]);
     with_answer(&mut client, |client| client.request(&Request::Sync(Some("/"))).map(drop));
-    let (mut tree, mut todo) = (BTreeMap::new(), vec!["/".to_owned()]);
+    let mut tree = BTreeMap::new();
+    let mut todo = vec!["/".to_owned()];
     while let Some(path) = todo.pop() {
         let (node, children) = with_answer(&mut client, |client| read_node(client, &path));
         let prefix = if path == "/" { "" } else { &path };

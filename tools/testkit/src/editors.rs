@@ -7,9 +7,11 @@
 pub fn saved(text: &str) -> Vec<Vec<u8>> {
     let spaced = format!("\n\n{text}\n \n\n");
     let ends = [text, &spaced].into_iter().flat_map(|text| ["\n", "\r\n", "\r"].map(|end| text.replace('\n', end)));
+
     let encode = |text: String| {
         let units = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-        let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
+        let little = units(u16::to_le_bytes);
+        let big = units(u16::to_be_bytes);
         [
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             [b"\xff\xfe", &little[..]].concat(),

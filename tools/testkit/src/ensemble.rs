@@ -92,7 +92,9 @@ impl Ensemble {
             (1..=count).map(|id| MemberProcess { dir: dir.path().join(id.to_string()), child: None }).collect();
         let corral = built("corral-server");
         let ensemble = Ensemble { net, members, observers, dir, network, variables: Vec::new(), corral };
-        (1..=count).for_each(|id| ensemble.configure(id));
+        for id in 1..=count {
+            ensemble.configure(id);
+        }
         ensemble
     }
 
@@ -101,6 +103,7 @@ impl Ensemble {
         std::fs::create_dir_all(dir).expect("the build directory is writable");
         std::fs::create_dir_all(self.config(id).with_file_name("")).expect("the build directory is writable");
         std::fs::write(dir.join("myid"), id.to_string()).expect("the directory exists");
+
         let mut text = format!(
             "tickTime={}\ninitLimit=40\nsyncLimit=40\ndataDir={}\nclientPort=2181\nclientPortAddress={}\n\
              maxClientCnxns=0\nminSessionTimeout=1000\nmaxSessionTimeout=60000\npreAllocSize=1024\nsnapCount=2000\n\
@@ -119,7 +122,9 @@ impl Ensemble {
     /// Appends settings to the configuration of every member, before any member is started. Of two equal keys,
     /// the later one counts.
     pub fn set(&self, settings: &str) {
-        (1..=self.count()).for_each(|id| self.set_for_member(id, settings));
+        for id in 1..=self.count() {
+            self.set_for_member(id, settings);
+        }
     }
 
     /// Makes members time out after 1.5 s, for a test of that timeout. The default is 10 s, so that a pause of a busy
@@ -150,7 +155,9 @@ impl Ensemble {
 
     /// Lets members log in at each other with a password, as soon as `quorum.auth` says so.
     pub fn give_password(&self) {
-        (1..=self.count()).for_each(|id| self.give_password_to(id));
+        for id in 1..=self.count() {
+            self.give_password_to(id);
+        }
     }
 
     /// The same as [`Ensemble::give_password`], for one member.
@@ -202,7 +209,8 @@ impl Ensemble {
 
     /// Returns the segment and the offset at which the log of a member ends. The member must run Corral.
     pub fn end_of_log(&self, id: usize) -> (PathBuf, u64) {
-        let (snapshots, log) = (self.dir(id).join("corral-snapshots"), self.dir(id).join("corral-log"));
+        let snapshots = self.dir(id).join("corral-snapshots");
+        let log = self.dir(id).join("corral-log");
         let end = restore(&snapshots, &log, 1, |_| ()).expect("the files are intact").recovered.end;
         let segments = segment::list(&log).expect("the log is readable");
         let (_, path) =
@@ -236,6 +244,7 @@ impl Ensemble {
         if let Some(network) = &self.network {
             command = network.wrap(id, &command);
         }
+
         let mut options = std::fs::File::options();
         let log = options
             .append(true)
@@ -244,6 +253,7 @@ impl Ensemble {
             .expect("the build directory is writable");
         command.envs(self.variables.iter().map(|(name, path)| (name, path)));
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("just opened")).stderr(log);
+
         assert!(self.members[id - 1].child.is_none(), "member {id} runs already");
         self.members[id - 1].child = Some(Process::spawn(&mut command));
     }
@@ -264,7 +274,9 @@ impl Ensemble {
     }
 
     pub fn start_all(&mut self, kind: &Implementation) {
-        (1..=self.count()).for_each(|id| self.start(id, kind));
+        for id in 1..=self.count() {
+            self.start(id, kind);
+        }
         self.await_all();
     }
 
@@ -311,16 +323,21 @@ impl Ensemble {
     /// Writes a snapshot whose tree differs from what the log produces: the node at `path` has other data. The
     /// member must run Corral, and be stopped.
     pub fn alter_tree(&self, id: usize, path: &str) {
-        let (dir, log) = (self.dir(id).join("corral-snapshots"), self.dir(id).join("corral-log"));
+        let dir = self.dir(id).join("corral-snapshots");
+        let log = self.dir(id).join("corral-log");
         let tree = restore(&dir, &log, 1, |_| ()).expect("the files are intact").tree;
+
         let mut altered = Builder::new(1);
-        tree.sessions().iter().for_each(|(session, timeout_ms)| altered.session(*session, *timeout_ms));
+        for (session, timeout_ms) in tree.sessions().iter() {
+            altered.session(*session, *timeout_ms);
+        }
         tree.walk(0, usize::MAX, |at, image| {
             let data = if at == path { Some(&b"altered"[..]) } else { image.data };
             altered.node(at, &NodeImage { data, ..image }).is_ok()
         });
         let last = tree.last_applied();
         let altered = RwLock::new(altered.finish(last, last, None));
+
         let options = SnapshotOptions {
             files: corral_engine::disk::files::real(),
             dir,
@@ -338,16 +355,19 @@ impl Ensemble {
         let mut client = connect(&[self.address(self.leader())]);
         create(&mut client, "/altered", b"as it was").expect("the node is created");
         eventually("the member has the node", || get(&mut connect(&[self.address(id)]), "/altered"));
+
         self.kill(id);
         self.alter_tree(id, "/altered");
         self.start(id, kind);
         self.await_serving(id);
+
         // Opening a session is a txn.
         connect(&[self.address(self.leader())]);
         eventually("the member has its leader's tree", || {
             let healed = self.log_text(id).contains("tree had diverged from the leader's") && self.mode(id).is_some();
             healed.then_some(())
         });
+
         let seen = get(&mut connect(&[self.address(id)]), "/altered");
         assert_eq!(seen.as_deref(), Some(&b"as it was"[..]), "{}", self.log_text(id));
     }
@@ -364,14 +384,18 @@ impl Ensemble {
 
     /// Waits until every member that runs serves.
     pub fn await_all(&self) {
-        self.running().into_iter().for_each(|id| _ = self.await_serving(id));
+        for id in self.running() {
+            self.await_serving(id);
+        }
     }
 
     /// Checks for this long that no member serves.
     pub fn assert_nobody_serves_for(&self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            (1..=self.count()).for_each(|id| assert_eq!(self.mode(id), None, "{id} serves: {}", self.all_log_text()));
+            for id in 1..=self.count() {
+                assert_eq!(self.mode(id), None, "{id} serves: {}", self.all_log_text());
+            }
         }
     }
 
@@ -399,6 +423,7 @@ impl Ensemble {
             lines.map(|(zxid, digest)| (i64::from_str_radix(zxid, 16).expect("hex"), digest.to_owned())).collect()
         });
         let all: Vec<BTreeMap<i64, String>> = all.collect();
+
         if let Some(zxid) = all[0].keys().rev().find(|zxid| all.iter().all(|digests| digests.contains_key(zxid))) {
             let digests: Vec<&String> = all.iter().map(|digests| &digests[zxid]).collect();
             assert!(digests.windows(2).all(|two| two[0] == two[1]), "{running:?} after {zxid:x}: {digests:?}");
@@ -408,12 +433,14 @@ impl Ensemble {
     /// Checks that all members have the same tree, and that it contains every acknowledged write.
     pub fn check(&self, promised: &AcknowledgedWrites) {
         self.check_digests();
+
         let mut trees = self.running().into_iter().map(|id| {
             self.await_serving(id);
             (id, dump(self.address(id)))
         });
         let (first, tree) = trees.next().expect("a member runs");
         promised.check(&tree);
+
         for (id, other) in trees {
             for (path, node) in &tree {
                 assert_eq!(other.get(path), Some(node), "{path} on {id}, and on {first}");

@@ -52,6 +52,7 @@ pub fn check_identities(ensemble: &Ensemble) {
     let own = encode_acls([entry("auth", "")].into_iter());
     let acl = AclList::from_encoded(&own).expect("a list");
     let no_auth = Some(ErrorCode::NoAuth);
+
     for at in 1..=ensemble.count() {
         let path = format!("/own-{at}");
         let create = request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 }));
@@ -62,6 +63,7 @@ pub fn check_identities(ensemble: &Ensemble) {
         );
         let created = ask(ensemble, at, &[OWNER.0], create);
         assert!(matches!(created, None | Some(ErrorCode::NodeExists)), "{path}: {created:?}");
+
         for via in 1..=ensemble.count() {
             let get = request(Request::GetData(PathWatch { path: &path, watch: false }));
             let set = request(Request::SetData(SetDataRequest { path: &path, data: Some(b"x"), version: -1 }));
@@ -87,6 +89,7 @@ pub fn check_identities(ensemble: &Ensemble) {
             assert_eq!(stored, None);
         }
     }
+
     // The client's address is an identity, too. It is known without credentials, and members forward it as
     // well.
     for (net, expected) in [("127.0.0.0/8", None), ("10.0.0.0/8", no_auth)] {
@@ -99,6 +102,7 @@ pub fn check_identities(ensemble: &Ensemble) {
             assert_eq!(ask(ensemble, via, &[], set), expected, "{net} via {via}");
         }
     }
+
     // Apache's servers send and log this user name as bytes that are not valid UTF-8. All members must keep
     // running.
     let named = encode_acls([entry("digest", "\u{1f600}:x")].into_iter());
@@ -113,6 +117,7 @@ pub fn check_identities(ensemble: &Ensemble) {
             assert_eq!(ask(ensemble, via, &[], get), no_auth, "{path} via {via}");
         }
     }
+
     // The ACL of the parent node decides who may delete a node.
     let end = request(Request::Delete(PathVersion { path: "/own-1", version: -1 }));
     assert_eq!(ask(ensemble, 1, &[], end), None);

@@ -24,7 +24,8 @@ impl Image {
     pub fn new(kind: &str, mib: u64) -> Image {
         isolate_mounts();
         let dir = temp_dir();
-        let (file, at) = (dir.path().join("image"), dir.path().join("mounted"));
+        let file = dir.path().join("image");
+        let at = dir.path().join("mounted");
         File::create(&file).and_then(|file| file.set_len(mib << 20)).expect("a sparse file");
         fs::create_dir(&at).expect("the build directory is writable");
         // Reserve no blocks for root: when the disk is full, it must be full for every user.

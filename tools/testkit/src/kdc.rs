@@ -22,6 +22,7 @@ impl Kdc {
     pub fn start(dir: &Path) -> Kdc {
         let address = free_address();
         let at = |name: &str| dir.join(name).display().to_string();
+
         // Times are exact here, so a ticket ends when it says so.
         let client = format!(
             "[libdefaults]\ndefault_realm = LAB.EXAMPLE\nrdns = false\ndns_canonicalize_hostname = false\n\
@@ -36,10 +37,12 @@ impl Kdc {
         );
         std::fs::write(at("krb5.conf"), client).expect("the directory is writable");
         std::fs::write(at("kdc.conf"), server).expect("the directory is writable");
+
         succeed(command(dir, "kdb5_util").args(["-r", "LAB.EXAMPLE", "-P", "master", "create", "-s"]));
         for name in NAMES.iter() {
             add(dir, name);
         }
+
         let _process = Process::spawn(command(dir, "krb5kdc").arg("-n").stdout(Stdio::null()).stderr(Stdio::null()));
         eventually("the KDC listens", || TcpStream::connect(address).ok());
         Kdc { dir: dir.to_owned(), _process }

@@ -64,7 +64,8 @@ impl KeeperClient {
 
     /// The same, or `None` if the server does not serve.
     pub fn try_connect(address: SocketAddr) -> Option<KeeperClient> {
-        let (mut raw, session) = (RawClient::connect(address).ok()?, Session::new(WAIT_MAX));
+        let mut raw = RawClient::connect(address).ok()?;
+        let session = Session::new(WAIT_MAX);
         raw.handshake(&ConnectRequest { read_only: Some(true), ..session.connect_request() }).ok()?;
         Some(KeeperClient { raw, xid: 0, events: Vec::new() })
     }
@@ -78,6 +79,7 @@ impl KeeperClient {
         };
         // If the server closes the connection, the next read shows that.
         let _ = self.raw.send(xids.clone().zip(requests).map(frame));
+
         let reply = |xid| loop {
             let frame = self.raw.receive().ok()?;
             let d = &mut Decoder::new(&frame);
@@ -116,6 +118,7 @@ impl KeeperClient {
             assert!(d.is_empty(), "{line} is followed by {:?}", d.rest());
             line
         };
+
         self.exchange(requests)
             .iter()
             .zip(requests)

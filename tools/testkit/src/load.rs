@@ -55,12 +55,14 @@ impl Load {
     /// Starts one more client. It stays at member `at` until its connection is lost, and then tries the members in
     /// turn.
     pub fn add_client(&mut self, at: usize) {
-        let (mut servers, parent) = (self.servers.clone(), parent(self.clients.len()));
+        let mut servers = self.servers.clone();
+        let parent = parent(self.clients.len());
         servers.rotate_left(at - 1);
         let mut client = connect(&servers[..1]);
         create(&mut client, &parent, b"").expect("the member serves");
         create_with_flags(&mut client, &format!("{parent}/{EPHEMERAL}"), 1).expect("the member serves");
-        let (progress, interval) = (Arc::new(Progress::default()), self.interval);
+        let progress = Arc::new(Progress::default());
+        let interval = self.interval;
         let writer = Writer { client, servers, parent, progress: progress.clone() };
         self.clients.push((progress, std::thread::spawn(move || writer.run(interval))));
     }
@@ -92,8 +94,10 @@ impl Load {
     pub fn finish(mut self, ensemble: &Ensemble) {
         self.await_more(1);
         self.stop();
+
         for (index, (_, thread)) in std::mem::take(&mut self.clients).into_iter().enumerate() {
-            let (path, acknowledged) = (parent(index), thread.join().expect("a client has failed"));
+            let path = parent(index);
+            let acknowledged = thread.join().expect("a client has failed");
             for id in ensemble.running() {
                 let found: BTreeSet<String> = read_at(ensemble.address(id), |client| {
                     match client.request(&Request::GetChildren(PathWatch { path: &path, watch: false }))? {
@@ -105,11 +109,14 @@ impl Load {
                 assert!(lost.is_empty(), "member {id} lacks these acknowledged children of {path}: {lost:?}");
             }
         }
+
         ensemble.check_digests();
     }
 
     fn stop(&self) {
-        self.clients.iter().for_each(|(progress, _)| progress.is_stopped.store(true, Ordering::Relaxed));
+        for (progress, _) in &self.clients {
+            progress.is_stopped.store(true, Ordering::Relaxed);
+        }
     }
 }
 
@@ -135,8 +142,10 @@ struct Writer {
 
 impl Writer {
     fn run(mut self, interval: Duration) -> Vec<String> {
-        let (mut acknowledged, mut names) = (vec![EPHEMERAL.to_owned()], (0_u64..).map(|number| number.to_string()));
+        let mut acknowledged = vec![EPHEMERAL.to_owned()];
+        let mut names = (0_u64..).map(|number| number.to_string());
         let mut due = Instant::now();
+
         while !self.progress.is_stopped.load(Ordering::Relaxed) {
             let began = Instant::now();
             acknowledged.extend(names.find(|name| self.write(name)));
@@ -153,6 +162,7 @@ impl Writer {
     fn write(&mut self, name: &str) -> bool {
         let Err(error) = create(&mut self.client, &format!("{}/{name}", self.parent), &[7; 100]) else { return true };
         assert_eq!(error.code(), None, "{error}");
+
         let late = Instant::now() + WAIT_MAX;
         loop {
             for _ in 0..self.servers.len() {

@@ -56,8 +56,10 @@ pub struct LocalEnsemble {
 impl LocalEnsemble {
     /// An ensemble that has no files yet.
     pub fn new(kind: Kind) -> LocalEnsemble {
-        let (parent, ports) = (temp_dir(), Ports::reserve());
-        let (dir, program) = (parent.path().join("ensemble"), kind.program(parent.path()));
+        let parent = temp_dir();
+        let ports = Ports::reserve();
+        let dir = parent.path().join("ensemble");
+        let program = kind.program(parent.path());
         LocalEnsemble { dir, program, ports, _parent: parent }
     }
 
@@ -143,7 +145,8 @@ impl LocalEnsemble {
 
     /// A command for `--restart` that stops and starts a member.
     pub fn restart_command(&self) -> String {
-        let (tool, dir) = (built("corral-tool"), self.dir.display());
+        let tool = built("corral-tool");
+        let dir = self.dir.display();
         let member = |verb| {
             format!("'{}' ensemble {verb} --dir '{dir}' $(({{port}} - {} + 1))", tool.display(), self.ports.first)
         };

@@ -46,7 +46,8 @@ pub fn owner(ensemble: &Ensemble, at: usize, path: &str) -> Option<SessionId> {
 pub fn check_with_upgrade(ensemble: &Ensemble, at: usize, other: usize) {
     check_local(ensemble, at, other);
 
-    let (mut client, path) = (connect(&[ensemble.address(at)]), format!("/ephemeral-{at}"));
+    let mut client = connect(&[ensemble.address(at)]);
+    let path = format!("/ephemeral-{at}");
     let before = last_zxid(ensemble, at);
     create_with_flags(&mut client, &path, EPHEMERAL).expect("the session is upgraded");
     create_with_flags(&mut client, &format!("{path}-again"), EPHEMERAL).expect("the session is global");
@@ -57,14 +58,16 @@ pub fn check_with_upgrade(ensemble: &Ensemble, at: usize, other: usize) {
     assert_eq!(owner(ensemble, at, &path), None);
 
     let ephemeral = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: EPHEMERAL };
-    let (mut client, mut ops) = (connect(&[ensemble.address(at)]), Vec::new());
+    let mut client = connect(&[ensemble.address(at)]);
+    let mut ops = Vec::new();
     MultiOp::Create(ephemeral).encode_into(&mut ops);
     client.request(&Request::Multi(MultiRequest::from_encoded(1, &ops))).expect("a multi upgrades the session");
     assert_eq!(owner(ensemble, other, &path), Some(client.session().id));
     client.close().expect("the session is closed");
 
     // ZOOKEEPER-3471: a session that was closed during its upgrade left its ephemeral nodes behind.
-    let (mut client, before) = (connect(&[ensemble.address(at)]), last_zxid(ensemble, at));
+    let mut client = connect(&[ensemble.address(at)]);
+    let before = last_zxid(ensemble, at);
     let sent = client.pipeline(&[Request::Create(ephemeral), Request::CloseSession], |_, header, _| {
         assert_eq!(header.error, 0, "member {at}");
     });
@@ -92,7 +95,8 @@ pub fn check_without_upgrade(ensemble: &Ensemble, at: usize, other: usize) {
 fn check_local(ensemble: &Ensemble, at: usize, other: usize) {
     // Before the first write, the last zxid may still be of an older epoch.
     create(&mut connect(&[ensemble.address(at)]), &format!("/first-{at}"), b"").expect("a local session can write");
-    let (before, path) = (last_zxid(ensemble, at), format!("/persistent-{at}"));
+    let before = last_zxid(ensemble, at);
+    let path = format!("/persistent-{at}");
     let mut watcher = connect(&[ensemble.address(at)]);
     let watched = watcher.request(&Request::Exists(PathWatch { path: &path, watch: true })).map(drop);
     assert_eq!(code_of(watched), ErrorCode::NoNode.code());

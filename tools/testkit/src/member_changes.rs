@@ -20,6 +20,7 @@ pub fn an_ensemble_grows_and_shrinks_while_a_client_writes(kind: Kind) {
     let ensemble = LocalEnsemble::start(kind, &["--servers", "1"]);
     let secret = std::fs::metadata(ensemble.dir.join("super-user")).unwrap();
     assert_eq!(secret.permissions().mode() & 0o777, 0o600);
+
     let mut writer = Writer::new((1..=4).map(|id| ensemble.address(id)).collect());
     writer.create("/alive", 1);
     let mut acknowledged = 0;
@@ -34,16 +35,19 @@ pub fn an_ensemble_grows_and_shrinks_while_a_client_writes(kind: Kind) {
         });
         assert!(output.ends_with(&format!("the ensemble has {result}\n")), "{output}");
     };
+
     change(&["add"], "voters 1, 2");
     change(&["add"], "voters 1, 2, 3");
     change(&["add", "3"], "voters 1, 2, 3");
     assert_eq!(ensemble.with_mode("leader"), ["1"]);
+
     change(&["replace", "1"], "voters 2, 3, 4");
     // The ensemble is still found without member 1.
     assert_eq!(ensemble.tool(&["start"]).unwrap().lines().count(), 4);
     assert!(ensemble.dir.join("1.removed-1/myid").exists());
     let leader = ensemble.with_mode("leader").remove(0);
     change(&["replace", &leader, &leader], "voters 2, 3, 4");
+
     change(&["remove", "2"], "voters 3, 4");
     change(&["remove", "3"], "voter 4");
     assert_has(&ensemble.tool(&["remove", "4"]).unwrap_err(), "would have no voter left");
@@ -90,13 +94,16 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
     let ensemble = LocalEnsemble::start(kind, &["-o", "4lw.commands.whitelist=srvr"]);
     let [kept, old] = &ensemble.with_mode("follower")[..] else { panic!("there are two followers") };
     let leader = ensemble.with_mode("leader").remove(0);
-    let (host, auth) = (ensemble.address(kept.parse().unwrap()).to_string(), ensemble.super_user());
+    let host = ensemble.address(kept.parse().unwrap()).to_string();
+    let auth = ensemble.super_user();
+
     let command = |words: &[&str]| {
         let mut command = Command::new(built("corral-tool"));
         command.arg("ensemble").args(words).args(["--hosts", &host]);
         command
     };
     let refused = |words: &[&str]| -> Run { run(&mut command(words)) };
+
     assert_has(refused(&["remove", old]).expect_exit(1), "needs write permission on /zookeeper/config");
     assert_has(refused(&["add", "4"]).expect_exit(2), "give its line");
     assert_has(refused(&["add", &ensemble.line(old, 4)]).expect_exit(2), "choose another id");
@@ -124,9 +131,11 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
         change.stderr.take().unwrap().read_to_string(&mut said).unwrap();
         assert!(change.wait().unwrap().success(), "{said}");
     };
+
     change(&["replace", old], old, 5);
     change(&["replace", &leader], "4", 4);
     change(&["add", "--observer"], "5", leader.parse().unwrap());
+
     let config = ensemble.config(5);
     assert!(config.lines().any(|line| line.starts_with("server.5=") && line.contains(":observer;")), "{config}");
     assert_has(&config, &format!("server.{}", ensemble.line(old, 5)));
@@ -139,6 +148,7 @@ fn start_joiner(ensemble: &LocalEnsemble, dir: &Path, id: &str, place: u16, said
     let own = dir.join(id);
     std::fs::create_dir_all(&own).unwrap();
     std::fs::write(own.join("myid"), id).unwrap();
+
     let lines: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("    ")).collect();
     let model = std::fs::read_to_string(ensemble.dir.join("1/zoo.cfg")).unwrap();
     let digest = model.lines().find(|line| line.contains("superDigest")).unwrap();
@@ -150,5 +160,6 @@ fn start_joiner(ensemble: &LocalEnsemble, dir: &Path, id: &str, place: u16, said
         lines.join("\n")
     );
     std::fs::write(own.join("zoo.cfg"), text).unwrap();
+
     tool(&["start", id, "--server", &ensemble.program], dir).unwrap();
 }

@@ -96,7 +96,9 @@ impl Ensemble {
     /// `count` servers that every client may reconfigure. None of them runs, and their files list no members yet.
     pub fn reconfigurable(count: usize) -> Ensemble {
         let ensemble = Ensemble::new(count, 0);
-        (1..=count).for_each(|id| ensemble.unset(id, &["server.", "clientPort"]));
+        for id in 1..=count {
+            ensemble.unset(id, &["server.", "clientPort"]);
+        }
         ensemble.set(SETTINGS);
         ensemble
     }
@@ -184,7 +186,9 @@ impl Ensemble {
 
     /// Checks that `/zookeeper/config` has this text on all running members.
     pub fn assert_configuration(&self, expected: &Configuration) {
-        self.running().into_iter().for_each(|id| assert_eq!(self.configuration(id).text, expected.text, "member {id}"));
+        for id in self.running() {
+            assert_eq!(self.configuration(id).text, expected.text, "member {id}");
+        }
     }
 
     pub fn await_mode(&self, id: usize, mode: &str) {

@@ -37,8 +37,10 @@ impl Network {
         isolate_network();
         let members = (1..=count).map(|_| namespace()).collect();
         let network = Network { net, members, cuts: Mutex::new(Vec::new()) };
+
         for id in 1..=count {
-            let ([a, b, c], name) = (net, format!("m{}-{}-{id}", net[1], net[2]));
+            let [a, b, c] = net;
+            let name = format!("m{}-{}-{id}", net[1], net[2]);
             let own = format!("{a}.{b}.{c}.{id}");
             let router = format!("{a}.{b}.{c}.254");
             let namespace = network.namespace(id);

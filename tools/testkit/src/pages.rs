@@ -10,7 +10,9 @@ pub type Fenced = (String, String);
 
 /// The text of a page without its fenced blocks, and these blocks.
 pub fn parse(page: &Path) -> (String, Vec<Fenced>) {
-    let (mut text, mut blocks, mut inside) = (String::new(), Vec::new(), None::<Fenced>);
+    let mut text = String::new();
+    let mut blocks = Vec::new();
+    let mut inside = None::<Fenced>;
     for line in fs::read_to_string(workspace().join(page)).unwrap().lines() {
         match (line.trim_start().strip_prefix("```"), &mut inside) {
             (Some(word), None) => inside = Some((word.to_owned(), String::new())),
@@ -19,6 +21,7 @@ pub fn parse(page: &Path) -> (String, Vec<Fenced>) {
             (None, None) => text += &format!("{line}\n"),
         }
     }
+
     assert!(inside.is_none(), "{}: a block has no end", page.display());
     (text, blocks)
 }

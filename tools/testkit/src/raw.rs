@@ -40,7 +40,9 @@ impl RawClient {
     /// Sends each payload as a frame, all in one write.
     pub fn send(&mut self, payloads: impl IntoIterator<Item = Vec<u8>>) -> io::Result<()> {
         let mut bytes = Vec::new();
-        payloads.into_iter().for_each(|payload| put_frame(&mut bytes, |out| out.extend(&payload)));
+        for payload in payloads {
+            put_frame(&mut bytes, |out| out.extend(&payload));
+        }
         self.stream.write_all(&bytes)
     }
 

@@ -27,6 +27,7 @@ pub fn command_with_default_segments(dir: &Path, settings: &[&str]) -> Command {
         "admin.enableServer=false",
         NO_TRIAL,
     ];
+
     for setting in fixed.iter().chain(settings) {
         command.arg("-o").arg(setting);
     }
@@ -36,7 +37,8 @@ pub fn command_with_default_segments(dir: &Path, settings: &[&str]) -> Command {
 
 /// The same as [`command`], started from a shell that first calls `ulimit` with these arguments.
 pub fn command_with_ulimit(ulimit: &str, dir: &Path, settings: &[&str]) -> Command {
-    let (server, mut shell) = (command(dir, settings), Command::new("sh"));
+    let server = command(dir, settings);
+    let mut shell = Command::new("sh");
     shell.arg("-c").arg(format!("ulimit {ulimit} && exec \"$0\" \"$@\""));
     shell.arg(server.get_program()).args(server.get_args());
     shell.stdin(Stdio::null()).stdout(Stdio::piped());
@@ -67,6 +69,7 @@ impl Server {
         let log = tempfile::NamedTempFile::new_in(temp_root()).expect("the build directory is writable");
         command.stderr(log.reopen().expect("the log file is open"));
         let mut child = Process::spawn(&mut command);
+
         let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
         let mut banner = String::new();
         while let Some(Ok(line)) = lines.next() {
@@ -76,6 +79,7 @@ impl Server {
                 break;
             }
         }
+
         let serving = banner.lines().find_map(|line| line.trim().strip_prefix("serving"));
         let Some(address) = serving.and_then(|rest| rest.trim().split(',').next()?.parse().ok()) else {
             let error = std::fs::read_to_string(log.path()).expect("the log is UTF-8");
@@ -87,6 +91,7 @@ impl Server {
         let admin = admin
             .map(|url| url.trim().trim_start_matches("https://").trim_start_matches("http://").trim_end_matches('/'));
         let admin = admin.map(|address| address.parse().expect("an address"));
+
         // This closes the pipe behind the server's stdout. The server goes on without it.
         Server { child, log, address, secure, admin, banner }
     }

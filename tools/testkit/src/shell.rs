@@ -37,7 +37,10 @@ impl Shell {
     /// Runs a command. Returns its output and then its events, sorted.
     pub fn run(&mut self, command: &str, events_expected: usize) -> Vec<String> {
         writeln!(self.input, "{command}\nprintwatches").unwrap();
-        let (mut lines, mut events, mut is_done) = (Vec::new(), Vec::new(), false);
+
+        let mut lines = Vec::new();
+        let mut events = Vec::new();
+        let mut is_done = false;
         while !is_done || events.len() < events_expected {
             let line = match self.lines.recv_timeout(TIMEOUT) {
                 Ok(line) => line,
@@ -49,6 +52,7 @@ impl Shell {
                 _ => lines.push(line),
             }
         }
+
         if events_expected > 0 {
             lines.retain(|line| !line.is_empty() && line != "WATCHER::");
         }

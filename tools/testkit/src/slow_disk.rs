@@ -33,8 +33,9 @@ impl SlowDisk {
         isolate_mounts();
         let dir = temp_dir();
         let mut disk = SlowDisk { at: dir.path().join("mounted"), servers: Vec::new(), dir };
-        let (fuse, file) = (disk.dir.path().join("fuse"), disk.dir.path().join("fuse/disk"));
-        for dir in [&fuse, &disk.at].into_iter() {
+        let fuse = disk.dir.path().join("fuse");
+        let file = disk.dir.path().join("fuse/disk");
+        for dir in [&fuse, &disk.at] {
             fs::create_dir(dir).expect("the build directory is writable");
         }
 
@@ -76,10 +77,13 @@ impl SlowDisk {
 impl Drop for SlowDisk {
     fn drop(&mut self) {
         // The first attempt waits for the last writes. A failed test may have left files open.
-        let (plain, lazy): (&[&str], &[&str]) = (&[], &["--lazy"]);
+        let plain: &[&str] = &[];
+        let lazy: &[&str] = &["--lazy"];
         for (options, at) in [(plain, &self.at), (lazy, &self.at), (lazy, &self.dir.path().join("fuse"))] {
             let _ = external("umount").args(options).arg(at).output();
         }
-        self.servers.drain(..).rev().for_each(drop);
+        for server in self.servers.drain(..).rev() {
+            drop(server);
+        }
     }
 }

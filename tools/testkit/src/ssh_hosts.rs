@@ -47,7 +47,9 @@ impl Lab {
         for key in ["host_key", "user_key"] {
             succeed(external("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(lab.path(key)));
         }
-        let (root, write) = (lab.dir.path().display(), |name, text: String| fs::write(lab.path(name), text).unwrap());
+
+        let root = lab.dir.path().display();
+        let write = |name, text: String| fs::write(lab.path(name), text).unwrap();
         let account = |name, home| format!("{name}:*:0:0::{root}/{home}:/bin/bash\n");
         let sshd = "sshd:*:65534:65534::/var/empty:/bin/false\n";
         write("passwd", account("bench", "home") + &account("locked", "locked") + sshd);
@@ -56,6 +58,7 @@ impl Lab {
         let tmp = format!("case $SSH_CONNECTION in *'.3 22') TMPDIR={root}/noexec;; *) TMPDIR={root}/tmp;; esac");
         write("home/.bashrc", format!("{banner}\n{tmp}\nexport TMPDIR\n"));
         write("locked/.bashrc", format!("export TMPDIR={root}/noexec HOME={root}/noexec\n"));
+
         write(
             "sshd_config",
             format!(
@@ -63,6 +66,7 @@ impl Lab {
                  PermitRootLogin prohibit-password\nPasswordAuthentication no\n"
             ),
         );
+
         write("known_hosts", format!("lab {}", fs::read_to_string(lab.path("host_key.pub")).unwrap()));
         let aliases = (1..=3).map(|id| format!("Host zk{id}\nHostName {}\n", lab.address(id))).collect::<String>();
         write(
@@ -74,14 +78,22 @@ impl Lab {
                 lab.address(1)
             ),
         );
+
         for id in 1..=3 {
             let mut boot = lab.network.inside(id, Path::new("unshare"));
             boot.args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", BOOT, "sh"])
                 .arg(external("sshd").get_program());
-            boot.arg(lab.dir.path()).arg(disk.filter(|_| id == 2).map_or(lab.awkward(), Path::to_owned));
+            let host_disk = match disk {
+                Some(disk) if id == 2 => disk.to_owned(),
+                _ => lab.awkward(),
+            };
+            boot.arg(lab.dir.path()).arg(host_disk);
             lab.daemons.push(Process::spawn(boot.stdin(Stdio::null())));
         }
-        (1..=3).for_each(|id| lab.wait_until("sshd listens", || lab.listens(id, 22)));
+
+        for id in 1..=3 {
+            lab.wait_until("sshd listens", || lab.listens(id, 22));
+        }
         lab
     }
 

@@ -87,6 +87,7 @@ impl Stub {
             writes: AtomicU64::new(0),
             turn: Mutex::default(),
         });
+
         let accepting = state.clone();
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -101,6 +102,7 @@ impl Stub {
                 });
             }
         });
+
         Stub { address, state }
     }
 
@@ -134,14 +136,17 @@ impl State {
     }
 
     fn hang_up(&self) {
-        self.connections.lock().unwrap().drain(..).for_each(|stream| _ = stream.shutdown(Shutdown::Both));
+        for stream in self.connections.lock().unwrap().drain(..) {
+            let _ = stream.shutdown(Shutdown::Both);
+        }
     }
 
     /// Starts the clock of the episodes.
     fn begin(self: &Arc<State>) {
         if self.start.set(Instant::now()).is_ok() {
             for (from, _, _) in self.episodes.iter().filter(|(_, _, fault)| *fault == Fault::Down) {
-                let (state, from) = (self.clone(), Duration::from_millis(*from));
+                let state = self.clone();
+                let from = Duration::from_millis(*from);
                 thread::spawn(move || {
                     thread::sleep(from);
                     state.hang_up();
@@ -152,8 +157,13 @@ impl State {
 
     fn serve(self: &Arc<State>, mut stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let (mut chunk, mut frames) = (vec![0; 1 << 16], Frames::new(1 << 24));
-        let (mut session, mut is_dead, mut first, mut over) = (None, false, true, false);
+        let mut chunk = vec![0; 1 << 16];
+        let mut frames = Frames::new(1 << 24);
+        let mut session = None;
+        let mut is_dead = false;
+        let mut first = true;
+        let mut over = false;
+
         loop {
             let size = stream.read(&mut chunk)?;
             let mut out = Vec::new();
@@ -170,11 +180,13 @@ impl State {
             if is_dead {
                 continue;
             }
+
             if std::mem::take(&mut first) && chunk[0].is_ascii_alphabetic() {
                 let word = String::from_utf8_lossy(&chunk[..size]).into_owned();
                 self.words.lock().unwrap().push((word.clone(), self.elapsed()));
                 return stream.write_all(self.answer(&word).as_bytes());
             }
+
             let fed = frames.feed(&chunk[..size], |frame| {
                 match session {
                     None => session = Some(self.handshake(frame, &mut out)),
@@ -188,6 +200,7 @@ impl State {
                 ControlFlow::Continue(())
             });
             assert!(fed.is_ok(), "the client sends valid frames");
+
             stream.write_all(&out)?;
             if over {
                 return Ok(());
@@ -210,6 +223,7 @@ impl State {
         let op = OpCode::from_code(header.op).unwrap();
         let request = Request::decode(op, &frame[RequestHeader::LEN..]).unwrap();
         let xid = if let Request::Ping = request { Xid::PING } else { header.xid };
+
         let mut names = Vec::new();
         let fault = if op == OpCode::SetData { self.count_write() } else { None };
         if let Some(Fault::Slow(time)) = fault {
@@ -221,6 +235,7 @@ impl State {
             Some(Fault::Refuse(error)) => Err(error),
             _ => self.carry_out(session, &request, &mut names),
         };
+
         let error = result.as_ref().err().map_or(0, |error| error.code());
         put_frame(out, |out| {
             ReplyHeader { xid, zxid: Zxid(1), error }.encode(out);
@@ -254,14 +269,16 @@ impl State {
                 }
             }
             Request::Delete(request) => {
-                let (mut nodes, below) = (self.nodes.lock().unwrap(), below(request.path));
+                let mut nodes = self.nodes.lock().unwrap();
+                let below = below(request.path);
                 if nodes.range(below.clone()..).next().is_some_and(|(path, _)| path.starts_with(&below)) {
                     return Err(ErrorCode::NotEmpty);
                 }
                 nodes.remove(request.path).map(|_| Response::Empty).ok_or(ErrorCode::NoNode)
             }
             Request::GetChildren(request) => {
-                let (nodes, below) = (self.nodes.lock().unwrap(), below(request.path));
+                let nodes = self.nodes.lock().unwrap();
+                let below = below(request.path);
                 let inside = nodes.range(below.clone()..).map_while(|(path, _)| path.strip_prefix(&below));
                 let children: Vec<&str> = inside.filter(|name| !name.contains('/')).collect();
                 for name in children.iter() {

@@ -44,7 +44,8 @@ fn key() -> KeyPair {
 impl Ca {
     /// Writes `<name>.pem` with its certificate into the directory.
     pub fn new(dir: &Path, name: &str) -> Ca {
-        let (mut parameters, key) = (parameters(name, &this_machine()), key());
+        let mut parameters = parameters(name, &this_machine());
+        let key = key();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = parameters.self_signed(&key).expect("the parameters are good");
         let path = dir.join(name).with_extension("pem");
@@ -92,7 +93,8 @@ pub fn settings(own: &Path, trusted: &Path) -> Vec<String> {
 
 /// The settings of a server with a port for TLS.
 pub fn settings_at(address: SocketAddr, own: &Path, trusted: &Path) -> Vec<String> {
-    let (own, trusted) = (own.display(), trusted.display());
+    let own = own.display();
+    let trusted = trusted.display();
     vec![
         format!("secureClientPort={}", address.port()),
         format!("secureClientPortAddress={}", address.ip()),
@@ -103,7 +105,8 @@ pub fn settings_at(address: SocketAddr, own: &Path, trusted: &Path) -> Vec<Strin
 
 /// The key store and the trust store for other servers.
 pub fn peer_stores(own: &Path, trusted: &Path) -> String {
-    let (own, trusted) = (own.display(), trusted.display());
+    let own = own.display();
+    let trusted = trusted.display();
     format!("ssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={trusted}")
 }
 
@@ -123,7 +126,8 @@ pub fn give_to_members(ca: &Ca, ensemble: &Ensemble) {
 /// The settings of a client.
 pub fn options(own: Option<&Path>, trusted: &Path) -> ClientOptions {
     let store = |path: &Path| StoreFile { setting: "store".into(), path: path.into(), password: Password::None };
-    let (key_store, trust_store) = (own.map(store), store(trusted));
+    let key_store = own.map(store);
+    let trust_store = store(trusted);
     ClientOptions { key_store, trust_store, checks_name: true, offer: Offer::default() }
 }
 

@@ -22,7 +22,8 @@ pub struct Volumes {
 impl Volumes {
     pub fn of_zookeeper(is_log_separate: bool) -> Volumes {
         let dir = temp_dir();
-        let (data, log) = (dir.path().join("data"), dir.path().join(if is_log_separate { "log" } else { "data" }));
+        let data = dir.path().join("data");
+        let log = dir.path().join(if is_log_separate { "log" } else { "data" });
         let volumes = Volumes { setting: format!("dataLogDir={}", log.display()), _dir: dir, data, log };
         volumes.write_zookeepers_files();
         volumes

@@ -59,12 +59,14 @@ pub struct Writers {
 
 impl Writers {
     pub fn start<E: Clone + Into<Endpoint>>(servers: &[E], count: usize) -> Writers {
-        let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let done = Arc::new(AtomicU64::new(0));
         let writer = |index: usize| {
             let mut servers: Vec<Endpoint> = servers.iter().cloned().map(Into::into).collect();
             let turn = index % servers.len();
             servers.rotate_left(turn);
-            let (stop, done) = (stop.clone(), done.clone());
+            let stop = stop.clone();
+            let done = done.clone();
             std::thread::spawn(move || write(index, servers, &stop, &done))
         };
         let threads = (0..count).map(writer).collect();
@@ -93,12 +95,15 @@ impl Writers {
 
 fn write(index: usize, mut servers: Vec<Endpoint>, stop: &AtomicBool, done: &AtomicU64) -> AcknowledgedWrites {
     let counter = format!("/counter-{index}");
-    let (mut acknowledged, mut tried) = (0, 0);
+    let mut acknowledged = 0;
+    let mut tried = 0;
     let mut nodes = Vec::new();
+
     while !stop.load(Ordering::Relaxed) {
         let mut client = connect(&servers);
         // The next connection goes to the next server.
         servers.rotate_left(1);
+
         let went = (|| -> Result<(), ClientError> {
             create_if_missing(&mut client, &counter)?;
             client.request(&Request::Sync(Some(&counter)))?;
@@ -129,6 +134,7 @@ fn write(index: usize, mut servers: Vec<Endpoint>, stop: &AtomicBool, done: &Ato
             assert!(error.code().is_none(), "{}: {error}", client.address());
         }
     }
+
     AcknowledgedWrites { numbers: BTreeMap::from([(counter, (acknowledged, tried))]), nodes }
 }
 

@@ -88,7 +88,9 @@ impl Standalone {
     /// Starts a server with more lines for its configuration, and waits until it serves. The configuration and the
     /// server's output are in files beside the data directory, with the extensions `cfg` and `log`.
     pub fn start(release: Release, data: &Path, settings: &str, properties: &[String]) -> Standalone {
-        let (address, config, log) = (free_address(), data.with_extension("cfg"), data.with_extension("log"));
+        let address = free_address();
+        let config = data.with_extension("cfg");
+        let log = data.with_extension("log");
         let text = format!(
             "dataDir={}\nclientPortAddress={}\nclientPort={}\nadmin.enableServer=false\n4lw.commands.whitelist=*\n{settings}",
             data.display(),
@@ -96,9 +98,11 @@ impl Standalone {
             address.port()
         );
         fs::write(&config, text).expect("the directory is writable");
+
         let output = || fs::File::options().append(true).create(true).open(&log).expect("the directory is writable");
         let process =
             Process::spawn(release.server(&config, properties).stdin(Stdio::null()).stdout(output()).stderr(output()));
+
         // ZooKeeper may never answer a command that arrives while it starts.
         let status = || four_letter_word(address, "srvr", Duration::from_secs(1)).ok();
         let serving = poll(2 * WAIT_MAX, || status().filter(|status| status.contains("Mode: standalone")));

@@ -38,7 +38,8 @@ fn named_keys(message: &str) -> Vec<&str> {
 #[test]
 fn every_key_that_a_message_names_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let (mut count, mut unknown) = (0, Vec::new());
+    let mut count = 0;
+    let mut unknown = Vec::new();
     for path in rust_files(root).unwrap() {
         let name = path.strip_prefix(root).unwrap().display().to_string();
         if name.contains("tests") || name.starts_with("tools/testkit/") || name.ends_with("config/keys.rs") {

@@ -40,10 +40,13 @@ fn start(dir: &Path, retained: usize) -> Embedded {
 
 /// Writes to the server while `during` runs. That gets a function which waits for this many more writes.
 fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
-    let (written, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let written = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for number in 0..2 {
-            let (written, stop, address) = (&written, &stop, server.address());
+            let written = &written;
+            let stop = &stop;
+            let address = server.address();
             scope.spawn(move || {
                 let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
                 for n in 0.. {
@@ -59,6 +62,7 @@ fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
                 }
             });
         }
+
         let more = |count: u64| {
             let before = written.load(Ordering::Relaxed);
             for total in before..=before + count {
@@ -130,7 +134,8 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
         assert!(out.contains(&format!("up to transaction {zxid}")), "{out}");
         assert_eq!(dump(&restored(&new)), dump(&tree));
         // Several transactions may have the same time. All of them are restored.
-        let (time, timed) = (entry.header.time_ms.to_string(), dir.path().join(format!("{zxid}-time")));
+        let time = entry.header.time_ms.to_string();
+        let timed = dir.path().join(format!("{zxid}-time"));
         tool(&["restore", "--time", &time], &[&backup, &timed]).expect_success();
         let last = restored(&timed).last_applied();
         assert!(last >= zxid, "{last} {zxid}");
@@ -153,7 +158,7 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
 fn write_backup(backup: &Path, txns: &[(i64, i64)]) {
     let base = backup.join("base-000001-0000000000000000");
     let log = base.join("corral-log");
-    for dir in [&base.join("corral-snapshots"), &log].into_iter() {
+    for dir in [&base.join("corral-snapshots"), &log] {
         fs::create_dir_all(dir).unwrap();
     }
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
@@ -225,7 +230,8 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
         assert_eq!(run.code, Some(code), "{run:?}");
         assert!(code == 0 || run.expect_exit(1).contains("has a gap between"), "{run:?}");
     }
-    let (mut log, mut time_ms) = (LiveLogReader::open(&bases[0].join("corral-log"), last).unwrap(), 0);
+    let mut log = LiveLogReader::open(&bases[0].join("corral-log"), last).unwrap();
+    let mut time_ms = 0;
     while log.next_batch(|record| time_ms = record.entry.header.time_ms).unwrap().is_continue() {}
     for (time_ms, words) in [(time_ms, "has a gap between"), (1, "the backup begins at ")] {
         let run = tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
@@ -237,7 +243,8 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if from.is_dir() { copy_dir(&from, &to) } else { fs::copy(&from, &to).map(drop).unwrap() }
     }
 }
@@ -345,12 +352,14 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     let dir = temp_dir();
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     let base = backup.join("base-000001-0000000000000001");
-    let (snapshots, log) = (base.join("corral-snapshots"), base.join("corral-log"));
-    for dir in [&snapshots, &log].into_iter() {
+    let snapshots = base.join("corral-snapshots");
+    let log = base.join("corral-log");
+    for dir in [&snapshots, &log] {
         fs::create_dir_all(dir).unwrap();
     }
     let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
-    let (mut leader, mut image) = (Tree::new(1), Builder::new(1));
+    let mut leader = Tree::new(1);
+    let mut image = Builder::new(1);
     // The image has transaction 4, but not 2 and 3.
     for (zxid, path, version) in [(1, "/", 1), (2, "/", 2), (3, "/", 3), (4, "/zookeeper", 1), (5, "/", 4)] {
         let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 0 };
@@ -429,7 +438,7 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
 fn only_the_log_that_the_server_writes_is_copied() {
     let dir = temp_dir();
     let [data, other, fast, copies, new] = ["data", "other", "fast", "backup", "new"].map(|name| dir.path().join(name));
-    for dir in [&data, &other].into_iter() {
+    for dir in [&data, &other] {
         write_some(dir);
     }
     // The log moves to its own disk, and the old copy stays.
@@ -451,7 +460,8 @@ fn only_the_log_that_the_server_writes_is_copied() {
 
     let named = |what: &str, log: &Path| tool(&[what, "--log-dir", log.to_str().unwrap()], &[&data, &new]);
     for what in ["backup", "export"] {
-        let (stale, foreign) = (named(what, &data), named(what, &other));
+        let stale = named(what, &data);
+        let foreign = named(what, &other);
         let log = data.join("corral-log");
         let words = [log.to_str().unwrap(), "is a copy of the log", fast.to_str().unwrap(), "--log-dir"];
         assert!(words.iter().all(|words| stale.expect_exit(2).contains(words)), "{stale:?}");
@@ -622,7 +632,7 @@ fn a_backup_of_an_earlier_version_is_continued() {
     write_some(&data);
     let base = copies.join("base-0000000000000000");
     let log = base.join("corral-log");
-    for dir in [&base.join("corral-snapshots"), &log].into_iter() {
+    for dir in [&base.join("corral-snapshots"), &log] {
         fs::create_dir_all(dir).unwrap();
     }
     fs::copy(data.join("corral-identity"), copies.join("corral-identity")).unwrap();

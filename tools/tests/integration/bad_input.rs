@@ -115,7 +115,8 @@ fn what_cannot_be_read_is_reported_in_one_line_and_left_alone() {
     let others =
         ["missing", "empty-file", "text", "empty-directory", "half-a-snapshot", "half-a-segment", "newer-snapshot"];
     for name in others.into_iter().chain(locked) {
-        let (input, new) = (path_of(name), path_of("new"));
+        let input = path_of(name);
+        let new = path_of("new");
         let before = tree(&input);
         for command in COMMANDS {
             let words = command.split(' ').map(|word| match word {

@@ -64,13 +64,16 @@ pub(crate) fn everything() -> Vec<Vec<u8>> {
     for path in ["/a/e1", "/a/e2"].iter() {
         put_string(&mut paths, path);
     }
-    let (mut parts, mut failed) = (Vec::new(), Vec::new());
+
+    let mut parts = Vec::new();
+    let mut failed = Vec::new();
     SubTxns::push(&mut parts, &Txn::Check(PathVersion { path: "/a", version: 3 }));
     SubTxns::push(&mut parts, &Txn::Create(create("/m/x", Some(b"in a multi"))));
     SubTxns::push(&mut parts, &Txn::Delete { path: "/m/y" });
     for code in [0, -101, -2, -4242].iter() {
         SubTxns::push(&mut failed, &Txn::Error(*code));
     }
+
     let sequential = CreateTxn { path: "/a/n-0000000006", parent_cversion: 7, ..create("", None) };
     let txns = [
         Txn::CreateSession { timeout_ms: 10_000 },
@@ -182,7 +185,13 @@ impl HeldDisk {
     /// Writes some of the held writes, chosen at random.
     pub(crate) fn land_some(&self, rng: &mut impl rand::Rng) {
         let count = self.0.borrow().len();
-        self.land(&(0..count).filter(|_| rng.random_range(0..3) > 0).collect::<Vec<_>>());
+        let mut chosen = Vec::new();
+        for index in 0..count {
+            if rng.random_range(0..3) > 0 {
+                chosen.push(index);
+            }
+        }
+        self.land(&chosen);
     }
 }
 

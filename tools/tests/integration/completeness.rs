@@ -43,6 +43,7 @@ impl Rig {
         let dir = temp_dir();
         let [data, backup, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
         fs::create_dir(&data).unwrap();
+
         let layout = DataLayout {
             data_dir: data.clone(),
             log_home: data.clone(),
@@ -56,6 +57,7 @@ impl Rig {
             compression: Compression::None,
             rate_limit: 0,
         };
+
         let log = layout.log_dir();
         History::open(real(), layout, Identity(7)).unwrap();
         Rig { data, log, snapshots, backup, new, _dir: dir }
@@ -165,7 +167,9 @@ fn a_base_without_its_snapshot_is_neither_restored_nor_continued() {
 fn a_snapshot_whose_log_was_deleted_is_not_complete() {
     let rig = Rig::new();
     rig.adopt(5);
-    segment::list(&rig.log).unwrap().into_iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
+    for (_, path) in segment::list(&rig.log).unwrap() {
+        fs::remove_file(path).unwrap();
+    }
     for run in [rig.back_up(), run_on_dir("verify", &rig.data, &[]), corral_tool(&["export"], &[&rig.data, &rig.new])] {
         assert!(run.expect_exit(1).contains("the log is missing from this directory"), "{run:?}");
     }
@@ -174,7 +178,8 @@ fn a_snapshot_whose_log_was_deleted_is_not_complete() {
 /// Regression: `verify` reported lost transactions, and `repair` dropped everything after the gap.
 #[test]
 fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
-    let (rig, into) = (Rig::new(), temp_dir());
+    let rig = Rig::new();
+    let into = temp_dir();
     rig.write_log();
     fs::remove_file(file(&rig.log, 2)).unwrap();
     rig.take_snapshot(29);
@@ -212,7 +217,8 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
         for (corrupt, last) in
             [(&[5][..], 40), (&[1, 16], 40), (&[5, 38], 37), (&[18, 25], 24), (&[19, 20, 21], 20), (&[25], 24)]
         {
-            let (rig, into) = (Rig::new(), temp_dir());
+            let rig = Rig::new();
+            let into = temp_dir();
             rig.write_log();
             rig.take_snapshot(20);
             for zxid in corrupt.iter() {
@@ -229,10 +235,11 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
 
 #[test]
 fn a_repair_keeps_the_intact_records_between_two_corrupt_batches() {
-    let (rig, into) = (Rig::new(), temp_dir());
+    let rig = Rig::new();
+    let into = temp_dir();
     write_log(&rig.log, &[1, 4, 7, 10].map(|first| (first..first + 3).map(|zxid| set(zxid, 1000)).collect()));
     rig.take_snapshot(3);
-    for batch in [1, 2].into_iter() {
+    for batch in [1, 2] {
         rig.corrupt(batch, 2800);
     }
     assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 3), [set(4, 1000), set(5, 1000)]);
@@ -258,7 +265,8 @@ fn a_repair_drops_a_log_that_ends_before_the_snapshot_and_fails_without_a_snapsh
 
 #[test]
 fn a_log_on_its_own_disk_verifies_through_either_directory() {
-    let (data, log) = (temp_dir(), temp_dir());
+    let data = temp_dir();
+    let log = temp_dir();
     let _server = corral_testkit::Server::start(data.path(), &[&format!("dataLogDir={}", log.path().display())]);
     for (dir, is_alone) in [(&data, false), (&log, true)] {
         assert_eq!(run_on_dir("verify", dir.path(), &[]).expect_success().contains("only the log was read"), is_alone);
@@ -267,7 +275,8 @@ fn a_log_on_its_own_disk_verifies_through_either_directory() {
 
 #[test]
 fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
-    let (rig, into) = (Rig::new(), temp_dir());
+    let rig = Rig::new();
+    let into = temp_dir();
     rig.write_log();
     let [_, ahead] = [20, 35].map(|zxid| rig.take_snapshot(zxid));
     flip(&ahead, 20);

@@ -27,7 +27,8 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, Vec<String>), String> {
     let path = file.path().to_owned();
     std::io::Write::write_all(&mut file.as_file(), bytes).unwrap();
     let mut progress = Progress { last: Zxid::ZERO, digest: None, gap: None };
-    let (mut zxids, mut notes) = (Vec::new(), Vec::new());
+    let mut zxids = Vec::new();
+    let mut notes = Vec::new();
     let read = replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |note| notes.push(note.to_owned()), |entry| {
         zxids.push(entry.header.zxid.0);
         Ok(())
@@ -89,7 +90,8 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
 /// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of
 /// `epoch` on.
 fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
-    let (mut log, mut at) = (LOG[..16].to_vec(), 16);
+    let mut log = LOG[..16].to_vec();
+    let mut at = 16;
     let mut records = Vec::new();
     while let Some(len) = LOG.get(at + 8..at + 12).map(|len| u32::from_be_bytes(len.try_into().unwrap()) as usize) {
         records.extend((len > 0).then(|| &LOG[at + 12..at + 12 + len]));
@@ -98,7 +100,8 @@ fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
     assert_eq!(records.len(), 16);
     for (number, record) in (1..).zip(&records[which]) {
         let mut entry = TxnEntry::decode(record).unwrap();
-        (entry.header.zxid, entry.digest) = (Zxid::new(epoch, number), None);
+        entry.header.zxid = Zxid::new(epoch, number);
+        entry.digest = None;
         let bytes = entry.to_vec();
         log.extend(u64::from(adler32(&bytes.as_slice())).to_be_bytes());
         log.extend((bytes.len() as u32).to_be_bytes());

@@ -28,7 +28,9 @@ fn with_running_server(retained: usize, check: impl FnOnce(&Path)) {
     let retained = format!("autopurge.snapRetainCount={retained}");
     let settings = ["snapCount=400", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
     let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap();
-    let (address, stop) = (server.address(), AtomicBool::new(false));
+
+    let address = server.address();
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for number in 0..2 {
             let stop = &stop;

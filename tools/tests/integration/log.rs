@@ -152,10 +152,16 @@ fn acl(acl: corral_proto::Acl<'_>) -> Value {
 #[track_caller]
 fn assert_contains(found: &Value, facts: &Value) {
     match facts {
-        Value::Object(fields) => fields.iter().for_each(|(name, fact)| assert_contains(&found[name], fact)),
+        Value::Object(fields) => {
+            for (name, fact) in fields {
+                assert_contains(&found[name], fact);
+            }
+        }
         Value::Array(items) => {
             assert_eq!(found.as_array().unwrap().len(), items.len());
-            items.iter().zip(found.as_array().unwrap()).for_each(|(fact, found)| assert_contains(found, fact));
+            for (fact, found) in items.iter().zip(found.as_array().unwrap()) {
+                assert_contains(found, fact);
+            }
         }
         fact => assert_eq!(found, fact),
     }
@@ -285,9 +291,11 @@ fn dump_ends_quietly_when_its_output_is_closed() {
 fn wrong_input_is_one_line_and_exit_code_2() {
     let dir = temp_dir();
     let path = dir.path().to_str().unwrap();
-    let (file, none) = (dir.path().join("file"), dir.path().join("none"));
+    let file = dir.path().join("file");
+    let none = dir.path().join("none");
     fs::write(&file, [b'x'; 10_000]).unwrap();
-    let (file, none) = (file.to_str().unwrap(), none.to_str().unwrap());
+    let file = file.to_str().unwrap();
+    let none = none.to_str().unwrap();
     for (args, expected) in [
         (vec!["ls", path], "there is no log here"),
         (vec!["ls", none], "no such directory"),

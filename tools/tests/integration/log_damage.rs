@@ -38,7 +38,8 @@ fn record_at(number: u64) -> u64 {
 
 #[test]
 fn a_sound_log_verifies_and_repairs_to_a_copy() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     let records = sample(dir.path());
     let before = contents(dir.path());
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
@@ -63,7 +64,8 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         (1000, 100, "left over: segment 2 offset 36864: 5 transactions 0x74..0x78 (the checksum of a record is wrong)"),
         (0, 4096, "torn tail: "),
     ] {
-        let (dir, into) = (temp_dir(), temp_dir());
+        let dir = temp_dir();
+        let into = temp_dir();
         let records = sample(dir.path());
         overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
         let out = run_on_dir("verify", dir.path(), &[]).expect_success();
@@ -82,7 +84,9 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
 
 #[test]
 fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
-    let (dir, into, all) = (temp_dir(), temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
+    let all = temp_dir();
     let records = sample(dir.path());
     let file = file(dir.path(), 1);
     // The third transaction of the fifth batch.
@@ -125,10 +129,13 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
 fn a_destroyed_batch_is_reported_as_lost_transactions() {
     // One case in the middle of a segment, one at its beginning.
     for (number, segment, count) in [(4, 1, 2), (15, 2, 3)] {
-        let (dir, into, all) = (temp_dir(), temp_dir(), temp_dir());
+        let dir = temp_dir();
+        let into = temp_dir();
+        let all = temp_dir();
         let records = sample(dir.path());
         overwrite(&file(dir.path(), segment), batch_at(number), &vec![0; BLOCK * count]);
-        let (lost, next) = (number as usize * 5, (number as usize + count) * 5);
+        let lost = number as usize * 5;
+        let next = (number as usize + count) * 5;
         let run = run_on_dir("verify", dir.path(), &[]);
         let expected = format!(
             "corruption: {} offset {}, after transaction {:#x}: no batch begins here; {} transactions lost: {:#x}..{next:#x}",
@@ -150,7 +157,8 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
 
 #[test]
 fn a_missing_segment_is_reported() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     let batches: Vec<Vec<_>> = (1..=40).map(|zxid| vec![set(zxid, 3000)]).collect();
     write_log(dir.path(), &batches);
     fs::remove_file(file(dir.path(), 2)).unwrap();
@@ -166,7 +174,8 @@ fn a_missing_segment_is_reported() {
 #[test]
 fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
     for (at, kept) in [(9, 120), (20, 75)] {
-        let (dir, into) = (temp_dir(), temp_dir());
+        let dir = temp_dir();
+        let into = temp_dir();
         let records = sample(dir.path());
         flip(&file(dir.path(), 2), at);
         let run = run_on_dir("verify", dir.path(), &[]);
@@ -180,7 +189,8 @@ fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
 
 #[test]
 fn repair_writes_only_into_an_empty_directory_outside_the_log() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     sample(dir.path());
     fs::write(into.path().join("mine"), "").unwrap();
     let before = contents(dir.path());
@@ -204,7 +214,8 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
 /// A log whose oldest segments were deleted or recycled because a snapshot covers them.
 #[test]
 fn a_log_may_begin_after_a_snapshot() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     let batches: Vec<Vec<_>> = (1..=100).map(|zxid| vec![set(zxid, 3000)]).collect();
     let mut life = life(dir.path());
     for (batch, zxid) in batches.iter().zip(1..) {
@@ -255,7 +266,8 @@ fn a_log_may_begin_after_a_snapshot() {
 /// Regression: `verify` blamed a running server, and `repair` wrote a log that claimed to need no snapshot.
 #[test]
 fn a_log_may_begin_or_continue_after_a_snapshot() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     let write_after = |snapshot| {
         Life::start(dir.path(), Device::open(&mode()).unwrap(), 1, snapshot).commit(&[set(snapshot + 1, 10)])
     };
@@ -287,7 +299,9 @@ fn the_verdict_on_a_data_directory_includes_its_snapshot() {
     succeed(Command::new(built("corral-tool")).arg("import").arg(exported.join("version-2/snapshot.2")).arg(&data));
     assert!(run_on_dir("verify", &data, &[]).expect_success().ends_with(" up to 0x2\n"));
     write(&data, "/b");
-    snapshot::list(&data.join("corral-snapshots")).unwrap().iter().for_each(|(_, file)| flip(file, 40));
+    for (_, file) in snapshot::list(&data.join("corral-snapshots")).unwrap().iter() {
+        flip(file, 40);
+    }
     let error = run_on_dir("verify", &data, &[]).err;
     assert!(error.contains("the server refuses"), "{error}");
     assert!(error.contains("the log alone is not enough"), "{error}");

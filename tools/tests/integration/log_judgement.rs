@@ -22,11 +22,14 @@ const SECTOR: usize = BlockSize::MIN.bytes();
 /// restart, the server reuses their zxids for new transactions.
 #[test]
 fn leftovers_of_a_crash_are_neither_history_nor_damage() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     write_log(dir.path(), &[vec![set(1, 10)], vec![set(2, 10)]]);
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 3, 0);
-    (3..=5).for_each(|zxid| life.submit(&[set(zxid, 20)]));
+    for zxid in 3..=5 {
+        life.submit(&[set(zxid, 20)]);
+    }
     drop(life);
     disk.land(&[1, 2]);
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
@@ -34,7 +37,9 @@ fn leftovers_of_a_crash_are_neither_history_nor_damage() {
     assert_eq!(state(dir.path(), 2), "unused", "{out}");
 
     let mut life = Life::start(dir.path(), disk.clone(), 3, 0);
-    (3..=4).for_each(|zxid| life.submit(&[set(zxid, 30)]));
+    for zxid in 3..=4 {
+        life.submit(&[set(zxid, 30)]);
+    }
     drop(life);
     // Now only the first write reaches the disk. The leftovers of the earlier crash are gone with their
     // segment.
@@ -55,10 +60,13 @@ fn leftovers_of_a_crash_are_neither_history_nor_damage() {
 /// recovered the log and closed that segment.
 #[test]
 fn late_writes_of_a_killed_process_are_not_history() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 3, 0);
-    (1..=3).for_each(|zxid| life.submit(&[set(zxid, 20)]));
+    for zxid in 1..=3 {
+        life.submit(&[set(zxid, 20)]);
+    }
     drop(life);
     disk.land(&[0]);
     write_log(dir.path(), &[vec![set(2, 30)], vec![set(3, 30)]]);
@@ -78,11 +86,14 @@ fn late_writes_of_a_killed_process_are_not_history() {
 /// back.
 #[test]
 fn leftovers_of_a_crash_are_never_salvaged() {
-    let (dir, into) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let into = temp_dir();
     write_log(dir.path(), &[vec![set(1, 10)], vec![set(2, 10)], vec![set(3, 10)]]);
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 4, 0);
-    (4..=7).for_each(|zxid| life.submit(&[set(zxid, 20)]));
+    for zxid in 4..=7 {
+        life.submit(&[set(zxid, 20)]);
+    }
     drop(life);
     disk.land(&[0, 2, 3]);
     write_log(dir.path(), &[vec![set(5, 30)], vec![set(6, 30)], vec![set(7, 30)]]);
@@ -159,7 +170,9 @@ fn some_lives(dir: &Path, rng: &mut SmallRng) {
         if rng.random_range(0..2) == 0 {
             in_flight = HeldDisk::default();
             let mut life = Life::start_in(dir, in_flight.clone(), block(rng), 3, 0);
-            (0..rng.random_range(1..4)).for_each(|_| life.submit(&batch(rng)));
+            for _ in 0..rng.random_range(1..4) {
+                life.submit(&batch(rng));
+            }
             drop(life);
             in_flight.land_some(rng);
         }
@@ -196,20 +209,25 @@ fn check(dir: &Path, records: &[Vec<u8>], known: bool, what: &str) {
     assert_eq!(analysis.faults.is_empty(), verdict.is_ok(), "{what}: {:#?}\n{verdict:?}", analysis.faults);
     let run = run_on_dir("verify", dir, &[]);
     assert_eq!(run.code, Some(i32::from(verdict.is_err())), "{what}: {run:?}");
+
     let first = analysis.begin.after;
     let history: Vec<_> = records.iter().filter(|bytes| zxid(bytes) > first).cloned().collect();
     assert!(!known || history.starts_with(&handed_on), "{what}");
-    let (one, two) = (temp_dir(), temp_dir());
+
+    let one = temp_dir();
+    let two = temp_dir();
     let (cut, out) = repair(dir, &one, &[]);
     let cut = read_back(&cut, first.0);
     assert!(!known || history.starts_with(&cut), "{what}: the repaired log has a gap\n{out}\n{run:?}");
     assert!(!known || cut.starts_with(&handed_on), "{what}: the repaired log has less than recovery can read");
     assert!(verdict.is_err() || cut == handed_on, "{what}: the repaired log differs from what recovery reads");
+
     let (salvaged, out) = repair(dir, &two, &["--salvage"]);
     let salvaged = read_back(&salvaged, first.0);
     let made_up: Vec<_> = salvaged.iter().filter(|record| !history.contains(record)).map(|one| zxid(one)).collect();
     assert!(!known || made_up.is_empty(), "{what}: {made_up:?} were never written\n{out}\n{:#?}", analysis.history);
     assert!(salvaged.starts_with(&cut), "{what}: --salvage keeps less than a plain repair");
+
     run_on_dir("ls", dir, &[]).expect_success();
     assert!(contents(dir) == before, "{what}: the original was changed");
 }

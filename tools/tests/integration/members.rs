@@ -28,7 +28,8 @@ fn an_ensemble_without_reconfiguration_keeps_working() {
         let lines = (1..=3).map(|id| format!("server.{}", ensemble.line(&id.to_string(), id)));
         let lines: String = lines.map(|line| format!("{}\n", line.split(":participant").next().unwrap())).collect();
         for id in 1..=3 {
-            let (own, port) = (ensemble.dir.join(id.to_string()), ensemble.address(id).port());
+            let own = ensemble.dir.join(id.to_string());
+            let port = ensemble.address(id).port();
             let text = format!(
                 "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n\
                  4lw.commands.whitelist=*\nadmin.serverPort={}\n{lines}{more}",

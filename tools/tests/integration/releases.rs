@@ -32,6 +32,7 @@ struct Seen {
 fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
     let archive = format!("{}/tests/golden/releases/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     run(Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(dir)).expect_success();
+
     let mut seen = Seen { sessions: Vec::new(), zxid: Zxid::ZERO, nodes: Vec::new() };
     for line in fs::read_to_string(dir.join(release).join("seen")).unwrap().lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {
@@ -45,6 +46,7 @@ fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
             _ => seen.nodes.push(line.to_owned()),
         }
     }
+
     assert!(seen.sessions.len() == 2, "{seen:?}");
     assert!(seen.zxid > Zxid::ZERO, "{seen:?}");
     assert!(seen.nodes.len() > 30, "{seen:?}");

@@ -104,7 +104,8 @@ fn a_roll_stops_before_it_costs_the_quorum() {
 #[test]
 fn members_are_asked_over_tls() {
     let [dir, other] = [temp_dir(), temp_dir()];
-    let ((settings, client), (_, stranger)) = (certify(dir.path()), certify(other.path()));
+    let (settings, client) = certify(dir.path());
+    let (_, stranger) = certify(other.path());
     let mut options = vec!["-o", "client.portUnification=true"];
     for setting in settings.iter() {
         options.extend(["-o", setting]);

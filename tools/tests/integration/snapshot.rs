@@ -146,7 +146,8 @@ fn containers_and_ttl_nodes_are_not_ephemeral() {
 
 #[test]
 fn verify_reports_a_damaged_log() {
-    let (dir, log) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let log = temp_dir();
     write(dir.path(), &history()[..1], Compression::None);
     write_log(log.path(), &history().chunks(1).map(<[_]>::to_vec).collect::<Vec<_>>());
     let arguments = ["verify", "--log", text(log.path()), text(dir.path())];
@@ -160,7 +161,8 @@ fn verify_reports_a_damaged_log() {
 
 #[test]
 fn diff_lists_differences_and_replays_a_log_onto_both() {
-    let (dir, log) = (temp_dir(), temp_dir());
+    let dir = temp_dir();
+    let log = temp_dir();
     let mut changed = history();
     changed.extend([set(6, 10), txn(7, Txn::Delete { path: "/a/b" }), create(8, "/c", b"new", false, 3)]);
     let old = write(dir.path(), &history(), Compression::None);
@@ -187,7 +189,8 @@ fn diff_lists_differences_and_replays_a_log_onto_both() {
 #[test]
 fn other_files_are_refused_with_one_line() {
     let dir = temp_dir();
-    let (apache, other) = (dir.path().join("snapshot.1"), dir.path().join("other"));
+    let apache = dir.path().join("snapshot.1");
+    let other = dir.path().join("other");
     fs::write(&apache, b"ZKSN\0\0\0\x02 and so on").unwrap();
     fs::write(&other, b"x").unwrap();
     for what in ["dump", "stat", "verify", "ls"] {

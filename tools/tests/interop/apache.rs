@@ -65,9 +65,11 @@ fn fill(client: &mut BlockingClient) {
         Acl { perms: perms::READ, scheme: Some("world"), id: Some("anyone") },
         Acl { perms: perms::ALL, scheme: Some("ip"), id: Some("127.0.0.1") },
     ];
-    let (own, read) = (encode_acls(own.into_iter()), encode_acls(read.into_iter()));
+    let own = encode_acls(own.into_iter());
+    let read = encode_acls(read.into_iter());
     let [own, read] = [&own, &read].map(|list| AclList::from_encoded(list).unwrap());
     let big: Vec<u8> = (0..900_000u32).map(|n| (n * 7) as u8).collect();
+
     let requests = [
         Request::Create(node("/a", Some(b"data"))),
         Request::Create(node("/a/null", None)),
@@ -87,6 +89,7 @@ fn fill(client: &mut BlockingClient) {
     for request in &requests {
         client.request(request).unwrap_or_else(|error| panic!("{error}: {request:?}"));
     }
+
     for n in 0..60 {
         let path = format!("/a/gone-{n}");
         let create = CreateRequest { path: &path, data: Some(b"x"), acl: AclList::OPEN, flags: 0 };
@@ -102,7 +105,8 @@ type Node = (Option<Vec<u8>>, Stat, Vec<u8>);
 
 /// All nodes as a client sees them, except those that each server writes by itself.
 fn dump(client: &mut BlockingClient) -> BTreeMap<String, Node> {
-    let (mut tree, mut todo) = (BTreeMap::new(), vec!["/".to_owned()]);
+    let mut tree = BTreeMap::new();
+    let mut todo = vec!["/".to_owned()];
     while let Some(path) = todo.pop() {
         let watched = PathWatch { path: &path, watch: false };
         let Response::Children(names) = client.request(&Request::GetChildren(watched)).unwrap() else { panic!() };
@@ -127,7 +131,8 @@ fn data_moves_to_corral_and_back(release: Release, compression: &str) {
     let server = start(release, &apache, &logs, compression, "");
     let mut client = connect(server.address, Session::new(Duration::from_secs(600)));
     fill(&mut client);
-    let (before, session) = (dump(&mut client), client.session());
+    let before = dump(&mut client);
+    let session = client.session();
     assert_eq!(before.len(), 16, "{:?}", before.keys());
     let words: [&dyn AsRef<OsStr>; 5] = [&"import", &apache, &corral, &"--log-dir", &logs];
     assert!(tool(words).expect_exit(2).contains("stop the ZooKeeper server first"));
@@ -145,7 +150,8 @@ fn data_moves_to_corral_and_back(release: Release, compression: &str) {
     assert_eq!(before.keys().rfind(|path| path.starts_with("/a/n-")).map(|old| old.as_str() < path), Some(true));
     let words: [&dyn AsRef<OsStr>; 3] = [&"export", &corral, &back];
     assert!(tool(words).expect_exit(1).contains("a server is running here"));
-    let (before, session) = (dump(&mut client), client.session());
+    let before = dump(&mut client);
+    let session = client.session();
     server.stop().unwrap();
 
     tool(words).expect_success();
@@ -194,7 +200,8 @@ fn a_check_finds_what_must_change() {
     let own = "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider";
     let more = format!("admin.enableServer=true\nadmin.serverPort={}\n{own}\nmisspelt.key=1\n", ports.first);
     let server = start(Release::V3_9, &apache, &apache, "", &more);
-    let (address, config) = (server.address.to_string(), apache.with_extension("cfg"));
+    let address = server.address.to_string();
+    let config = apache.with_extension("cfg");
     let port = ports.first.to_string();
     let by_file = tool([&"migrate", &"--check", &address, &"--admin-port", &port, &"--config", &config]);
     by_file.expect_exit(1);
@@ -212,8 +219,9 @@ fn a_check_finds_what_must_change() {
         "{}",
         found.out
     );
-    let is_found = |part| assert!(found.out.contains(part), "{part}: {}", found.out);
-    ["misspelt.key: unknown key", "add snapCount=20 to zoo.cfg"].into_iter().for_each(is_found);
+    for part in ["misspelt.key: unknown key", "add snapCount=20 to zoo.cfg"] {
+        assert!(found.out.contains(part), "{part}: {}", found.out);
+    }
     let closed = ports.last.to_string();
     let blind = tool([&"migrate", &"--check", &address, &"--admin-port", &closed]);
     assert!(blind.out.contains("its configuration is not known"), "{}", blind.out);

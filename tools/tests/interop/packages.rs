@@ -161,7 +161,8 @@ fn pip_installs_the_benchmark() {
 #[test]
 fn debian_installs_the_server() {
     assert!(rustix::process::geteuid().is_root(), "this test needs root to mount an overlay");
-    let (dir, package) = (temp_dir(), package(".deb"));
+    let dir = temp_dir();
+    let package = package(".deb");
     let pages = dir.path().join("pages");
     run(external("dpkg-deb").arg("--extract").args([&package, &pages])).expect_success();
     assert_pages(&pages.join("usr/share/doc/corral-server"));

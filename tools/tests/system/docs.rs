@@ -57,11 +57,13 @@ fn the_commands_work(page: &str) {
 
     // Each block of commands writes into a file of its own.
     let (_, blocks) = parse(Path::new(page));
-    let (mut script, mut shown) = ("set -e\nPATH=$PWD/target:$PATH\n".to_owned(), Vec::new());
+    let mut script = "set -e\nPATH=$PWD/target:$PATH\n".to_owned();
+    let mut shown = Vec::new();
     let mut blocks = blocks.iter().peekable();
     while let Some((_, commands)) = blocks.find(|(word, _)| word == "sh") {
         let output = blocks.next_if(|(word, _)| word.is_empty()).map_or("", |(_, output)| output);
-        let (file, lines) = (format!("target/output-{}", shown.len()), output.lines().count());
+        let file = format!("target/output-{}", shown.len());
+        let lines = output.lines().count();
         script += &format!("{{\n{commands}}} >{file} 2>&1");
         if commands.contains("corral-server") {
             // It runs in a terminal of its own, until the end of the page.
@@ -71,6 +73,7 @@ fn the_commands_work(page: &str) {
         shown.push((commands, output));
     }
     assert!(shown.len() > 1, "{page} has no commands");
+
     let status = isolated(&["timeout", "120", "bash", "-c", &script]).current_dir(dir.path()).status().unwrap();
     for (number, (commands, shown)) in shown.into_iter().enumerate() {
         let output = fs::read_to_string(dir.path().join(format!("target/output-{number}")));

@@ -79,7 +79,8 @@ fn clients_are_spread_over_the_members_again() {
     let (rolled, left, refused, over_command) = runs;
     let (after_roll, after_left, after_spread) = counts;
     let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
-    let (rolled, left) = (rolled.unwrap(), left.unwrap());
+    let rolled = rolled.unwrap();
+    let left = left.unwrap();
     assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
     assert!(rolled.contains("  clients of 1, 2, 3: "), "{rolled}");
     assert!(rolled.contains(" before the restarts, "), "{rolled}");

@@ -24,7 +24,8 @@ impl Screen {
     fn until(&mut self, text: &str) -> String {
         loop {
             if let Some((before, after)) = self.rest.split_once(text) {
-                let (before, after) = (before.to_owned(), after.to_owned());
+                let before = before.to_owned();
+                let after = after.to_owned();
                 self.rest = after;
                 return before;
             }
@@ -48,7 +49,8 @@ fn events_do_not_disturb_the_edited_line() {
     let mut script = external("script");
     script.args(["-qec", &shell, "/dev/null"]).env("HOME", dir.path()).env("TERM", "xterm");
     let mut child = Process::spawn(script.stdin(Stdio::piped()).stdout(Stdio::piped()));
-    let (mut keys, mut output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let mut keys = child.stdin.take().unwrap();
+    let mut output = child.stdout.take().unwrap();
     let (sender, parts) = channel();
     #[expect(clippy::disallowed_methods, reason = "reading with a time limit needs a thread")]
     std::thread::spawn(move || {

@@ -30,7 +30,8 @@ fn a_roll_reports_its_wait_and_times_out() {
 
 #[test]
 fn disks_has_a_verdict_when_interrupted_after_25_seconds() {
-    let (dir, mut disks) = (temp_dir(), Command::new("timeout"));
+    let dir = temp_dir();
+    let mut disks = Command::new("timeout");
     disks.args(["--foreground", "--signal", "INT", "25"]).arg(built("corral-bench")).args(["disks", "."]);
     let output = run(disks.current_dir(dir.path()));
     assert!(matches!(output.code, Some(0 | 124)), "{output:#?}");

@@ -17,7 +17,8 @@ const CONFIG: &str = "4lw.commands.whitelist=cons, envi, conf, crst, srvr, stat,
 #[test]
 fn scales() {
     let runtime = Runtime::new(3);
-    let (conf, first) = (runtime.volume("conf"), runtime.address(1, 2181));
+    let conf = runtime.volume("conf");
+    let first = runtime.address(1, 2181);
     fs::write(conf.join("env.sh"), VARIABLES).and_then(|()| fs::write(conf.join("zoo.cfg"), CONFIG)).unwrap();
     let start = |host: usize| -> Container {
         let hostname = format!("zk-{}", host - 1);
@@ -42,7 +43,8 @@ fn scales() {
     let mut client = connect(first, Session::new(WAIT_MAX));
     create(&mut client, "/zookeeper-operator", b"").unwrap();
     create(&mut client, "/zookeeper-operator/zk", b"CLUSTER_SIZE=3").unwrap();
-    let (second, third) = (start(2), start(3));
+    let second = start(2);
+    let third = start(3);
     assert_eq!(voters(), 3);
 
     // A restart does not change the members.

@@ -89,7 +89,8 @@ pub(super) struct Runtime {
 impl Runtime {
     /// Connects this many hosts.
     pub(super) fn new(hosts: usize) -> Runtime {
-        let (dir, net) = (temp_dir(), [10, 249, 0]);
+        let dir = temp_dir();
+        let net = [10, 249, 0];
         for name in ["names", "layer"].iter() {
             fs::create_dir(dir.path().join(name)).unwrap();
         }
@@ -145,7 +146,7 @@ impl Runtime {
         mounts.extend(spec.mounts.iter().cloned().chain([(self.dir.path().join("names"), "/run/names".into())]));
         mounts.sort_by_key(|(_, at)| at.len());
         for (source, at) in mounts.iter() {
-            _ = command.arg(source).arg(at)
+            command.arg(source).arg(at);
         }
         command.arg("--").args(spec.as_user(&spec.command));
         Container { process: self.spawn(&mut command), spec: spec.clone() }

@@ -67,10 +67,10 @@ fn there_and_back(image: &Image, release: Release) {
     let runtime = Runtime::new(1);
     let server = runtime.address(1, 2181);
     let mounts: Vec<_> = image.volumes.iter().map(|at| (runtime.volume(&at[1..]), (*at).to_owned())).collect();
-    let with_volume = |config: String, (index, (dir, _)): (usize, &(std::path::PathBuf, String))| {
-        config.replace(&format!("{{{index}}}"), dir.to_str().unwrap())
-    };
-    let config = mounts.iter().enumerate().fold(format!("{}\nsnapCount=100", image.config), with_volume);
+    let mut config = format!("{}\nsnapCount=100", image.config);
+    for (index, (dir, _)) in mounts.iter().enumerate() {
+        config = config.replace(&format!("{{{index}}}"), dir.to_str().unwrap());
+    }
     // ZooKeeper takes its client port from a server line only if it has an id.
     if image.config.contains("server.1") {
         std::fs::write(mounts[0].0.join("myid"), "1\n").unwrap();
@@ -88,7 +88,8 @@ fn there_and_back(image: &Image, release: Release) {
     }
 
     let command = image.command.map_or_else(|| entry_point(""), words);
-    let (hostname, variables) = ("zookeeper".into(), words(image.variables));
+    let hostname = "zookeeper".into();
+    let variables = words(image.variables);
     let mut spec = Spec { host: 1, hostname, uid: image.uid, variables, mounts, command };
     let corral = runtime.start(&spec);
     corral.await_success(&words(image.health_check));
@@ -117,7 +118,8 @@ fn there_and_back(image: &Image, release: Release) {
     }
 
     let _zookeeper = runtime.start_zookeeper(1, release, &config);
-    let (mut first, mut second) = (connect(server, first.session()), connect(server, second.session()));
+    let mut first = connect(server, first.session());
+    let mut second = connect(server, second.session());
     assert_eq!(dump(server), after);
     create(&mut first, "/back", b"").unwrap();
     first.close().unwrap();

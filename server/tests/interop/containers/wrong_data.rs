@@ -92,8 +92,8 @@ fn a_member_that_has_lost_its_server_lines_leads_alone_only_on_request() {
     };
     let members = [1, 2, 3].map(|id| runtime.start(&member(id, &format!("ZOO_SERVERS={lines}"))));
     create(&mut connect(runtime.address(1, 2181), Session::new(WAIT_MAX)), "/kept", b"").unwrap();
-    for member in members.into_iter() {
-        _ = member.stop()
+    for member in members {
+        member.stop();
     }
     assert_refused(&runtime, &member(1, "ZOO_SERVERS="), "with the voters 1, 2, 3, but the configuration has 1,");
     for accepted in ["CORRAL_DROP_VOTERS=true", "ZOO_SERVERS="] {
@@ -104,10 +104,13 @@ fn a_member_that_has_lost_its_server_lines_leads_alone_only_on_request() {
 #[test]
 fn data_is_not_overlooked_behind_permissions_or_among_many_files() {
     let runtime = Runtime::new(1);
-    let (spec, claim) = (spec(&runtime, "/claim", ""), runtime.volume("claim"));
+    let spec = spec(&runtime, "/claim", "");
+    let claim = runtime.volume("claim");
     std::fs::create_dir_all(claim.join("zk/version-2")).unwrap();
     std::fs::write(claim.join("zk/version-2/snapshot.0"), "").unwrap();
-    (0..5000).for_each(|name| std::fs::write(claim.join(name.to_string()), "").unwrap());
+    for name in 0..5000 {
+        std::fs::write(claim.join(name.to_string()), "").unwrap();
+    }
 
     std::fs::set_permissions(claim.join("zk/version-2"), PermissionsExt::from_mode(0o700)).unwrap();
     assert_refused(&runtime, &spec, "has data in /claim/zk");

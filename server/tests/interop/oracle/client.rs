@@ -123,7 +123,9 @@ pub(crate) struct Client {
 impl Client {
     /// Starts a session.
     pub(crate) fn new(address: SocketAddr, credentials: Option<&RawRequest>) -> Client {
-        let (session, password, last_zxid) = (SessionId::NONE, vec![0; 16], Zxid::ZERO);
+        let session = SessionId::NONE;
+        let password = vec![0; 16];
+        let last_zxid = Zxid::ZERO;
         let connection = Connection::open(address);
         let mut client = Client { session, last_zxid, connection, password, credentials: Vec::new() };
         client.handshake();
@@ -157,7 +159,8 @@ impl Client {
         let answer = self.connection.handshake(&request).expect("the server answers the handshake");
         let answer = ConnectResponse::decode(&answer).expect("a valid reply to the handshake");
         assert!(answer.timeout_ms > 0, "the session must not have expired");
-        (self.session, self.password) = (answer.session_id, answer.password.to_vec());
+        self.session = answer.session_id;
+        self.password = answer.password.to_vec();
         let replies = self.ask(&self.credentials.clone());
         assert!(replies.iter().all(|reply| reply.error() == Some(0)), "the credentials were accepted before");
     }

@@ -50,7 +50,8 @@ fn tree(last: Zxid) -> Tree {
 }
 
 fn write(dir: &Path, tree: Tree) {
-    let (files, compression) = (disk::files::real(), Compression::None);
+    let files = disk::files::real();
+    let compression = Compression::None;
     let options = SnapshotOptions { files, dir: dir.to_owned(), compression, rate_limit: 0 };
     let taken = take(&options, &RwLock::new(tree), 0, &AtomicBool::new(false)).expect("the disk has room");
     assert!(taken.is_some());

@@ -115,11 +115,15 @@ fn compare(scenario: Scenario) {
                     ensemble.kill(1);
                     ensemble.start_all(kind);
                 }
-                runs.iter_mut().for_each(Run::reconnect_all);
+                for run in &mut runs {
+                    run.reconnect_all();
+                }
             }
             compare_script(*number, &mut runs, scenario);
         }
-        ensembles.iter().for_each(Ensemble::check_digests);
+        for ensemble in &ensembles {
+            ensemble.check_digests();
+        }
     }
 }
 
@@ -156,6 +160,7 @@ fn compare_script(number: u64, runs: &mut [Run; 2], scenario: Scenario) {
         });
         threads.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
+
     // A member may hear a little later than the others that a session has moved, and lists its watches until then.
     let mut lists = runs.each_ref().map(Run::inventory);
     for _ in 0..INVENTORIES_MAX {
@@ -167,6 +172,7 @@ fn compare_script(number: u64, runs: &mut [Run; 2], scenario: Scenario) {
     let [their_list, our_list] = lists;
     theirs.extend(their_list);
     ours.extend(our_list);
+
     let Some(at) = (0..theirs.len().max(ours.len())).find(|at| theirs.get(*at) != ours.get(*at)) else { return };
     let before = theirs[at.saturating_sub(12)..at].join("\n  ");
     let [theirs, ours] =

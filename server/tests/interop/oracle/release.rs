@@ -10,10 +10,12 @@ pub(crate) fn answers_as_3_9(release: Release, (op, body): &RawRequest) -> bool 
     if release == Release::V3_9 {
         return true;
     }
+
     // ZOOKEEPER-4240: ACLs with IPv6 addresses were invalid.
     if body.windows(3).any(|part| part == b"::1") {
         return false;
     }
+
     match OpCode::from_code(*op).map(|op| Request::decode(op, body)) {
         // ZOOKEEPER-2623: a check outside of a multi was carried out.
         _ if *op == OpCode::Check.code() => false,

@@ -75,10 +75,12 @@ pub(crate) struct Script {
 
 impl Script {
     pub(crate) fn new(number: u64, members: usize, release: Release) -> Script {
-        let (root, has_quotas) = (format!("/s{number}"), number.is_multiple_of(2));
+        let root = format!("/s{number}");
+        let has_quotas = number.is_multiple_of(2);
         let plain = |path: String, data: &str| {
             ask(OpCode::Create, create(path.as_bytes(), Some(data.as_bytes()), AclList::OPEN.encoded(), 0))
         };
+
         let mut beginning: VecDeque<RawRequest> =
             ["", "/a", "/a/x", "/b", "/e", "/k"].map(|path| plain(format!("{root}{path}"), "")).into();
         beginning.push_back(plain(LARGE.to_owned(), ""));
@@ -92,6 +94,7 @@ impl Script {
             beginning.extend(vec![ask(OpCode::Create2, sequential); 3]);
             beginning.push_back(ask(OpCode::GetChildren2, body(ALMOST_FULL.as_bytes(), |out| out.push(0))));
         }
+
         Script { values: Values::new(number, root.clone()), root, beginning, members, release, has_quotas }
     }
 
@@ -179,7 +182,9 @@ impl Script {
     }
 
     fn set_data(&mut self) -> RawRequest {
-        let (path, data, version) = (self.values.path(), self.values.data(), self.values.version());
+        let path = self.values.path();
+        let data = self.values.data();
+        let version = self.values.version();
         ask(OpCode::SetData, body(&path, |out| put_data(out, data.as_deref(), version)))
     }
 
@@ -223,7 +228,9 @@ impl Script {
             20..22 => ask(OpCode::Sasl, vec![0; 4]),
             22..24 => {
                 let mut body = Vec::new();
-                (0..3).for_each(|_| put_buffer(&mut body, None));
+                for _ in 0..3 {
+                    put_buffer(&mut body, None);
+                }
                 body.extend((-1i64).to_be_bytes());
                 ask(OpCode::Reconfig, body)
             }
@@ -254,6 +261,7 @@ impl Script {
             (OpCode::CreateTtl, 5, Some(1 << 40)),
             (OpCode::CreateTtl, 1, Some(5)),
         ]);
+
         let mut path = path.to_vec();
         // Usually create the node as a child of `path`, as clients do. Otherwise the server appends the number
         // to the last name of `path`. Our server reads a path that is not UTF-8 as a single name below the
@@ -261,7 +269,9 @@ impl Script {
         if matches!(flags, 2 | 3 | 6) && str::from_utf8(&path).is_ok() && self.values.random.random_ratio(3, 4) {
             path.extend(self.values.one_of(&[&b"/s-"[..], b"/"]));
         }
-        let (data, acl) = (self.values.data(), self.values.acl());
+
+        let data = self.values.data();
+        let acl = self.values.acl();
         let mut body = create(&path, data.as_deref(), &acl, flags);
         body.extend(ttl_ms.into_iter().flat_map(i64::to_be_bytes));
         ask(op, body)
@@ -289,6 +299,7 @@ impl Script {
             "/a/zookeeper_stats" => self.values.one_of(&["count=0,bytes=0", "count=2,bytes=-7"]),
             _ => "",
         };
+
         let version = self.values.version();
         match self.values.random.random_range(0..10) {
             0..6 => ask(OpCode::Create, create(&path, Some(text.as_bytes()), AclList::OPEN.encoded(), 0)),
@@ -300,7 +311,8 @@ impl Script {
 
     /// A request that is as large as the server accepts, or one byte smaller or larger; or one that reads the data.
     fn large(&mut self) -> RawRequest {
-        let (path, letter) = (LARGE.as_bytes(), self.values.random.random_range(b'a'..=b'z'));
+        let path = LARGE.as_bytes();
+        let letter = self.values.random.random_range(b'a'..=b'z');
         let len = self.values.one_of(&[FRAME_MAX - 1, FRAME_MAX, FRAME_MAX + 1]) - RequestHeader::LEN;
         let filled = |body: &dyn Fn(&[u8]) -> Vec<u8>| body(&vec![letter; len - body(b"").len()]);
         match self.values.random.random_range(0..5) {
@@ -333,9 +345,12 @@ impl Script {
     }
 
     fn multi(&mut self) -> RawRequest {
-        let (mut raw, count) = (Vec::new(), self.values.random.random_range(0..5));
+        let mut raw = Vec::new();
+        let count = self.values.random.random_range(0..5);
         for _ in 0..count {
-            let (path, data, acl) = (self.values.text_path(), self.values.data(), self.values.acl());
+            let path = self.values.text_path();
+            let data = self.values.data();
+            let acl = self.values.acl();
             let acl = AclList::from_encoded(&acl).expect("encoded here");
             let acl = if acl == AclList::NULL && !self.is_alone() { AclList::OPEN } else { acl };
             let of = PathVersion { path: &path, version: self.values.version() };
@@ -356,7 +371,8 @@ impl Script {
     }
 
     fn multi_read(&mut self) -> RawRequest {
-        let (mut raw, count) = (Vec::new(), self.values.random.random_range(0..5));
+        let mut raw = Vec::new();
+        let count = self.values.random.random_range(0..5);
         for _ in 0..count {
             let path = self.values.text_path();
             if self.values.random.random() { ReadOp::GetData(&path) } else { ReadOp::GetChildren(&path) }

@@ -62,7 +62,9 @@ impl Run {
                 self.set_watches(number, &watches, &mut line);
                 // Our leader closes the old connection when the session moves to another member. Apache's leader
                 // waits for the late request, and uses up a zxid for it.
-                if let Some(late) = late.filter(|_| before != leader || member == leader) {
+                if let Some(late) = late
+                    && (before != leader || member == leader)
+                {
                     old.send(std::slice::from_ref(&late));
                     line += &self.reply(&late, &old.receive());
                 }
@@ -82,6 +84,7 @@ impl Run {
             }
             Step::Visit(handshake) => self.visit(number, &handshake, &mut line),
         }
+
         self.settle(&mut line);
         // The addresses of the members differ only in their network.
         let address = self.members[0].ip().to_string();
@@ -98,6 +101,7 @@ impl Run {
             password: handshake.password.as_deref(),
             read_only: handshake.read_only,
         };
+
         let mut visitor = Connection::open(self.members[*member]);
         let answer = visitor.handshake(&request);
         write!(line, " is visited: {request:?}:").expect("a string");
@@ -107,10 +111,13 @@ impl Run {
         let is_refused = session_id == SessionId::NONE;
         write!(line, " {timeout_ms} ms, refused: {is_refused}, password: {}", password != [0; 16]).expect("a string");
         write!(line, ", read-only: {read_only:?}").expect("a string");
+
         let close = (OpCode::CloseSession.code(), Vec::new());
         if !is_refused {
             visitor.send(&self.credentials.iter().cloned().chain([close]).collect::<Vec<_>>());
-            self.credentials.iter().for_each(|_| drop(visitor.receive()));
+            for _ in &self.credentials {
+                visitor.receive();
+            }
             visitor.receive();
         }
         write!(line, " closed: {}", visitor.is_closed()).expect("a string");
@@ -121,7 +128,8 @@ impl Run {
         let mut lines = Vec::new();
         for (member, address) in self.members.iter().enumerate() {
             let ask = |word| four_letter_word(*address, word, WAIT_MAX).expect("the member replies");
-            let (watches, dump) = (ask("wchp"), ask("dump"));
+            let watches = ask("wchp");
+            let dump = ask("dump");
             let (_, ephemerals) = dump.split_once("Sessions with Ephemerals").expect("dump lists them");
             let ephemerals = ephemerals.split("Connections dump").next().unwrap_or_default();
             for (kind, list) in [("watched", &*watches), ("ephemeral", ephemerals)] {
@@ -134,6 +142,7 @@ impl Run {
                 }
             }
         }
+
         // Ours reads a path that is not UTF-8 with other replacement characters.
         lines.retain(|line| !line.contains('\u{fffd}'));
         for line in &mut lines {
@@ -146,7 +155,9 @@ impl Run {
     }
 
     pub(crate) fn reconnect_all(&mut self) {
-        (0..SESSIONS).for_each(|number| self.reconnect(number));
+        for number in 0..SESSIONS {
+            self.reconnect(number);
+        }
     }
 
     fn reconnect(&mut self, number: usize) {
@@ -172,10 +183,12 @@ impl Run {
     fn set_watches(&mut self, number: usize, packets: &[PastWatches], line: &mut String) {
         let client = &mut self.clients[number].1;
         let last = client.last_zxid;
+
         // Apache's server also sends events for nodes that the client may not read. Ours does not. Leave those
         // events out.
         let mut hidden: Vec<&String> = packets.iter().flat_map(|packet| packet.lists.iter().flatten()).collect();
         hidden.retain(|path| client.may_not_read(path));
+
         let request = |packet: &PastWatches| {
             let mut body = (last.0 - packet.behind).to_be_bytes().to_vec();
             for list in &packet.lists {
@@ -187,6 +200,7 @@ impl Run {
             (packet.op.code(), body)
         };
         let requests: Vec<RawRequest> = packets.iter().map(request).collect();
+
         let replies = client.ask(&requests);
         for (request, mut reply) in requests.iter().zip(replies) {
             reply.events.retain(|(_, path, _)| !hidden.contains(&path));
@@ -198,7 +212,8 @@ impl Run {
     #[expect(clippy::disallowed_methods, reason = "a member may be slow, but not for ever")]
     fn settle(&mut self, line: &mut String) {
         let ping = [(OpCode::Ping.code(), Vec::new())];
-        let (mut events, late) = (Vec::new(), Instant::now() + WAIT_MAX);
+        let mut events = Vec::new();
+        let late = Instant::now() + WAIT_MAX;
         loop {
             let mut all: Vec<&mut Client> = self.clients.iter_mut().map(|(_, client)| client).collect();
             all.extend(&mut self.observers);
@@ -217,6 +232,7 @@ impl Run {
             }
             assert!(Instant::now() < late, "{line}: the members do not apply the same txns: {zxids:?}");
         }
+
         *line += &self.events(events.iter().map(|(number, event)| (number.to_string(), event)));
     }
 
@@ -245,7 +261,11 @@ impl Run {
 
     /// The body of a reply as readable text. Clients skip the body of an error.
     fn body(&self, op: i32, error: i32, body: &[u8]) -> String {
-        let Some(op) = OpCode::from_code(op).filter(|_| error == 0) else { return String::new() };
+        if error != 0 {
+            return String::new();
+        }
+        let Some(op) = OpCode::from_code(op) else { return String::new() };
+
         let mut d = Decoder::new(body);
         let text = match Response::decode(op, &mut d) {
             Err(_) => format!(" {body:02x?}"),
@@ -261,6 +281,7 @@ impl Run {
             names.sort();
             names.join(" ")
         };
+
         match response {
             Response::Empty => String::new(),
             Response::Sasl(token) => format!(" {token:?}"),
@@ -273,7 +294,9 @@ impl Run {
             Response::Acl(acl, stat) => {
                 let mut entries: Vec<_> = acl.iter().map(|acl| (acl.perms, acl.scheme, acl.id)).collect();
                 // The ids that replace an entry with the scheme `auth` come in any order.
-                entries.chunk_by_mut(|a, b| (a.0, a.1) == (b.0, b.1)).for_each(<[_]>::sort);
+                for group in entries.chunk_by_mut(|a, b| (a.0, a.1) == (b.0, b.1)) {
+                    group.sort();
+                }
                 let entries: Vec<String> =
                     entries.iter().map(|(perms, scheme, id)| format!("{scheme:?}:{id:?}:{perms}")).collect();
                 format!(" {} {}", entries.join(","), self.stat(&stat))

@@ -94,6 +94,7 @@ impl Values {
             b"/zookeeper/nothing",
             b"\0",
         ];
+
         let below = match self.random.random_range(0..100) {
             0..84 => self.one_of(&usual),
             84..90 => self.one_of(&unusual),
@@ -131,6 +132,7 @@ impl Values {
         if self.random.random_ratio(3, 4) {
             return AclList::OPEN.encoded().to_vec();
         }
+
         let entry = |perms, scheme, id| Acl { perms, scheme: Some(scheme), id: Some(id) };
         let anyone = entry(31, "world", "anyone");
         let lists: [&[Acl<'_>]; 19] = [
@@ -154,6 +156,7 @@ impl Values {
             &[],
             &[Acl { perms: 31, scheme: None, id: None }],
         ];
+
         let chosen = self.random.random_range(0..=lists.len());
         // One past the end stands for the null list.
         lists.get(chosen).map_or(vec![0xff; 4], |list| encode_acls(list.iter().copied()))

@@ -7,7 +7,8 @@ use std::process::Command;
 
 #[test]
 fn a_session_survives_a_restart_of_its_server() {
-    let (dir, address) = (temp_dir(), free_address());
+    let dir = temp_dir();
+    let address = free_address();
     let start = || {
         let settings = vec![format!("clientPort={}", address.port()), format!("clientPortAddress={}", address.ip())];
         Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap()

@@ -203,16 +203,19 @@ pub(crate) fn unknown_names(files: &[(String, String)]) -> Vec<String> {
         let code = || text.lines().map(|line| parts(line).0);
         let own: BTreeSet<&str> = code().flat_map(words).collect();
         let types: BTreeSet<&str> = code().flat_map(types_in).collect();
-        for name in types.into_iter() {
+        for name in types {
             of_type.entry(name).or_default().extend(&own);
         }
         known.extend(words(name).chain(own));
     }
+
     let is_part = |text: &str| {
         let mut names = text.trim_end_matches("()").rsplit("::");
-        let (item, owner) = (names.next(), names.next().and_then(|owner| of_type.get(owner)));
+        let item = names.next();
+        let owner = names.next().and_then(|owner| of_type.get(owner));
         owner.zip(item).is_none_or(|(own, item)| own.contains(item) || words(FOREIGN).any(|word| word == item))
     };
+
     let mut unknown = Vec::new();
     for (name, text) in files {
         for (number, line) in (1..).zip(text.lines()) {
@@ -266,12 +269,17 @@ pub(crate) fn forbidden_imports(krate: &str, text: &str) -> Vec<String> {
 /// directory of `krate`. Crates without [`LAYERS`] may do as they like.
 pub(crate) fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
     let within = |(layered, parent, layers): &(&str, &'static str, &'static [&'static str])| {
-        Some((*parent, *layers, name.strip_prefix(parent).filter(|_| *layered == krate)?))
+        if *layered != krate {
+            return None;
+        }
+        Some((*parent, *layers, name.strip_prefix(parent)?))
     };
+
     let code: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let inline = code.iter().flat_map(|line| line.split("crate::").skip(1)).map(|path| format!("crate::{path}"));
     // Imports have their braces expanded.
     let paths: Vec<String> = inline.chain(imports(&code.join("\n"))).collect();
+
     let mut found = Vec::new();
     for (parent, layers, rest) in LAYERS.iter().filter_map(within) {
         let rank = |module: &str| layers.iter().position(|known| *known == module);
@@ -304,6 +312,7 @@ pub(crate) fn import_cycles(files: &[(String, String)]) -> Vec<String> {
         files.iter().filter(|(name, _)| !is_test(name)).map(|(name, text)| (module(name), text.as_str())).collect();
     let code = |text: &'_ str| text.split("\n#[cfg(test)]\nmod tests").next().map(imports).unwrap_or_default();
     let named: Vec<(&Vec<&str>, Vec<String>)> = modules.iter().map(|(own, text)| (own, code(text))).collect();
+
     let mut uses: BTreeMap<&[&str], BTreeSet<&[&str]>> = BTreeMap::new();
     for (own, paths) in &named {
         for path in paths {
@@ -321,14 +330,17 @@ pub(crate) fn import_cycles(files: &[(String, String)]) -> Vec<String> {
             }
         }
     }
+
     let reaches = |from: &[&str], to: &[&str]| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![from];
         while let Some(at) = next.pop() {
             let new = uses.get(at).into_iter().flatten().copied().filter(|used| seen.insert(*used));
             next.extend(new);
         }
         seen.contains(to)
     };
+
     let mut cycles: BTreeSet<Vec<String>> = BTreeSet::new();
     for own in modules.keys().filter(|own| reaches(own, own)) {
         let with = modules.keys().filter(|other| reaches(own, other) && reaches(other, own));

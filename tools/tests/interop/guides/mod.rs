@@ -24,7 +24,8 @@ const GUIDES: [&str; 8] = [
 ];
 
 fn run(scenario: &str, covered: &[&str]) {
-    let (dir, mut expected) = (temp_dir(), Vec::new());
+    let dir = temp_dir();
+    let mut expected = Vec::new();
     fs::create_dir(dir.path().join("blocks")).unwrap();
     for guide in GUIDES {
         let (_, blocks) = parse(Path::new(&format!("docs/{guide}.md")));
@@ -34,6 +35,7 @@ fn run(scenario: &str, covered: &[&str]) {
             expected.extend(covered.contains(&guide).then(|| (file.with_extension("done"), commands)));
         }
     }
+
     let mut command = isolated(&["timeout", "600", "bash"]);
     command
         .arg(workspace().join("tools/tests/interop/guides/hosts.sh"))
@@ -41,6 +43,7 @@ fn run(scenario: &str, covered: &[&str]) {
         .arg(built("corral-server").with_file_name(""));
     let output = command.env("CLASSPATH", Release::V3_8.class_path()).current_dir(dir.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     for (done, commands) in expected.iter() {
         assert!(done.exists(), "{scenario}.sh does not run:\n{commands}");
     }

@@ -28,6 +28,7 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
     let cache = "Cache { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };\n";
     let sections = kdc.section("Server", "zookeeper/localhost") + &kdc.section("Client", "svc/host1") + cache;
     fs::write(at("jaas.conf"), sections).unwrap();
+
     let ports = Ports::reserve();
     let port = ports.last;
     let settings = format!(
@@ -39,6 +40,7 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
     let login = format!("java.security.auth.login.config={}", at("jaas.conf").display());
     let flag = format!("-D{login}");
     fs::write(at("java.env"), format!("JVMFLAGS={flag}")).unwrap();
+
     let mut server = match apache {
         Some(release) => {
             let krb5 = format!("java.security.krb5.conf={}", at("krb5.conf").display());
@@ -61,11 +63,13 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
         run(shell.env("JVMFLAGS", flags).envs(kdc.environment()))
     };
     let log = || fs::read_to_string(at("log")).unwrap();
+
     let found = who("Client");
     assert!(found.out.contains("sasl: svc/host1@LAB.EXAMPLE"), "{}\n{}", found.err, log());
     kdc.kinit("bob", 600);
     let found = who("Cache");
     assert!(found.out.contains("sasl: bob@LAB.EXAMPLE"), "{}\n{}", found.err, log());
+
     // The load generator has the same settings. With one request in flight, it is never the bottleneck.
     let mut load = Command::new(built("corral-bench"));
     load.args(["load", "--hosts", &address]);
@@ -73,6 +77,7 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
     load.env("JVMFLAGS", &flag).envs(kdc.environment()).current_dir(dir.path());
     let loaded = run(&mut load);
     assert_eq!(loaded.code, Some(0), "{loaded:?}");
+
     kdc.kinit("bob", 1);
     std::thread::sleep(std::time::Duration::from_millis(2500));
     let mut old = shell(&address, &["whoami"]);

@@ -35,6 +35,7 @@ fn both_shells_reconfigure_alike(kind: Kind) {
     let observer = absent.replace("participant", "OBSERVER");
     let file = ensemble.dir.join("members");
     std::fs::write(&file, format!("# The first member.\nserver.{own}\n")).unwrap();
+
     let script = [
         "config".to_owned(),
         "config -c".to_owned(),
@@ -53,6 +54,7 @@ fn both_shells_reconfigure_alike(kind: Kind) {
         "config -c".to_owned(),
         format!("reconfig -file {}", file.display()),
     ];
+
     let transcript = |mut shell: Command, events_at_start| {
         shell.args(["-server", &ensemble.address(1).to_string()]);
         let mut shell = Shell::start(shell);
@@ -65,6 +67,7 @@ fn both_shells_reconfigure_alike(kind: Kind) {
         };
         script.iter().map(printed).collect::<Vec<_>>()
     };
+
     let theirs = transcript(apaches_shell(Release::V3_9), 1);
     let ours = transcript(Command::new(env!("CARGO_BIN_EXE_corral-cli")), 0);
     let differences: Vec<_> = script.iter().zip(theirs.iter().zip(&ours)).filter(|(_, (a, b))| a != b).collect();
