@@ -106,7 +106,7 @@ fn clients_are_served_although_the_port_is_in_use() {
     assert!(log_text.contains(&format!("{address}: cannot start the admin server")), "{log_text}");
 }
 
-/// More clients than there is room for send nothing, send without end, or do not read. Monitoring goes on.
+/// More clients than the connection limit allows send nothing, send without end, or do not read. Monitoring goes on.
 #[test]
 fn hostile_clients_do_not_stop_monitoring() {
     let dir = temp_dir();

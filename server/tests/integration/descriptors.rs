@@ -38,9 +38,9 @@ fn connections(wanted: usize) {
     crowd.grow(server.address, count, Duration::from_secs(600));
     let connected = began.elapsed();
 
-    crowd.ask(&Request::Ping);
-    crowd.ask(&Request::GetData(PathWatch { path: "/x", watch: false }));
-    crowd.ask(&Request::SetData(SetDataRequest { path: "/x", data: Some(b"y"), version: -1 }));
+    crowd.request_all(&Request::Ping);
+    crowd.request_all(&Request::GetData(PathWatch { path: "/x", watch: false }));
+    crowd.request_all(&Request::SetData(SetDataRequest { path: "/x", data: Some(b"y"), version: -1 }));
     let high = high_water_mib(server.pid());
     eprintln!(
         "{count} of {wanted} clients: connected in {connected:?}, three replies each after {:?}; {high} MiB, {:?} of CPU time",

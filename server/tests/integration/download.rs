@@ -23,7 +23,7 @@ fn start(dir: &std::path::Path, settings: &[&str]) -> (Server, SocketAddr) {
 }
 
 /// Requests a command as a user who may do everything.
-fn ask(admin: SocketAddr, request: &str) -> Answer {
+fn authorized_request(admin: SocketAddr, request: &str) -> Answer {
     exchange(admin, &format!("{request} HTTP/1.1\r\nHost: {admin}\r\nAuthorization: digest u:p\r\n\r\n"))
 }
 
@@ -61,7 +61,7 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
         for _ in 0..20 {
             // A new session is a transaction, so the zxid grows even if the writer is slow.
             server.client();
-            let answer = ask(admin, "GET /commands/snapshot");
+            let answer = authorized_request(admin, "GET /commands/snapshot");
             assert_eq!(answer.status, 200, "{}", answer.text());
             assert_eq!(answer.header("snapshot_size"), answer.body.len().to_string());
             let zxid = Zxid(i64::from_str_radix(&answer.header("last_zxid")[2..], 16).unwrap());
@@ -89,7 +89,7 @@ fn a_snapshot_can_stay_on_the_server() {
     create(&mut server.client(), "/a", b"data").unwrap();
     // The second request finds that the first snapshot has everything.
     for _ in 0..2 {
-        let answer = ask(admin, "GET /commands/snap?streaming=false");
+        let answer = authorized_request(admin, "GET /commands/snap?streaming=false");
         assert_eq!(answer.text(), "{\n  \"command\" : \"snapshot\",\n  \"error\" : null\n}\n");
         let all = snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
         assert_eq!((all.len(), all[0].0.to_string()), (1, answer.header("last_zxid").to_owned()));
@@ -105,11 +105,11 @@ fn a_refusal_has_apaches_status_and_says_why() {
     let (_server, admin) = start(dir.path(), &["admin.rateLimiterIntervalInMS=600000"]);
     let nobody = exchange(admin, "GET /commands/snapshot HTTP/1.1\r\n\r\n");
     assert_eq!((nobody.status, nobody.text().contains("Auth info is missing for the command")), (401, true));
-    let restore = ask(admin, "POST /commands/restore");
+    let restore = authorized_request(admin, "POST /commands/restore");
     assert_eq!((restore.status, restore.text().contains("corral-tool import")), (501, true), "{}", restore.text());
-    assert_eq!(ask(admin, "HEAD /commands/snapshot").status, 200);
-    assert_eq!(ask(admin, "GET /commands/snapshot").status, 429);
+    assert_eq!(authorized_request(admin, "HEAD /commands/snapshot").status, 200);
+    assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 429);
     let dir = temp_dir();
     let (_server, admin) = start(dir.path(), &["admin.snapshot.enabled=false"]);
-    assert_eq!(ask(admin, "GET /commands/snapshot").status, 503);
+    assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 503);
 }

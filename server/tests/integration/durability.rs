@@ -140,7 +140,7 @@ fn retention_deletes_old_snapshots_and_segments_and_loses_nothing() {
     }
 }
 
-/// A damaged snapshot is reported and skipped. If the log does not reach back to an older snapshot, the server
+/// A corrupt snapshot is reported and skipped. If the log does not reach back to an older snapshot, the server
 /// refuses to start.
 #[test]
 fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
@@ -156,12 +156,12 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     });
     server.kill();
     let whole_snapshots = || corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
-    let damage = |path: &Path| {
+    let corrupt = |path: &Path| {
         let mut bytes = fs::read(path).unwrap();
         bytes.truncate(bytes.len() - 1);
         fs::write(path, bytes).unwrap();
     };
-    damage(&whole_snapshots()[0].1);
+    corrupt(&whole_snapshots()[0].1);
     let server = Server::start(dir.path(), &settings);
     let mut client = server.client();
     for n in 0..1000 {
@@ -171,7 +171,7 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
         for (_, path) in whole_snapshots().iter() {
-            damage(path);
+            corrupt(path);
         }
         let (code, stderr) = corral_testkit::run_to_end(dir.path(), &settings);
         assert_eq!(code, Some(3), "{stderr}");
@@ -185,7 +185,7 @@ fn resident_bytes(pid: u32) -> u64 {
 }
 
 /// Some connections announce a frame and never complete it, others never read their replies. The server's
-/// memory must depend on the bytes that it received, not on what the clients announced or asked for.
+/// memory must depend on the bytes that it received, not on what the clients announced or requested.
 #[test]
 fn hostile_connections_cost_bounded_memory_and_do_not_block_others() {
     use std::io::Write;

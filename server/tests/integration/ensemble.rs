@@ -388,7 +388,7 @@ fn a_member_without_its_log_does_not_vote_until_it_has_the_leaders_history() {
     assert!(dump(ensemble.address(1)).contains_key("/n399"));
 }
 
-/// This member no longer knows what it has acknowledged. It keeps the damaged files, does not vote, and takes
+/// This member no longer knows what it has acknowledged. It keeps the corrupt files, does not vote, and takes
 /// the leader's history.
 #[test]
 fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
@@ -397,27 +397,27 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
     ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(300);
-    let damaged = ensemble.leader() % 3 + 1;
-    ensemble.kill(damaged);
-    let oldest = ensemble.corrupt_log(damaged);
-    ensemble.start(damaged, &CORRAL);
-    ensemble.await_serving(damaged);
+    let corrupted = ensemble.leader() % 3 + 1;
+    ensemble.kill(corrupted);
+    let oldest = ensemble.corrupt_log(corrupted);
+    ensemble.start(corrupted, &CORRAL);
+    ensemble.await_serving(corrupted);
     writers.await_more(200);
     let promised = writers.finish();
     ensemble.check(&promised);
-    let log_text = ensemble.log_text(damaged);
+    let log_text = ensemble.log_text(corrupted);
     assert!(log_text.contains("is corrupt at offset 4"), "{log_text}");
     assert!(log_text.contains("receiving a snapshot of"), "{log_text}");
-    let aside = ensemble.dir(damaged).join("corral-log.damaged-1");
+    let aside = ensemble.dir(corrupted).join("corral-log.damaged-1");
     assert!(log_text.contains(&format!("quarantined as {}", aside.display())), "{log_text}");
     assert!(aside.join(oldest).exists(), "the damaged segment must be kept");
     // It votes again: with it, the ensemble survives the loss of another member.
-    ensemble.kill(damaged % 3 + 1);
+    ensemble.kill(corrupted % 3 + 1);
     let mut client = connect(&ensemble.addresses());
     create(&mut client, "/after", b"").unwrap();
 }
 
-/// Suppose that a write was acknowledged by the damaged member and a second one. If the damaged member voted,
+/// Suppose that a write was acknowledged by the corrupt member and a second one. If the corrupt member voted,
 /// it could form a quorum with the third one, which lacks that write.
 #[test]
 fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_operator() {
@@ -433,8 +433,8 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
             ensemble.kill(id);
         }
     };
-    let nobody_leads = |ensemble: &Ensemble, damaged: &[usize]| {
-        for id in damaged {
+    let nobody_leads = |ensemble: &Ensemble, corrupted: &[usize]| {
+        for id in corrupted {
             eventually("the damaged member does not vote", || {
                 ensemble.log_text(*id).contains("does not vote: its data").then_some(())
             });
@@ -460,7 +460,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     }
     nobody_leads(&ensemble, &[2, 3]);
     // `docs/troubleshooting.md` describes this way out. The emptied member votes again, which gives a quorum. Its
-    // leader then sends its history to the other damaged member.
+    // leader then sends its history to the other corrupt member.
     ensemble.kill(2);
     ensemble.wipe(2);
     std::fs::write(ensemble.dir(2).join("initialize"), "").unwrap();

@@ -113,9 +113,9 @@ fn new_directories_are_fenced_on_request_and_can_be_given_to_zookeeper() {
 
 #[test]
 fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
-    let refuses = |damage: fn(&Volumes), words: &[&str]| {
+    let refuses = |inject_fault: fn(&Volumes), words: &[&str]| {
         let volumes = Volumes::of_zookeeper(true);
-        damage(&volumes);
+        inject_fault(&volumes);
         let before = [&volumes.data, &volumes.log].map(|dir| names(dir));
         volumes.refuses(words);
         assert_eq!([&volumes.data, &volumes.log].map(|dir| names(dir)), before);

@@ -10,7 +10,8 @@ use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest, SetDataRe
 use corral_proto::{Acl, AclList, MultiOp, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::keeper::{
-    ALL_FLAGS, KeeperClient, absent, check_only_reads, check_writes, encoded, ensure, list, read, remove,
+    ALL_FLAGS, EncodedRequest, KeeperClient, absent, check_only_reads, check_writes, encoded, ensure, list, read,
+    remove,
 };
 use corral_testkit::local_sessions::WITH_UPGRADE;
 use corral_testkit::{Server, create, create_many, eventually, temp_dir};
@@ -61,8 +62,8 @@ fn without_the_setting_or_with_an_invalid_body_the_answers_are_zookeepers() {
     is_refused(&server, encoded(&ensure("/a", 0)));
 
     let (server, _, _dir) = start(&[]);
-    is_refused(&server, (FILTERED_LIST, encoded(&read(GetChildren2, "/")).1));
-    is_refused(&server, (503, Vec::new()));
+    is_refused(&server, EncodedRequest { op: FILTERED_LIST, body: encoded(&read(GetChildren2, "/")).body });
+    is_refused(&server, EncodedRequest { op: 503, body: Vec::new() });
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
     }
     let reads = |count| [vec![read(GetData, "/0"); count], vec![read(Exists, "/")]].concat();
     let values = |reply: String| reply.len() / 1_000_000;
-    let request = (22, Batch::encode(&reads(69)));
+    let request = EncodedRequest { op: 22, body: Batch::encode(&reads(69)) };
     let mut slow = KeeperClient::connect(server.address);
     slow.send(&request);
     eventually("the first reply is built", || (server.metric("zk_held_bytes") >= 69e6).then_some(()));
@@ -150,7 +151,7 @@ fn pipelined_requests_keep_their_order_and_their_own_replies() {
     let (_server, mut client, _dir) = start(&[]);
     let create2 = MultiOp::Create2(CreateRequest { path: "/a/", data: None, acl: AclList::OPEN, flags: 2 });
     let delete = Write::Standard(MultiOp::Delete(PathVersion { path: "/a/0000000001", version: -1 }));
-    let multi = |writes: &[Write<'_>]| (14, Batch::encode(writes));
+    let multi = |writes: &[Write<'_>]| EncodedRequest { op: 14, body: Batch::encode(writes) };
     let (requests, expected): (Vec<_>, Vec<_>) = [
         (encoded(&ensure("/a", 0)), "/a"),
         (encoded(&list(All, "/a")), "[] of 0"),

@@ -82,7 +82,7 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
         reply
             .lines()
             .filter_map(|line| line.strip_prefix('\t'))
-            .filter(|it| it.starts_with('/'))
+            .filter(|line| line.starts_with('/'))
             .map(Into::into)
             .collect()
     };

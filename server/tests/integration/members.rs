@@ -176,8 +176,8 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     });
     server.kill();
     let whole = fs::read(&files[0]).unwrap();
-    for damaged in &files {
-        fs::write(damaged, "").unwrap();
+    for corrupted in &files {
+        fs::write(corrupted, "").unwrap();
         Server::start(&data, &settings).kill();
         for file in files.iter() {
             assert_eq!(fs::read(file).unwrap(), whole, "{}", file.display());
@@ -192,7 +192,7 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     assert!(last.contains(&format!("{} is corrupt", files[0].display())), "{stderr}");
 }
 
-/// `corral-tool restore` leaves the note. Regression: the restored state was gone without a word.
+/// `corral-tool restore` leaves the marker. Regression: the restored state was gone without a word.
 #[test]
 fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     let mut ensemble = Ensemble::new(3, 0);

@@ -75,8 +75,8 @@ fn idle_connections_return_their_buffers() {
     create(&mut server.client(), "/config", &[7; 30_000]).unwrap();
     let mut crowd = Vec::from_iter((0..900).map(|_| client(&server)));
     let each = bytes_each(&server, "connections that were busy", crowd.len(), || {
-        for it in crowd.iter_mut() {
-            get(it, "/config");
+        for client in crowd.iter_mut() {
+            get(client, "/config");
         }
     });
     assert!(each * crowd.len() < 12 << 20, "{each} bytes");

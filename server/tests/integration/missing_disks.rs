@@ -198,10 +198,10 @@ fn a_damaged_identity_is_written_again() {
     dirs.fill();
     let identity_dirs = [dirs.data.clone(), dirs.log.clone(), dirs.log.join("corral-log")];
     let identity = Identity::read(&dirs.data).unwrap();
-    let damage = |dir: &PathBuf| fs::write(dir.join("corral-identity"), "").unwrap();
-    for damaged in [&identity_dirs[..1], &identity_dirs[1..2], &identity_dirs[2..], &identity_dirs[..2]] {
-        for dir in damaged {
-            damage(dir);
+    let corrupt = |dir: &PathBuf| fs::write(dir.join("corral-identity"), "").unwrap();
+    for corrupted in [&identity_dirs[..1], &identity_dirs[1..2], &identity_dirs[2..], &identity_dirs[..2]] {
+        for dir in corrupted {
+            corrupt(dir);
         }
         dirs.has_all();
         for dir in identity_dirs.iter() {
@@ -210,7 +210,7 @@ fn a_damaged_identity_is_written_again() {
     }
     // Without any copy, the message says what the file is for, and names it.
     for dir in &identity_dirs {
-        damage(dir);
+        corrupt(dir);
     }
     for dir in &identity_dirs[..2] {
         let file = dir.join("corral-identity");
@@ -307,8 +307,8 @@ fn a_log_that_ends_before_the_snapshot_is_refused() {
     assert!(words.iter().any(|words| stderr.contains(words)), "{stderr}");
 }
 
-/// An older copy of the log, and no snapshot that shows it. The server has noted how far the log had reached: when it
-/// stopped, or a little before it was killed.
+/// An older copy of the log, and no snapshot that shows it. The server has recorded how far the log had reached: when
+/// it stopped, or a little before it was killed.
 #[test]
 fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
     for is_killed in [false, true] {
@@ -318,7 +318,7 @@ fn an_older_copy_of_the_log_is_refused_without_a_snapshot_too() {
         server.kill();
         let [old, new] = ["old", "new"].map(|name| dirs.log.with_extension(name));
         copy(&dirs.log, &old);
-        // With this tick, the server takes a note every 0.6 s.
+        // With this tick, the server records the end of its log every 0.6 s.
         let mut server = dirs.start_with(&["tickTime=20"]);
         create(&mut server.client(), "/second", b"").unwrap();
         let logged = || HighWaterMark::read(&dirs.data).unwrap().map(|known| known.logged);

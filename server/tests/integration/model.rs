@@ -84,13 +84,17 @@ fn apply(nodes: &mut Nodes, op: &Op, session: SessionId, zxid: Zxid) -> bool {
             parent.children += 1;
             parent.pzxid = zxid;
             let owner = if flags & EPHEMERAL == 0 { SessionId::NONE } else { session };
-            let version = 0;
-            let cversion = 0;
-            let children = 0;
-            let czxid = zxid;
-            let mzxid = zxid;
-            let pzxid = zxid;
-            nodes.insert(path, Node { data: data.clone(), version, cversion, children, owner, czxid, mzxid, pzxid });
+            let node = Node {
+                data: data.clone(),
+                version: 0,
+                cversion: 0,
+                children: 0,
+                owner,
+                czxid: zxid,
+                mzxid: zxid,
+                pzxid: zxid,
+            };
+            nodes.insert(path, node);
             true
         }
         Op::Delete { path } => {

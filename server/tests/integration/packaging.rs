@@ -40,8 +40,9 @@ fn the_parts_of_the_kubernetes_manifest_fit_together() {
     let text = std::fs::read_to_string(packaging("kubernetes.yaml")).unwrap();
     let all = YamlLoader::load_from_str(&text).unwrap();
     let of = |kind: &str, name: &str| {
-        let is_it = |it: &&Yaml| it["kind"].as_str() == Some(kind) && it["metadata"]["name"].as_str() == Some(name);
-        all.iter().find(is_it).unwrap_or_else(|| panic!("{kind} {name} is missing"))
+        let matches =
+            |object: &&Yaml| object["kind"].as_str() == Some(kind) && object["metadata"]["name"].as_str() == Some(name);
+        all.iter().find(matches).unwrap_or_else(|| panic!("{kind} {name} is missing"))
     };
     let set = &of("StatefulSet", "corral")["spec"];
     let pod = &set["template"];
@@ -65,15 +66,16 @@ fn the_parts_of_the_kubernetes_manifest_fit_together() {
     std::fs::write(dir.path().join("zoo.cfg"), config).unwrap();
     std::fs::write(dir.path().join("myid"), "1").unwrap();
     assert_valid(&dir.path().join("zoo.cfg"), &[format!("dataDir={}", dir.path().display())]);
-    let ports =
-        |list: &Yaml, key: &str| list.as_vec().unwrap().iter().map(|it| it[key].as_i64().unwrap()).collect::<Vec<_>>();
+    let ports = |list: &Yaml, key: &str| {
+        list.as_vec().unwrap().iter().map(|port| port[key].as_i64().unwrap()).collect::<Vec<_>>()
+    };
     assert_eq!(ports(&container["ports"], "containerPort"), [2181, 2888, 3888, 7000]);
     assert_eq!(ports(&of("Service", service)["spec"]["ports"], "port"), [2888, 3888, 7000]);
     assert_eq!(of("Service", service)["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
 
     // Prometheus finds the metrics where the annotations say.
-    let note = |key: &str| pod["metadata"]["annotations"][&*format!("prometheus.io/{key}")].as_str().unwrap();
-    assert_eq!((note("scrape"), note("port")), ("true", "7000"));
+    let annotation = |key: &str| pod["metadata"]["annotations"][&*format!("prometheus.io/{key}")].as_str().unwrap();
+    assert_eq!((annotation("scrape"), annotation("port")), ("true", "7000"));
     let free = free_address();
     let mut settings: Vec<&str> = config.lines().filter(|line| line.starts_with("metricsProvider.")).collect();
     assert_eq!(settings.pop(), Some("metricsProvider.httpPort=7000"));
@@ -82,7 +84,7 @@ fn the_parts_of_the_kubernetes_manifest_fit_together() {
     settings.extend([&*host, &*port]);
     let data = temp_dir();
     let server = Server::start(data.path(), &settings);
-    assert!(http::get(free, note("path")).1.contains("\nznode_count "));
+    assert!(http::get(free, annotation("path")).1.contains("\nznode_count "));
 
     // The pod is ready if, and only if, its server serves clients.
     let probe = container["readinessProbe"]["exec"]["command"].as_vec().unwrap();

@@ -26,7 +26,7 @@ impl Raw {
 
     /// Sends all requests in one write. Returns xid and error of each reply, until all have come or the
     /// connection ends.
-    fn ask(&mut self, requests: &[(i32, Vec<u8>)]) -> Vec<(i32, i32)> {
+    fn exchange(&mut self, requests: &[(i32, Vec<u8>)]) -> Vec<(i32, i32)> {
         let header = |xid, op| RequestHeader { xid: Xid(xid), op }.to_vec();
         self.0.send((1..).zip(requests).map(|(xid, (op, body))| [&header(xid, *op)[..], body].concat())).unwrap();
         let answers = std::iter::from_fn(|| {
@@ -86,11 +86,11 @@ fn everywhere(test: impl Fn(SocketAddr)) {
 fn a_sync_between_writes_is_answered_at_its_place() {
     everywhere(|address| {
         let mut raw = Raw::connect(address);
-        raw.ask(&[create("/a")]);
+        raw.exchange(&[create("/a")]);
         let unreadable = (sync().0, vec![0xff, 0, 0]);
         for _ in 0..50 {
-            assert_eq!(raw.ask(&[set(), sync(), set(), get()]), [(1, 0), (2, 0), (3, 0), (4, 0)]);
-            let answers = raw.ask(&[set(), unreadable.clone(), set(), sync(), sync(), set()]);
+            assert_eq!(raw.exchange(&[set(), sync(), set(), get()]), [(1, 0), (2, 0), (3, 0), (4, 0)]);
+            let answers = raw.exchange(&[set(), unreadable.clone(), set(), sync(), sync(), set()]);
             assert_eq!(answers.iter().map(|(xid, _)| *xid).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
             assert_eq!(answers.iter().map(|(_, error)| *error == 0).filter(|is_well| !is_well).count(), 1);
         }
@@ -102,7 +102,7 @@ fn a_sync_between_writes_is_answered_at_its_place() {
 fn a_sync_behind_a_read_behind_a_write_does_not_wait_for_a_timer() {
     everywhere(|address| {
         let mut raw = Raw::connect(address);
-        raw.ask(&[create("/a")]);
+        raw.exchange(&[create("/a")]);
         let pipelines = [
             vec![set(), get(), sync()],
             vec![sync(), get(), sync()],
@@ -111,7 +111,7 @@ fn a_sync_behind_a_read_behind_a_write_does_not_wait_for_a_timer() {
         ];
         for pipeline in pipelines {
             let all: Vec<(i32, i32)> = (1..=pipeline.len() as i32).map(|xid| (xid, 0)).collect();
-            assert_eq!(raw.ask(&pipeline), all);
+            assert_eq!(raw.exchange(&pipeline), all);
         }
     });
 }
@@ -125,7 +125,7 @@ fn requests_behind_a_close_do_not_delete_its_reply() {
             let mut raw = Raw::connect(address);
             let close = request(&Request::CloseSession);
             let delete = request(&Request::Delete(PathVersion { path: "/missing", version: -1 }));
-            let answers = raw.ask(&[delete.clone(), close, delete, sync(), get()]);
+            let answers = raw.exchange(&[delete.clone(), close, delete, sync(), get()]);
             assert_eq!(answers, [(1, -101), (2, 0)]);
         }
     });
@@ -138,17 +138,17 @@ fn a_small_request_does_not_cause_a_huge_reply() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[]);
     let mut raw = Raw::connect(server.address);
-    raw.ask(&[create("/a")]);
+    raw.exchange(&[create("/a")]);
     let names: Vec<String> = (0..10_000).map(|n| format!("/a/child-with-a-name-{n:05}")).collect();
     for some in names.chunks(500) {
         let creates: Vec<_> = some.iter().map(|name| create(name)).collect();
-        assert!(raw.ask(&creates).iter().all(|(_, error)| *error == 0));
+        assert!(raw.exchange(&creates).iter().all(|(_, error)| *error == 0));
     }
     let before = high_water_mib(server.pid());
-    assert_eq!(raw.ask(&[multi_read("/a", 40)]), [(1, 0)], "a few reads fit into a reply");
+    assert_eq!(raw.exchange(&[multi_read("/a", 40)]), [(1, 0)], "a few reads fit into a reply");
     let many = vec![multi_read("/a", 1500); 20];
     let refused: Vec<(i32, i32)> = (1..=20).map(|xid| (xid, ErrorCode::MarshallingError.code())).collect();
-    assert_eq!(raw.ask(&many), refused);
+    assert_eq!(raw.exchange(&many), refused);
     let grown = high_water_mib(server.pid()) - before;
     assert!(grown < 100, "{grown} MiB");
 }

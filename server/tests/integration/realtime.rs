@@ -1,4 +1,4 @@
-//! Real-time order. Clients on all cores read and write the same nodes, and record when they asked and what
+//! Real-time order. Clients on all cores read and write the same nodes, and record when they sent a request and what
 //! they were told.
 //!
 //! All reads of a server come from one tree, and a write is acknowledged when it is in that tree. So a later
@@ -31,7 +31,7 @@ const READERS: usize = 6;
 /// A reply that reported a version of a node, with the times of request and reply.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
-    asked: Duration,
+    sent: Duration,
     replied: Duration,
     key: usize,
     version: i32,
@@ -50,13 +50,13 @@ struct Client {
 
 impl Client {
     /// Sends a request about one node, and records the version in the reply.
-    fn ask(&mut self, key: usize, request: &Request<'_>) {
-        let asked = self.begun.elapsed();
+    fn request(&mut self, key: usize, request: &Request<'_>) {
+        let sent = self.begun.elapsed();
         let version = match self.client.request(request).expect("the server replies") {
             Response::Data(_, stat) | Response::Stat(stat) => stat.version,
             other => panic!("{other:?}"),
         };
-        self.seen.push(Seen { asked, replied: self.begun.elapsed(), key, version });
+        self.seen.push(Seen { sent, replied: self.begun.elapsed(), key, version });
     }
 
     fn write(&mut self) {
@@ -68,7 +68,7 @@ impl Client {
             }
             self.client.request(&Request::Multi(MultiRequest::from_encoded(2, &raw))).expect("the server replies");
         } else {
-            self.ask(key, &Request::SetData(SetDataRequest { path: KEYS[key], data: Some(b"x"), version: -1 }));
+            self.request(key, &Request::SetData(SetDataRequest { path: KEYS[key], data: Some(b"x"), version: -1 }));
         }
     }
 
@@ -77,7 +77,7 @@ impl Client {
         let path = KEYS[key];
         let watch = self.random.random();
         match self.random.random_range(0..4) {
-            0 => self.ask(key, &Request::Exists(PathWatch { path, watch })),
+            0 => self.request(key, &Request::Exists(PathWatch { path, watch })),
             1 => {
                 let mut raw = Vec::new();
                 for path in PAIR.iter() {
@@ -96,7 +96,7 @@ impl Client {
                     .collect();
                 assert_eq!(versions[0], versions[1], "the pair was read with different versions");
             }
-            _ => self.ask(key, &Request::GetData(PathWatch { path, watch })),
+            _ => self.request(key, &Request::GetData(PathWatch { path, watch })),
         }
     }
 }
@@ -105,11 +105,11 @@ impl Client {
 fn check(mut seen: Vec<Seen>) {
     let mut by_reply_time = seen.clone();
     by_reply_time.sort_by_key(|seen| seen.replied);
-    seen.sort_by_key(|seen| seen.asked);
+    seen.sort_by_key(|seen| seen.sent);
     let mut newest: [Option<Seen>; KEYS.len()] = [None; KEYS.len()];
     let mut by_reply_time = by_reply_time.into_iter().peekable();
     for one in seen {
-        while let Some(before) = by_reply_time.next_if(|before| before.replied < one.asked) {
+        while let Some(before) = by_reply_time.next_if(|before| before.replied < one.sent) {
             let newest = &mut newest[before.key];
             *newest = newest.filter(|newest| newest.version >= before.version).or(Some(before));
         }
@@ -162,8 +162,8 @@ fn a_later_request_never_sees_an_older_version() {
 
 #[test]
 fn the_check_notices_a_read_of_an_older_version() {
-    let at = |asked, replied, version| Seen {
-        asked: Duration::from_millis(asked),
+    let at = |sent, replied, version| Seen {
+        sent: Duration::from_millis(sent),
         replied: Duration::from_millis(replied),
         key: 0,
         version,

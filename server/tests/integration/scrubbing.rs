@@ -1,4 +1,4 @@
-//! A bit flips on the disk of a running server. The server finds it, replaces the damaged file, and goes on serving.
+//! A bit flips on the disk of a running server. The server finds it, replaces the corrupt file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
 use crate::refused_starts::without_data_report;
@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 /// Checks every second. Snapshots are only taken for repairs.
 const SETTINGS: [&str; 2] = ["scrub.intervalSeconds=1", "snapCount=1000000"];
 
-/// Damages one file in the directory of a server, and returns its path.
-type Damage = fn(&Path) -> PathBuf;
+/// Corrupts one file in the directory of a server, and returns its path.
+type Corruption = fn(&Path) -> PathBuf;
 
-const DAMAGES: [Damage; 4] = [damage_oldest_segment, damage_snapshot, damage_segment_in_use, damage_segment_header];
+const CORRUPTIONS: [Corruption; 4] =
+    [corrupt_oldest_segment, corrupt_snapshot, corrupt_segment_in_use, corrupt_segment_header];
 
 fn metric(address: SocketAddr, name: &str) -> u64 {
     let mntr = four_letter_word(address, "mntr", WAIT_MAX).unwrap();
@@ -30,7 +31,7 @@ fn flip_bit(path: &Path, at: usize) {
     overwrite(path, at as u64, &[byte ^ 4]);
 }
 
-fn damage_oldest_segment(dir: &Path) -> PathBuf {
+fn corrupt_oldest_segment(dir: &Path) -> PathBuf {
     let oldest = segments(dir).remove(0);
     // A compacted segment has version 2. If it has one chunk, that begins at offset 48.
     let is_compacted = fs::read(&oldest).unwrap()[11] == 2;
@@ -45,35 +46,35 @@ fn segment_in_use(dir: &Path) -> PathBuf {
     eventually("a segment has transactions", || segments(dir).into_iter().rfind(written))
 }
 
-fn damage_segment_in_use(dir: &Path) -> PathBuf {
+fn corrupt_segment_in_use(dir: &Path) -> PathBuf {
     let newest = segment_in_use(dir);
     flip_bit(&newest, 4096 + 30);
     newest
 }
 
-fn damage_segment_header(dir: &Path) -> PathBuf {
+fn corrupt_segment_header(dir: &Path) -> PathBuf {
     let newest = segment_in_use(dir);
     flip_bit(&newest, 17);
     newest
 }
 
-/// Damages the newest snapshot, which the repair before this one has made.
-fn damage_snapshot(dir: &Path) -> PathBuf {
+/// Corrupts the newest snapshot, which the repair before this one has made.
+fn corrupt_snapshot(dir: &Path) -> PathBuf {
     let (_, newest) = snapshot::list(&dir.join("corral-snapshots")).unwrap().remove(0);
     flip_bit(&newest, fs::metadata(&newest).unwrap().len() as usize / 2);
     newest
 }
 
-/// Waits until the server has repaired this many files, the last of which is `damaged`.
-fn check_repaired(address: SocketAddr, count: u64, damaged: &Path) {
+/// Waits until the server has repaired this many files, the last of which is `corrupted`.
+fn check_repaired(address: SocketAddr, count: u64, corrupted: &Path) {
     eventually("the server has repaired its disk", || {
         (metric(address, "zk_scrub_repaired_files") >= count).then_some(())
     });
     assert_eq!(metric(address, "zk_scrub_damaged_files"), count);
-    let kept = damaged.with_file_name(format!("damaged-{}", damaged.file_name().unwrap().display()));
+    let kept = corrupted.with_file_name(format!("damaged-{}", corrupted.file_name().unwrap().display()));
     assert!(kept.exists(), "the damaged file is kept as {}", kept.display());
     // The segment is deleted a moment after it was given up.
-    eventually("the damaged file is replaced", || (!damaged.exists()).then_some(()));
+    eventually("the damaged file is replaced", || (!corrupted.exists()).then_some(()));
 }
 
 #[test]
@@ -82,8 +83,8 @@ fn a_standalone_server_replaces_damaged_files() {
     let mut server = Server::start(dir.path(), &SETTINGS);
     let writers = Writers::start(&[server.address], 2);
     writers.await_more(500);
-    for (count, damage) in (1..).zip(DAMAGES) {
-        check_repaired(server.address, count, &damage(dir.path()));
+    for (count, corrupt) in (1..).zip(CORRUPTIONS) {
+        check_repaired(server.address, count, &corrupt(dir.path()));
         writers.await_more(100);
     }
     let promised = writers.finish();
@@ -98,7 +99,7 @@ fn a_standalone_server_replaces_damaged_files() {
     assert!(!log.contains("corrupt"), "{log}");
 }
 
-/// The leader, a follower and the observer are damaged at the same time.
+/// The leader, a follower and the observer are corrupted at the same time.
 #[test]
 fn members_in_all_roles_replace_damaged_files() {
     let mut ensemble = Ensemble::new(4, 1);
@@ -108,9 +109,9 @@ fn members_in_all_roles_replace_damaged_files() {
     writers.await_more(500);
     let leader = ensemble.leader();
     let roles = [leader, leader % 3 + 1, 4];
-    for (count, damage) in (1..).zip(DAMAGES) {
-        let damaged = roles.map(|id| damage(ensemble.dir(id)));
-        for (id, path) in roles.iter().zip(&damaged) {
+    for (count, corrupt) in (1..).zip(CORRUPTIONS) {
+        let corrupted = roles.map(|id| corrupt(ensemble.dir(id)));
+        for (id, path) in roles.iter().zip(&corrupted) {
             check_repaired(ensemble.address(*id), count, path);
         }
         writers.await_more(100);
@@ -142,12 +143,12 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
     let snapshots = snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
     let oldest = &snapshots.last().unwrap().1;
     flip_bit(oldest, 100);
-    let damaged = [damage_oldest_segment(dir.path()), oldest.clone()];
+    let corrupted = [corrupt_oldest_segment(dir.path()), oldest.clone()];
     for _ in 0..2 {
         let server = Server::start(dir.path(), &[&settings[..], &["snapCount=1000000"]].concat());
         eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1).then_some(()));
         let log_text = server.log_text();
-        for path in &damaged {
+        for path in &corrupted {
             let lines = log_text.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
             let lines: Vec<&str> = lines.collect();
             assert!(lines.len() == 1, "{log_text}");

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const TIMED_OUT: &str = "the shutdown timed out";
 
-/// Connects a client that asks for more data than the sockets buffer, and does not read it.
+/// Connects a client that requests more data than the sockets buffer, and does not read it.
 fn stalled_client(server: &Server) -> TcpStream {
     create(&mut server.client(), "/large", &vec![b'x'; 1_000_000]).unwrap();
     let mut client = RawClient::with_session(server.address, WAIT_MAX);

@@ -53,7 +53,8 @@ fn stages_of_writes(settings: &[&str]) {
     // The server counts a reply after it has written it. The client may receive the reply a moment earlier.
     let between = corral_testkit::eventually("every reply is counted", || {
         let after = histograms(server.address);
-        let between: BTreeMap<_, _> = after.iter().map(|(name, it)| (name.as_str(), it.since(&before[name]))).collect();
+        let between: BTreeMap<_, _> =
+            after.iter().map(|(name, histogram)| (name.as_str(), histogram.since(&before[name]))).collect();
         (between["zk_stage_reply_ns"].count() == WRITES).then(|| after.clone())
     });
     let between = |name: &str| between[name].since(&before[name]).summary();

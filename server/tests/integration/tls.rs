@@ -155,7 +155,7 @@ fn whoever_is_refused_is_told_why() {
     let is_about_eve = |line: &str| {
         ["WARN", "127.0.0.1:", "not signed by any CA", "subject CN=eve,O=Lab; issuer CN=other"]
             .iter()
-            .all(|it| line.contains(it))
+            .all(|part| line.contains(part))
     };
     eventually("the log names address, identity and reason", || {
         server.log_text().lines().find(|line| is_about_eve(line)).map(drop)

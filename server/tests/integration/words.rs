@@ -104,7 +104,7 @@ fn each_of_many_connections_gets_the_reply_to_its_own_word() {
     let mut client = server.client();
     create(&mut client, "/a", b"").unwrap();
     watch(&mut client, "/a");
-    let ask = |word: &str| {
+    let send_word = |word: &str| {
         let mut stream = TcpStream::connect(server.address).unwrap();
         stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
         stream.write_all(word.as_bytes()).unwrap();
@@ -113,8 +113,8 @@ fn each_of_many_connections_gets_the_reply_to_its_own_word() {
     let words = [("wchs", "1 connections watching 1 paths"), ("mntr", "zk_"), ("ruok", "imok"), ("wchp", "/a\n")];
     let mut waiting = Vec::new();
     for (word, begins) in words.into_iter().cycle().take(200) {
-        drop(ask("envi"));
-        waiting.push((ask(word), begins));
+        drop(send_word("envi"));
+        waiting.push((send_word(word), begins));
     }
     for (mut stream, begins) in waiting {
         let mut reply = String::new();

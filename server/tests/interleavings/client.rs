@@ -23,7 +23,7 @@ const CONNECT: ConnectRequest<'_> = ConnectRequest {
 
 /// A request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum Operation {
     Connect,
     Create(&'static str),
     Set(&'static str),
@@ -39,8 +39,8 @@ pub(crate) enum Ask {
 
 /// A client. It sends its requests without waiting for the replies.
 pub(crate) struct Client {
-    pub(crate) to_send: VecDeque<Ask>,
-    sent: VecDeque<(Xid, OpCode, Ask)>,
+    pub(crate) to_send: VecDeque<Operation>,
+    sent: VecDeque<(Xid, OpCode, Operation)>,
     last_xid: i32,
     last_zxid: Zxid,
     /// The newest version of each node that it has seen.
@@ -53,7 +53,7 @@ impl Client {
     /// A client that still has to connect.
     pub(crate) fn new() -> Client {
         Client {
-            to_send: VecDeque::from([Ask::Connect]),
+            to_send: VecDeque::from([Operation::Connect]),
             sent: VecDeque::new(),
             last_xid: 0,
             last_zxid: Zxid::ZERO,
@@ -68,38 +68,40 @@ impl Client {
     }
 
     /// The next request.
-    pub(crate) fn ask(&mut self) -> Option<Vec<u8>> {
-        let ask = self.to_send.pop_front()?;
+    pub(crate) fn next_frame(&mut self) -> Option<Vec<u8>> {
+        let operation = self.to_send.pop_front()?;
         let mut parts = Vec::new();
         let set = |path| SetDataRequest { path, data: None, version: -1 };
-        let request = match ask {
-            Ask::Connect => {
-                self.sent.push_back((Xid(0), OpCode::CreateSession, ask));
+        let request = match operation {
+            Operation::Connect => {
+                self.sent.push_back((Xid(0), OpCode::CreateSession, operation));
                 return Some(CONNECT.to_vec());
             }
-            Ask::Create(path) => Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 0 }),
-            Ask::Set(path) => Request::SetData(set(path)),
-            Ask::SetAll => {
+            Operation::Create(path) => {
+                Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 0 })
+            }
+            Operation::Set(path) => Request::SetData(set(path)),
+            Operation::SetAll => {
                 for path in NODES.iter() {
                     MultiOp::SetData(set(path)).encode_into(&mut parts);
                 }
                 Request::Multi(MultiRequest::from_encoded(NODES.len(), &parts))
             }
-            Ask::Get(path) => Request::GetData(PathWatch { path, watch: false }),
-            Ask::Watch(path) => Request::GetData(PathWatch { path, watch: true }),
-            Ask::GetAll => {
+            Operation::Get(path) => Request::GetData(PathWatch { path, watch: false }),
+            Operation::Watch(path) => Request::GetData(PathWatch { path, watch: true }),
+            Operation::GetAll => {
                 for path in NODES.iter() {
                     ReadOp::GetData(path).encode_into(&mut parts);
                 }
                 Request::MultiRead(MultiReadRequest::from_encoded(NODES.len(), &parts))
             }
-            Ask::Sync => Request::Sync(Some("/")),
+            Operation::Sync => Request::Sync(Some("/")),
         };
 
         self.last_xid += 1;
         let xid = Xid(self.last_xid);
         let op = request.op();
-        self.sent.push_back((xid, op, ask));
+        self.sent.push_back((xid, op, operation));
         let mut frame = RequestHeader { xid, op: op.code() }.to_vec();
         request.encode(&mut frame);
         Some(frame)
@@ -107,7 +109,7 @@ impl Client {
 
     /// Checks a reply or an event.
     pub(crate) fn on_frame(&mut self, frame: &[u8]) {
-        if self.sent.pop_front_if(|(_, _, ask)| *ask == Ask::Connect).is_some() {
+        if self.sent.pop_front_if(|(_, _, operation)| *operation == Operation::Connect).is_some() {
             return;
         }
 
@@ -121,21 +123,21 @@ impl Client {
             return;
         }
 
-        let (xid, op, ask) = self.sent.pop_front().expect("R1: a reply without a request");
+        let (xid, op, operation) = self.sent.pop_front().expect("R1: a reply without a request");
         assert!(header.xid == xid, "R1: a reply to request {}, not to {}", header.xid.0, xid.0);
-        assert!(header.error == 0, "{ask:?} fails with error {}", header.error);
+        assert!(header.error == 0, "{operation:?} fails with error {}", header.error);
         assert!(header.zxid >= self.last_zxid, "R2: a reply as of {} after {}", header.zxid, self.last_zxid);
         self.last_zxid = header.zxid;
 
-        match (ask, Response::decode(op, &mut d).expect("the body of a reply")) {
-            (Ask::Set(path), Response::Stat(stat)) | (Ask::Get(path), Response::Data(_, stat)) => {
+        match (operation, Response::decode(op, &mut d).expect("the body of a reply")) {
+            (Operation::Set(path), Response::Stat(stat)) | (Operation::Get(path), Response::Data(_, stat)) => {
                 self.sees(path, stat.version);
             }
-            (Ask::Watch(path), Response::Data(_, stat)) => {
+            (Operation::Watch(path), Response::Data(_, stat)) => {
                 self.sees(path, stat.version);
                 self.watches.insert(path, stat.version);
             }
-            (Ask::GetAll, Response::Multi(results)) => {
+            (Operation::GetAll, Response::Multi(results)) => {
                 let version = |result: &MultiResult<'_>| match result {
                     MultiResult::Data { stat, .. } => stat.version,
                     other => panic!("{other:?}"),

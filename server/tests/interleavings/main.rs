@@ -20,7 +20,7 @@ mod client;
 mod server;
 mod sync;
 
-use client::Ask::{Get, GetAll, Set, SetAll, Sync, Watch};
+use client::Operation::{Get, GetAll, Set, SetAll, Sync, Watch};
 use corral_server::mutation::Mutation::{self, *};
 // `machine` uses these modules by their paths in the server.
 use corral_server::{admin, budget, clients, coverage, mutation, replica, requests, stages, transfer};
@@ -179,7 +179,7 @@ fn sliced_multi_read(preemptions: usize) {
     explore(Some(preemptions), || serve_contended(&[&[&[SetAll]], &[&[GetAll]]]));
 }
 
-/// Two cores have more requests than the replica has room for.
+/// Two cores have more requests than the replica has capacity for.
 fn many_requests() {
     explore(Some(1), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
 }

@@ -3,7 +3,7 @@
 //! Time stands still, so no timer wakes a core: if a wake-up is lost, the threads never end, and the checker reports a
 //! deadlock.
 
-use crate::client::{Ask, Client, NODES};
+use crate::client::{Client, NODES, Operation};
 use crate::machine::{
     CoreEnvironment, CoreExchange, CoreMachine, Host, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver,
     ScrubOptions, StreamChunk, TransferRequest,
@@ -51,8 +51,8 @@ const TICK: Duration = Duration::from_secs(2);
 /// The stack of a core's thread, in words.
 pub(crate) const STACK: usize = 128 << 10;
 
-/// What the clients ask: for each core its clients, and for each client its requests.
-pub(crate) type Plan = &'static [&'static [&'static [Ask]]];
+/// What the clients send: for each core its clients, and for each client its requests.
+pub(crate) type Plan = &'static [&'static [&'static [Operation]]];
 
 /// What the cores share besides the exchange.
 struct Shared {
@@ -125,7 +125,7 @@ fn run(plan: Plan, is_contended: bool) {
     };
     let mut cores: Vec<Core> = (0..plan.len()).map(core).collect();
 
-    cores[0].clients.0[0].to_send.extend(NODES.map(Ask::Create));
+    cores[0].clients.0[0].to_send.extend(NODES.map(Operation::Create));
     // The other threads do not run yet, so the checker has nothing to decide here.
     while !cores.iter().all(|core| core.clients.are_done()) {
         for index in 0..cores.len() {
@@ -135,8 +135,8 @@ fn run(plan: Plan, is_contended: bool) {
     }
 
     for (core, plan) in cores.iter_mut().zip(plan) {
-        for (client, asks) in core.clients.0.iter_mut().zip(*plan) {
-            client.to_send.extend(*asks);
+        for (client, operations) in core.clients.0.iter_mut().zip(*plan) {
+            client.to_send.extend(*operations);
         }
     }
 
@@ -177,7 +177,7 @@ impl Core {
     fn turn(&mut self) {
         for (slot, client) in (0..).zip(&mut self.clients.0) {
             if self.machine.clients.worker.wants_more(slot)
-                && let Some(frame) = client.ask()
+                && let Some(frame) = client.next_frame()
             {
                 let _ = self
                     .machine

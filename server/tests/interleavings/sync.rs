@@ -1,7 +1,7 @@
 //! The primitives of the model checker, in place of those in `server/src/sync.rs` and `net/src/sync.rs`.
 //!
-//! The checker cannot look into a queue of crossbeam. So a queue is one step here, with a lock around it. It has room
-//! for one item, whatever was ordered, so that a few steps fill it.
+//! The checker cannot look into a queue of crossbeam. So a queue is one step here, with a lock around it. It has
+//! capacity for one item, whatever was requested, so that a few steps fill it.
 
 use loom::sync::atomic::AtomicBool as CheckedBool;
 use loom::sync::{Condvar, Mutex, RwLock as CheckedLock};
@@ -46,7 +46,7 @@ pub(crate) fn fence(order: Ordering) {
     }
 }
 
-/// A queue with room for one item.
+/// A queue with a capacity of one item.
 pub(crate) struct ArrayQueue<T>(Mutex<Option<T>>);
 
 impl<T> ArrayQueue<T> {

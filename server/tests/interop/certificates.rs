@@ -155,7 +155,7 @@ impl Pki {
             println!("{name} {version} {more}: Corral {here}, Java {there}");
             if here != is_served
                 || here != there && difference.is_none()
-                || difference.is_some_and(|it| !manual.contains(it))
+                || difference.is_some_and(|phrase| !manual.contains(phrase))
             {
                 wrong.push(format!("{name} {version} {more}: Corral {here}, Java {there}"));
             }
@@ -343,7 +343,7 @@ fn serve_lists(dir: PathBuf) -> SocketAddr {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let head: Vec<String> =
-                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
             let name = head.first().and_then(|line| line.split(['/', ' ']).nth(2)).unwrap_or_default();
             let list = fs::read(dir.join(name)).unwrap_or_default();
             let _ = stream.write_all(

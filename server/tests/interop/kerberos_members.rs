@@ -89,7 +89,9 @@ fn principals_may_have_canonical_host_names() {
     let dir = temp_dir();
     let kdc = Kdc::start(dir.path());
     let sections = ["QuorumLearner", "QuorumServer"].map(|section| kdc.section(section, "zookeeper/localhost"));
-    let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap().port());
+    let ports = [(); 4]
+        .map(|()| TcpListener::bind("127.0.0.1:0").unwrap())
+        .map(|listener| listener.local_addr().unwrap().port());
     let settings = format!(
         "{SASL}\nsasl.jaasFile={}\nquorum.auth.kerberos.servicePrincipal=zookeeper/_HOST\nkerberos.canonicalizeHostNames=true\n\
          server.1=127.0.0.1:{}:{}\nserver.2=127.0.0.1:{}:{}",

@@ -382,7 +382,7 @@ fn client_credentials_count_with_every_leader() {
     }
 }
 
-/// To Apache's leader, our damaged member looks like a server that does not trust its empty disk.
+/// To Apache's leader, our corrupt member looks like a server that does not trust its empty disk.
 #[test]
 fn a_corral_member_that_lost_its_history_is_sent_apaches() {
     let mut ensemble = Ensemble::new(3, 0);
@@ -427,7 +427,9 @@ fn an_apache_learner_that_is_far_behind_is_sent_our_log() {
         let line = format!("server {away}, which has ");
         let log_text = ensemble.log_text(3);
         assert!(
-            log_text.lines().any(|it| it.contains(&line) && it.contains("is synchronized from the log: DIFF")),
+            log_text
+                .lines()
+                .any(|logged| logged.contains(&line) && logged.contains("is synchronized from the log: DIFF")),
             "{log_text}"
         );
     }

@@ -124,7 +124,7 @@ impl Run {
         format!("{:?} {stat:?}", lines.join("\n").replace(&self.network, "@"))
     }
 
-    /// Sends a request, and notes the reply and what a read returns after it.
+    /// Sends a request, and records the reply and what a read returns after it.
     fn send(&mut self, request: ReconfigRequest<'_>) -> Configuration {
         let texts = [request.joining, request.leaving, request.members];
         let texts = texts.map(|text| text.map(|text| text.replace('@', &self.network)));
@@ -157,8 +157,8 @@ impl Run {
         self.transcript.push(format!("two at once: {codes:?}"));
     }
 
-    /// Notes the names of all files beside the configuration files, and the contents of the dynamic ones.
-    fn note_files(&mut self, last: &Configuration) {
+    /// Records the names of all files beside the configuration files, and the contents of the dynamic ones.
+    fn record_files(&mut self, last: &Configuration) {
         for id in [1, 2] {
             self.ensemble.await_files(id, last);
             let files = fs::read_dir(self.ensemble.config(id).with_file_name("")).expect("the directory exists");
@@ -211,7 +211,7 @@ fn transcript(kind: &Implementation) -> Vec<String> {
     run.send(remove("2"));
     run.ensemble.await_mode(2, "follower");
     let last = run.send(add(TWO));
-    run.note_files(&last);
+    run.record_files(&last);
     run.transcript
 }
 

@@ -141,8 +141,8 @@ fn logins_count_everywhere() {
         ensemble.start_each(&[follower, leader, leader]);
         let address = ensemble.address(1);
         let mut bob = eventually("the follower takes logins", || log_in(address, "bob", "bobsecret").ok());
-        let whoever_asks = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
-        let acl = AclList::from_encoded(&whoever_asks).expect("a list");
+        let creator_only = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
+        let acl = AclList::from_encoded(&creator_only).expect("a list");
         bob.request(&Request::Create(CreateRequest { path: "/own", data: None, acl, flags: 0 })).expect("he is known");
         let own = Request::GetData(PathWatch { path: "/own", watch: false });
         bob.request(&own).expect("it is his");

@@ -36,8 +36,8 @@ fn the_page_fits_every_screen_and_follows_the_server() {
         let console_events: Vec<_> =
             browser.events.iter().filter(|(method, _)| console_events.contains(&method.as_str())).collect();
         assert!(console_events.is_empty(), "{text}: {console_events:?}");
-        let asked = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
-        assert!(asked.into_iter().all(|(_, request)| request["request"]["url"] == *url), "it loads only itself");
+        let requests = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
+        assert!(requests.into_iter().all(|(_, request)| request["request"]["url"] == *url), "it loads only itself");
     }
     assert!(papers[0] == papers[2], "{papers:?}");
     assert!(papers[1] == papers[3], "{papers:?}");

@@ -105,8 +105,8 @@ fn certificates_count_everywhere() {
         ensemble.start_each(&[follower, leader, leader]);
         let config = config(&options(Some(&ca.issue("bob")), &ca.path));
         let mut bob = eventually("the follower serves clients with TLS", || tls::connect(address, &config).ok());
-        let whoever_asks = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
-        let acl = AclList::from_encoded(&whoever_asks).expect("a list");
+        let creator_only = encode_acls([Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") }].into_iter());
+        let acl = AclList::from_encoded(&creator_only).expect("a list");
         bob.request(&Request::Create(CreateRequest { path: "/own", data: None, acl, flags: 0 })).expect("he is known");
         match bob.request(&Request::GetAcl("/own")).expect("he may") {
             Response::Acl(acl, _) => {

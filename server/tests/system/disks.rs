@@ -263,7 +263,7 @@ fn a_log_in_memory_is_not_called_durable() {
     }
 }
 
-/// A mounted directory whose files a program stores in another one (FUSE). The program's syncs are noted. It uses
+/// A mounted directory whose files a program stores in another one (FUSE). The program's syncs are traced. It uses
 /// libfuse 3: with the versions before, the kernel syncs direct writes itself.
 struct Served {
     at: PathBuf,
@@ -312,7 +312,7 @@ impl Drop for Served {
     }
 }
 
-/// Regression test: a write that only asked to be durable was acknowledged, and the program never heard of that wish.
+/// Regression test: a write that only had a sync flag was acknowledged, although the flag never reached the program.
 #[test]
 fn each_write_is_synced_where_a_program_stores_the_files() {
     let served = Served::new();
@@ -494,7 +494,7 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     assert!(get(&mut connect(&[ensemble.address(3)]), "/n99").is_some());
 }
 
-/// Regression test: without room for the file with which a start tests direct I/O, it counted as not supported.
+/// Regression test: without free space for the file with which a start tests direct I/O, it counted as not supported.
 #[test]
 fn a_full_disk_does_not_change_how_the_log_is_written() {
     let image = Image::new("ext4", 64);
@@ -516,7 +516,8 @@ fn a_full_disk_does_not_change_how_the_log_is_written() {
     }
 }
 
-/// The member is a quorum by itself, so each start is an election. Without a spare for its epochs it waits for room.
+/// The member is a quorum by itself, so each start is an election. Without a spare for its epochs it waits for free
+/// space.
 #[test]
 fn a_member_with_a_full_data_disk_is_elected() {
     let image = Image::new("ext4", 32);

@@ -1,5 +1,5 @@
 //! Read errors at startup. Each system call with which a starting server reads its files fails once, with an
-//! error of the device, the permissions or the descriptors. A read error is not damage: the server must either
+//! error of the device, the permissions or the descriptors. A read error is not corruption: the server must either
 //! serve everything that it had, or exit with one line. The files must be intact for the next start.
 //!
 //! `strace --inject` makes the system calls fail, so this is the unmodified server.

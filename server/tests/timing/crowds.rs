@@ -82,11 +82,11 @@ fn when_descriptors_are_scarce_only_new_clients_are_refused() {
     let paths: Vec<String> = (0..count).map(|n| format!("/n{n}")).collect();
     crowd.request_each(|n| create_request(&paths[n], &[7; 10_000], 0));
     eventually("snapshots are taken", || {
-        crowd.ask(&set_request("/n0", b""));
+        crowd.request_all(&set_request("/n0", b""));
         let names = corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).expect("the server made it");
         (names.len() > 2).then_some(())
     });
-    crowd.ask(&Request::Ping);
+    crowd.request_all(&Request::Ping);
     let log_text = server.log_text();
     assert!(!log_text.contains("ERROR"), "{log_text}");
     assert!(!log_text.contains("no snapshot was taken"), "{log_text}");

@@ -66,11 +66,11 @@ pub type Node = (Option<Vec<u8>>, Stat);
 /// Reads all nodes of a server, except `/zookeeper`, whose contents differ from server to server.
 pub fn dump(address: SocketAddr) -> BTreeMap<String, Node> {
     let mut client = connect(&[address]);
-    with_answer(&mut client, |client| client.request(&Request::Sync(Some("/"))).map(drop));
+    with_retries(&mut client, |client| client.request(&Request::Sync(Some("/"))).map(drop));
     let mut tree = BTreeMap::new();
     let mut todo = vec!["/".to_owned()];
     while let Some(path) = todo.pop() {
-        let (node, children) = with_answer(&mut client, |client| read_node(client, &path));
+        let (node, children) = with_retries(&mut client, |client| read_node(client, &path));
         let prefix = if path == "/" { "" } else { &path };
         todo.extend(children.iter().filter(|name| *name != "zookeeper").map(|name| format!("{prefix}/{name}")));
         tree.insert(path, node);
@@ -80,9 +80,9 @@ pub fn dump(address: SocketAddr) -> BTreeMap<String, Node> {
 
 /// Repeats requests that an election has cut off, with a new session. Apache 3.8.0 may also forget the request of an
 /// only client until another one arrives (ZOOKEEPER-4537). Our server has no such excuse.
-fn with_answer<T>(client: &mut BlockingClient, ask: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> T {
+fn with_retries<T>(client: &mut BlockingClient, send: impl Fn(&mut BlockingClient) -> Result<T, ClientError>) -> T {
     eventually("the server answers", || {
-        let error = match ask(client) {
+        let error = match send(client) {
             Ok(answer) => return Some(answer),
             Err(error) => error,
         };

@@ -53,7 +53,7 @@ impl Crowd {
     }
 
     /// Sends the same request from each client, and checks that all of them succeed.
-    pub fn ask(&mut self, request: &Request<'_>) {
+    pub fn request_all(&mut self, request: &Request<'_>) {
         self.request_each(|_| *request);
     }
 

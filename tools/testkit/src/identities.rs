@@ -21,7 +21,7 @@ type Work<'a> = &'a dyn Fn(&mut BlockingClient) -> Result<(), ClientError>;
 
 /// Runs `work` with a client of member `at` that has sent these credentials. Returns the error code if the request
 /// was refused. It retries, because followers of Apache 3.8.0 sometimes leave a request unanswered.
-fn ask(
+fn run_as(
     ensemble: &Ensemble,
     at: usize,
     credentials: &[&str],
@@ -57,11 +57,11 @@ pub fn check_identities(ensemble: &Ensemble) {
         let path = format!("/own-{at}");
         let create = request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 }));
         assert_eq!(
-            ask(ensemble, at, &[], &create),
+            run_as(ensemble, at, &[], &create),
             Some(ErrorCode::InvalidAcl),
             "`auth` needs credentials: an address is not enough"
         );
-        let created = ask(ensemble, at, &[OWNER.0], create);
+        let created = run_as(ensemble, at, &[OWNER.0], create);
         assert!(matches!(created, None | Some(ErrorCode::NodeExists)), "{path}: {created:?}");
 
         for via in 1..=ensemble.count() {
@@ -70,16 +70,16 @@ pub fn check_identities(ensemble: &Ensemble) {
             let set_acl = request(Request::SetAcl(SetAclRequest { path: &path, acl: AclList::OPEN, version: -1 }));
             for strangers in [&[][..], &[OTHER]] {
                 for work in [&get as Work<'_>, &set, &set_acl] {
-                    assert_eq!(ask(ensemble, via, strangers, work), no_auth, "{path} via {via} as {strangers:?}");
+                    assert_eq!(run_as(ensemble, via, strangers, work), no_auth, "{path} via {via} as {strangers:?}");
                 }
             }
             for known in [&[OWNER.0][..], &[OTHER, OWNER.0], &[SUPER]] {
                 for work in [&get as Work<'_>, &set] {
-                    assert_eq!(ask(ensemble, via, known, work), None, "{path} via {via} as {known:?}");
+                    assert_eq!(run_as(ensemble, via, known, work), None, "{path} via {via} as {known:?}");
                 }
             }
             // The leader replaces `auth` in the list by the id that it derived from the credentials.
-            let stored = ask(ensemble, via, &[OWNER.0], |client| {
+            let stored = run_as(ensemble, via, &[OWNER.0], |client| {
                 let Response::Acl(acl, _) = client.request(&Request::GetAcl(&path))? else {
                     panic!("unexpected reply")
                 };
@@ -96,10 +96,10 @@ pub fn check_identities(ensemble: &Ensemble) {
         let list = encode_acls([entry("ip", net)].into_iter());
         let acl = AclList::from_encoded(&list).expect("a list");
         let path = format!("/net-{}", net.len());
-        ask(ensemble, 1, &[], request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 })));
+        run_as(ensemble, 1, &[], request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 })));
         for via in 1..=ensemble.count() {
             let set = request(Request::SetData(SetDataRequest { path: &path, data: None, version: -1 }));
-            assert_eq!(ask(ensemble, via, &[], set), expected, "{net} via {via}");
+            assert_eq!(run_as(ensemble, via, &[], set), expected, "{net} via {via}");
         }
     }
 
@@ -110,15 +110,15 @@ pub fn check_identities(ensemble: &Ensemble) {
     for at in 1..=ensemble.count() {
         let path = format!("/named-{at}");
         let create = request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 }));
-        let created = ask(ensemble, at, &["\u{1f600}:secret"], create);
+        let created = run_as(ensemble, at, &["\u{1f600}:secret"], create);
         assert!(matches!(created, None | Some(ErrorCode::NodeExists)), "{path}: {created:?}");
         for via in 1..=ensemble.count() {
             let get = request(Request::GetData(PathWatch { path: &path, watch: false }));
-            assert_eq!(ask(ensemble, via, &[], get), no_auth, "{path} via {via}");
+            assert_eq!(run_as(ensemble, via, &[], get), no_auth, "{path} via {via}");
         }
     }
 
     // The ACL of the parent node decides who may delete a node.
     let end = request(Request::Delete(PathVersion { path: "/own-1", version: -1 }));
-    assert_eq!(ask(ensemble, 1, &[], end), None);
+    assert_eq!(run_as(ensemble, 1, &[], end), None);
 }

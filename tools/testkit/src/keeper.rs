@@ -41,11 +41,28 @@ pub fn list(filter: ListFilter, path: &str) -> Read<'_> {
     read(ReadKind::FilteredList(filter), path)
 }
 
-/// The operation number and the body of a request of its own.
-pub fn encoded<'a>(operation: &impl Operation<'a>) -> (i32, Vec<u8>) {
+/// A request without its xid. The operation number need not be valid.
+#[derive(Clone)]
+pub struct EncodedRequest {
+    pub op: i32,
+    pub body: Vec<u8>,
+}
+
+impl EncodedRequest {
+    fn standard(request: &Request<'_>) -> EncodedRequest {
+        EncodedRequest { op: request.op().code(), body: request.to_vec() }
+    }
+
+    fn frame(&self, xid: Xid) -> Vec<u8> {
+        [&RequestHeader { xid, op: self.op }.to_vec()[..], &self.body].concat()
+    }
+}
+
+/// Encodes an operation as a request of its own.
+pub fn encoded<'a>(operation: &impl Operation<'a>) -> EncodedRequest {
     let mut body = Vec::new();
     operation.encode_body(&mut body);
-    (operation.op(), body)
+    EncodedRequest { op: operation.op(), body }
 }
 
 /// A connection with a session.
@@ -71,14 +88,12 @@ impl KeeperClient {
     }
 
     /// Sends all requests at once. Returns the error code and the body of each reply, up to the end of the connection.
-    fn exchange(&mut self, requests: &[(i32, Vec<u8>)]) -> Vec<(i32, Vec<u8>)> {
+    fn exchange(&mut self, requests: &[EncodedRequest]) -> Vec<(i32, Vec<u8>)> {
         let xids = self.xid + 1..=self.xid + requests.len() as i32;
         self.xid = *xids.end();
-        let frame = |(xid, (op, body)): (i32, &(i32, Vec<u8>))| {
-            [&RequestHeader { xid: Xid(xid), op: *op }.to_vec()[..], body].concat()
-        };
+        let frames = xids.clone().zip(requests).map(|(xid, request)| request.frame(Xid(xid)));
         // If the server closes the connection, the next read shows that.
-        let _ = self.raw.send(xids.clone().zip(requests).map(frame));
+        let _ = self.raw.send(frames);
 
         let reply = |xid| loop {
             let frame = self.raw.receive().ok()?;
@@ -95,13 +110,12 @@ impl KeeperClient {
     }
 
     /// Sends a request, and does not read its reply.
-    pub fn send(&mut self, (op, body): &(i32, Vec<u8>)) {
-        let frame = [&RequestHeader { xid: Xid(0), op: *op }.to_vec()[..], body].concat();
-        self.raw.send([frame]).expect("the connection is open");
+    pub fn send(&mut self, request: &EncodedRequest) {
+        self.raw.send([request.frame(Xid(0))]).expect("the connection is open");
     }
 
     /// Sends all requests at once, and describes their replies.
-    pub fn pipeline(&mut self, requests: &[(i32, Vec<u8>)]) -> Vec<String> {
+    pub fn pipeline(&mut self, requests: &[EncodedRequest]) -> Vec<String> {
         let describe_reply = |error: &i32, body: &[u8], op: &i32| {
             let d = &mut Decoder::new(body);
             let line = match (*op, OpCode::from_code(*op)) {
@@ -122,28 +136,28 @@ impl KeeperClient {
         self.exchange(requests)
             .iter()
             .zip(requests)
-            .map(|((error, body), (op, _))| describe_reply(error, body, op))
+            .map(|((error, body), request)| describe_reply(error, body, &request.op))
             .collect()
     }
 
-    fn ask(&mut self, request: (i32, Vec<u8>)) -> String {
+    fn request(&mut self, request: EncodedRequest) -> String {
         self.pipeline(&[request]).pop().unwrap_or_else(|| "closed".to_owned())
     }
 
     pub fn standard(&mut self, request: Request<'_>) -> String {
-        self.ask((request.op().code(), request.to_vec()))
+        self.request(EncodedRequest::standard(&request))
     }
 
     pub fn single<'a>(&mut self, operation: impl Operation<'a>) -> String {
-        self.ask(encoded(&operation))
+        self.request(encoded(&operation))
     }
 
     pub fn multi(&mut self, writes: &[Write<'_>]) -> String {
-        self.ask((OpCode::Multi.code(), Batch::encode(writes)))
+        self.request(EncodedRequest { op: OpCode::Multi.code(), body: Batch::encode(writes) })
     }
 
     pub fn multi_read(&mut self, reads: &[Read<'_>]) -> String {
-        self.ask((OpCode::MultiRead.code(), Batch::encode(reads)))
+        self.request(EncodedRequest { op: OpCode::MultiRead.code(), body: Batch::encode(reads) })
     }
 
     /// Reads the feature flags, as ClickHouse does after it has connected. Empty if there is no such node.
@@ -154,7 +168,7 @@ impl KeeperClient {
     /// The same, or `None` if the connection is closed.
     pub fn try_flags(&mut self) -> Option<Vec<u8>> {
         let request = Request::GetData(PathWatch { path: FEATURE_FLAGS_PATH, watch: false });
-        let (_, body) = self.exchange(&[(request.op().code(), request.to_vec())]).pop()?;
+        let (_, body) = self.exchange(&[EncodedRequest::standard(&request)]).pop()?;
         Some(Decoder::new(&body).buffer().ok().flatten().unwrap_or_default().to_vec())
     }
 }

@@ -119,17 +119,17 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
     let change = |words: &[&str], id: &str, place: u16| {
         let mut command = command(&[words, &[&ensemble.line(id, place), "--auth", &auth, "--timeout", "30s"]].concat());
         let mut change = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-        let mut said = String::new();
+        let mut printed = String::new();
         for line in BufReader::new(change.stdout.take().unwrap()).lines().map(Result::unwrap) {
-            said += &format!("{line}\n");
+            printed += &format!("{line}\n");
             if line.contains("stop the old server") {
                 ensemble.tool(&["stop", words[1]]).unwrap();
             } else if line.contains("waiting until server") {
-                start_joiner(&ensemble, &others, id, place, &said);
+                start_joiner(&ensemble, &others, id, place, &printed);
             }
         }
-        change.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-        assert!(change.wait().unwrap().success(), "{said}");
+        change.stderr.take().unwrap().read_to_string(&mut printed).unwrap();
+        assert!(change.wait().unwrap().success(), "{printed}");
     };
 
     change(&["replace", old], old, 5);
@@ -144,12 +144,12 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
 }
 
 /// Starts server `id` below `dir`, on the ports of member `place`, with the lines that the tool has printed.
-fn start_joiner(ensemble: &LocalEnsemble, dir: &Path, id: &str, place: u16, said: &str) {
+fn start_joiner(ensemble: &LocalEnsemble, dir: &Path, id: &str, place: u16, printed: &str) {
     let own = dir.join(id);
     std::fs::create_dir_all(&own).unwrap();
     std::fs::write(own.join("myid"), id).unwrap();
 
-    let lines: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("    ")).collect();
+    let lines: Vec<&str> = printed.lines().filter_map(|line| line.strip_prefix("    ")).collect();
     let model = std::fs::read_to_string(ensemble.dir.join("1/zoo.cfg")).unwrap();
     let digest = model.lines().find(|line| line.contains("superDigest")).unwrap();
     let text = format!(

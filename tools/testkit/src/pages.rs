@@ -30,7 +30,10 @@ pub fn parse(page: &Path) -> (String, Vec<Fenced>) {
 pub fn manual(root: &Path) -> Vec<PathBuf> {
     let entries =
         ["docs", "docs/reference", "docs/internals"].into_iter().flat_map(|dir| fs::read_dir(root.join(dir)).unwrap());
-    entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
+    entries
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+        .collect()
 }
 
 /// The targets of all links in a text.

@@ -137,7 +137,7 @@ impl Lab {
         let files = dirs.iter().flat_map(|dir| fs::read_dir(dir).unwrap()).flatten();
         let files = files.filter(|file| file.file_name() != ".bashrc").map(|file| file.path().display().to_string());
         let processes =
-            fs::read_dir("/proc").unwrap().flatten().filter_map(|it| fs::read(it.path().join("cmdline")).ok());
+            fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
         let root = self.dir.path().to_str().unwrap();
         let processes = processes.map(|line| String::from_utf8_lossy(&line).into_owned());
         files.chain(processes.filter(|line| line.contains(root) && line.contains("/corral-bench-"))).collect()

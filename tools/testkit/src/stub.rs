@@ -209,10 +209,11 @@ impl State {
     }
 
     fn handshake(&self, frame: &[u8], out: &mut Vec<u8>) -> SessionId {
-        let asked = ConnectRequest::decode(frame).unwrap();
-        let known = Some(asked.session_id).filter(|id| *id != SessionId::NONE);
+        let request = ConnectRequest::decode(frame).unwrap();
+        let known = Some(request.session_id).filter(|id| *id != SessionId::NONE);
         let session_id = known.unwrap_or_else(|| SessionId(self.sessions.fetch_add(1, Relaxed) + 1));
-        let granted = ConnectResponse { timeout_ms: asked.timeout_ms, session_id, password: [1; 16], read_only: None };
+        let granted =
+            ConnectResponse { timeout_ms: request.timeout_ms, session_id, password: [1; 16], read_only: None };
         put_frame(out, |out| granted.encode(out));
         session_id
     }
@@ -239,7 +240,7 @@ impl State {
         let error = result.as_ref().err().map_or(0, |error| error.code());
         put_frame(out, |out| {
             ReplyHeader { xid, zxid: Zxid(1), error }.encode(out);
-            for body in result.iter() {
+            if let Ok(body) = &result {
                 body.encode(out);
             }
         });

@@ -27,7 +27,7 @@ fn named_keys(message: &str) -> Vec<&str> {
         let name = word.split('=').next()?.trim_end_matches('.');
         let name = name.strip_prefix("zookeeper.").unwrap_or(name);
         let has_family =
-            |(family, _)| KEYS.iter().any(|key| key.name.split_once('.').is_some_and(|(it, _)| it == family));
+            |(family, _)| KEYS.iter().any(|key| key.name.split_once('.').is_some_and(|(prefix, _)| prefix == family));
         let is_camel_case = name.starts_with(char::is_lowercase) && name.contains(char::is_uppercase);
         (!name.contains('{') && (name.split_once('.').is_some_and(has_family) || is_camel_case && word.contains('=')))
             .then_some(name)

@@ -253,7 +253,7 @@ fn backup(data: &Path, backup: &Path) -> Run {
     tool(&["backup"], &[data, backup])
 }
 
-/// Makes a log of several segments, with a note of its end.
+/// Makes a log of several segments, and records its end.
 fn write_some(data: &Path) {
     let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3"].map(str::to_owned).to_vec();
     let server = Embedded::start(&EmbeddedOptions { dir: data.to_owned(), settings }).unwrap();
@@ -288,7 +288,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     tool(&["restore"], &[&copies, &new]).expect_success();
     assert_eq!(restored(&new).last_applied(), copied);
 
-    // Once the damage is gone, the copy goes on. So it does up to a segment whose header is damaged.
+    // Once the corruption is gone, the copy goes on. So it does up to a segment whose header is corrupt.
     common::flip(&segment, 3 * 4096 + 80);
     let second = segments(&data)[1].clone();
     common::flip(&second, 20);
@@ -300,7 +300,8 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     assert!(backup(&data, &copies).expect_success().contains(" added"));
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
 
-    // The end of the log may be missing, and nothing behind it says so. But the server has noted how far the log went.
+    // The end of the log may be missing, and nothing behind it says so. But the server has recorded how far the log
+    // went.
     let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
     fs::remove_file(last).unwrap();
     fs::remove_dir_all(&copies).unwrap();
@@ -470,7 +471,7 @@ fn only_the_log_that_the_server_writes_is_copied() {
         assert!(foreign.err.contains("--log-dir"), "{foreign:?}");
         assert!(!new.exists());
     }
-    // Earlier servers did not note where their log is.
+    // Earlier servers did not record where their log is.
     fs::write(data.join("corral.lock"), "").unwrap();
     for what in ["backup", "export"] {
         let run = named(what, &data);
@@ -514,7 +515,7 @@ fn after_a_rollback_the_copies_follow_the_server() {
     assert!(out.contains(&format!("up to transaction {last} of")), "{last}: {out}");
 }
 
-/// Regression: a member that had quarantined a damaged history had an empty one, and that became the newest part of the
+/// Regression: a member that had quarantined a corrupt history had an empty one, and that became the newest part of the
 /// backup.
 #[test]
 fn a_lost_history_is_not_copied() {
@@ -526,8 +527,8 @@ fn a_lost_history_is_not_copied() {
     drop(Epochs::open(real(), &data, before.last_applied()).unwrap());
     let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
     let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
-    let damage = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
-    quarantine::damaged(&real(), &layout, damage.into()).unwrap();
+    let corruption = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
+    quarantine::damaged(&real(), &layout, corruption.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
         let run = backup(&data, copies);
         assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");

@@ -1,6 +1,6 @@
 //! What the tools call complete must restore to what the server had, also when a log is empty or a snapshot is missing.
 //!
-//! **Not here**: corruption inside a log (`log_damage.rs`), and backups of a running server (`backup.rs`).
+//! **Not here**: corruption inside a log (`log_corruption.rs`), and backups of a running server (`backup.rs`).
 
 use crate::common::*;
 use corral_engine::Tree;
@@ -195,7 +195,7 @@ fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
     run_on_dir("verify", &rig.data, &[]).expect_exit(1);
 }
 
-/// Regression: both commands said that a server starts with it.
+/// Regression: both commands reported that a server starts with it.
 #[test]
 fn a_log_that_ends_before_the_snapshot_does_not_verify() {
     let rig = Rig::new();
@@ -288,7 +288,7 @@ fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
     assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
 }
 
-/// Regression: in each case, `verify` said that the server starts.
+/// Regression: in each case, `verify` reported that the server starts.
 #[test]
 fn data_that_a_server_refuses_does_not_verify() {
     let fails = |expected: &str, change: &dyn Fn(&Rig)| {

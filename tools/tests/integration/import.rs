@@ -1,4 +1,4 @@
-//! Imports files of Apache's servers, whole and damaged. `golden/` has a snapshot and a log of a real server.
+//! Imports files of Apache's servers, intact and corrupt. `golden/` has a snapshot and a log of a real server.
 //! `interop/apache.rs` does the same with running servers.
 
 use crate::common;
@@ -28,12 +28,13 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, Vec<String>), String> {
     std::io::Write::write_all(&mut file.as_file(), bytes).unwrap();
     let mut progress = Progress { last: Zxid::ZERO, digest: None, gap: None };
     let mut zxids = Vec::new();
-    let mut notes = Vec::new();
-    let read = replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |note| notes.push(note.to_owned()), |entry| {
-        zxids.push(entry.header.zxid.0);
-        Ok(())
-    });
-    read.map(|()| (zxids, notes)).map_err(|failure| failure.to_string())
+    let mut warnings = Vec::new();
+    let read =
+        replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |warning| warnings.push(warning.to_owned()), |entry| {
+            zxids.push(entry.header.zxid.0);
+            Ok(())
+        });
+    read.map(|()| (zxids, warnings)).map_err(|failure| failure.to_string())
 }
 
 #[test]
@@ -42,10 +43,10 @@ fn a_log_that_is_cut_off_anywhere_gives_the_transactions_before() {
     assert_eq!((all.0.len(), all.1.len()), (16, 0));
     for len in 0..LOG.len() {
         for zeros in [0, 4096] {
-            let (zxids, notes) = read(&[&LOG[..len], &vec![0; zeros]].concat()).unwrap();
+            let (zxids, warnings) = read(&[&LOG[..len], &vec![0; zeros]].concat()).unwrap();
             assert!(all.0.starts_with(&zxids), "{len}: {zxids:x?}");
             assert!(zxids.len() < 16, "{len}: {zxids:x?}");
-            assert!(notes.len() <= 1, "{len}: {notes:?}");
+            assert!(warnings.len() <= 1, "{len}: {warnings:?}");
             assert!(len < LAST || zxids.len() == 15, "{len}: {zxids:x?}");
         }
     }
@@ -276,9 +277,9 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     apache(&old, &[&LOG[..16], &LOG[LAST..]].concat());
     refused(1, "nothing between 0x0 and 0x100000010");
     refused(1, "--without-log");
-    let mut damaged = LOG.to_vec();
-    damaged[100] ^= 1;
-    apache(&old, &damaged);
+    let mut corrupted = LOG.to_vec();
+    corrupted[100] ^= 1;
+    apache(&old, &corrupted);
     refused(1, "log.100000001 is corrupt at offset");
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();

@@ -1,6 +1,6 @@
 //! Runs the real binary with `corral-tool log ls` and `dump`, on logs that the engine wrote.
 //!
-//! **Not here**: damaged logs (`log_damage.rs`).
+//! **Not here**: corrupt logs (`log_corruption.rs`).
 
 use crate::common::*;
 use base64::Engine;

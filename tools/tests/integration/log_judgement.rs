@@ -1,4 +1,4 @@
-//! Checks which parts of a log `corral-tool log` treats as history, as leftovers of a crash, and as damage.
+//! Checks which parts of a log `corral-tool log` treats as history, as leftovers of a crash, and as corruption.
 //! The result must always match recovery, whatever happened to the log.
 
 use crate::common::*;
@@ -82,7 +82,7 @@ fn late_writes_of_a_killed_process_are_not_history() {
     assert_eq!(read_back(&new, 0), expected);
 }
 
-/// A crash left batches over, and the next process cut them off. Damage before that place must not bring them
+/// A crash left batches over, and the next process cut them off. Corruption before that place must not bring them
 /// back.
 #[test]
 fn leftovers_of_a_crash_are_never_salvaged() {
@@ -108,7 +108,7 @@ fn leftovers_of_a_crash_are_never_salvaged() {
 /// Number of random logs. Each round writes two new logs to the disk.
 const ROUNDS: usize = 6;
 
-/// Compares recovery, survey and repair on logs with random damage of every kind.
+/// Compares recovery, survey and repair on logs with random corruption of every kind.
 #[test]
 fn survey_and_recovery_agree_on_random_damage() {
     // The same seed in every run, unless the build sets another one.
@@ -197,7 +197,7 @@ fn beginnings(dir: &Path) -> Vec<u32> {
     segment::list(dir).unwrap().into_iter().filter_map(|(_, path)| first(path)).collect()
 }
 
-/// Checks a damaged log against the transactions that were written. `known` is false if the damage hit the
+/// Checks a corrupt log against the transactions that were written. `known` is false if the corruption hit the
 /// first batch of a segment, and with it the link to the batch before. Then nothing may show that the log
 /// continued elsewhere, and both recovery and the survey may take a late write for history.
 fn check(dir: &Path, records: &[Vec<u8>], known: bool, what: &str) {
@@ -236,7 +236,7 @@ fn zxid(bytes: &[u8]) -> Zxid {
     TxnEntry::decode(bytes).unwrap().header.zxid
 }
 
-/// A server writes to the log all the time. A half-written batch must not be reported as damage.
+/// A server writes to the log all the time. A half-written batch must not be reported as corruption.
 #[test]
 fn a_log_in_use_is_never_reported_as_damaged() {
     let dir = temp_dir();

@@ -17,7 +17,7 @@ mod foreign_data;
 mod import;
 mod live;
 mod log;
-mod log_damage;
+mod log_corruption;
 mod log_judgement;
 mod members;
 mod migrate;

@@ -152,7 +152,7 @@ fn verify_reports_a_damaged_log() {
     write_log(log.path(), &history().chunks(1).map(<[_]>::to_vec).collect::<Vec<_>>());
     let arguments = ["verify", "--log", text(log.path()), text(dir.path())];
     assert!(snapshot(&arguments).expect_success().contains("restores"));
-    // Damage the batch of the third transaction.
+    // Corrupt the batch of the third transaction.
     flip(&file(log.path(), 1), 3 * 4096 + 100);
     let run = snapshot(&arguments);
     assert!(run.expect_exit(1).contains("no server can start with it"), "{run:?}");

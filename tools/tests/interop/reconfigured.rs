@@ -22,7 +22,7 @@ fn data_and_members_move_to_corral_and_back() {
         command.args(["migrate", "--config"]).arg(ensemble.dir.join(format!("{id}/zoo.cfg"))).args(more);
         run(&mut command).expect_success()
     };
-    // This port is closed, and no other admin server is asked.
+    // This port is closed, and no other admin server is queried.
     let closed = (ensemble.address(1).port() + 3000).to_string();
     let check = migrate(1, &["--check", &ensemble.address(1).to_string(), "--admin-port", &closed]);
     assert!(check.contains("nothing blocks a migration"), "{check}");

@@ -11,7 +11,7 @@ use std::time::Duration;
 fn clients_of(ensemble: &LocalEnsemble, id: u16) -> Option<usize> {
     let srvr = four_letter_word(ensemble.address(id), "srvr", WAIT_MAX).expect("the member answers");
     let count = srvr.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<usize>().ok())?;
-    // The connection that asks is one of them.
+    // The connection that sends the query is one of them.
     Some(count - 1)
 }
 

@@ -58,7 +58,8 @@ const CONFLUENT: Image = Image {
 /// Opens or resumes a session as soon as the server serves.
 pub(super) fn connect(server: SocketAddr, session: Session) -> BlockingClient {
     // While it starts, Apache's server may neither answer nor close a connection.
-    let serves = || four_letter_word(server, "srvr", Duration::from_secs(1)).ok().filter(|it| it.contains("Mode: "));
+    let serves =
+        || four_letter_word(server, "srvr", Duration::from_secs(1)).ok().filter(|reply| reply.contains("Mode: "));
     eventually("the server serves", serves);
     eventually("the server takes the session", || BlockingClient::connect(server, session, WAIT_MAX).ok())
 }

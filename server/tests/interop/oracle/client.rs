@@ -129,7 +129,9 @@ impl Client {
         let connection = Connection::open(address);
         let mut client = Client { session, last_zxid, connection, password, credentials: Vec::new() };
         client.handshake();
-        credentials.map(|credentials| client.ask(std::slice::from_ref(credentials)));
+        if let Some(credentials) = credentials {
+            client.exchange(std::slice::from_ref(credentials));
+        }
         client
     }
 
@@ -161,7 +163,7 @@ impl Client {
         assert!(answer.timeout_ms > 0, "the session must not have expired");
         self.session = answer.session_id;
         self.password = answer.password.to_vec();
-        let replies = self.ask(&self.credentials.clone());
+        let replies = self.exchange(&self.credentials.clone());
         assert!(replies.iter().all(|reply| reply.error() == Some(0)), "the credentials were accepted before");
     }
 
@@ -180,7 +182,7 @@ impl Client {
     }
 
     /// Sends all requests at once and receives the replies.
-    pub(crate) fn ask(&mut self, requests: &[RawRequest]) -> Vec<Reply> {
+    pub(crate) fn exchange(&mut self, requests: &[RawRequest]) -> Vec<Reply> {
         self.send(requests);
         let receive = |request: &RawRequest| {
             let reply = self.receive();
@@ -208,7 +210,7 @@ impl Client {
     /// Returns true if the client lacks the permission to read a node.
     pub(crate) fn may_not_read(&mut self, path: &str) -> bool {
         let read = Request::GetData(PathWatch { path, watch: false });
-        let replies = self.ask(&[(OpCode::GetData.code(), read.to_vec())]);
+        let replies = self.exchange(&[(OpCode::GetData.code(), read.to_vec())]);
         replies[0].error() == Some(ErrorCode::NoAuth.code())
     }
 }

@@ -31,7 +31,7 @@ const SCRIPT: u64 = 250;
 const SCRIPTS_MAX: usize = 400;
 /// How often the lists of watches and ephemeral nodes are read until they must be equal.
 const INVENTORIES_MAX: usize = 300;
-/// Settings that make both servers fast, patient with a slow machine, and enable the same features in both.
+/// Settings that make both servers fast, tolerant of a slow machine, and enable the same features in both.
 const SETTINGS: &str = "forceSync=no\nsnapCount=100000000\nsyncLimit=120\nextendedTypesEnabled=true\n\
     enforceQuota=true\nznode.container.checkIntervalMs=2000000000\n";
 const ENFORCED_AUTHENTICATION: &str = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n";

@@ -26,12 +26,12 @@ const LARGE: &str = "/large";
 /// One step of one session.
 pub(crate) enum Step {
     /// Requests that the client sends at once.
-    Ask(Vec<RawRequest>),
+    Send(Vec<RawRequest>),
     /// The client continues its session on a new connection to this member, and sends these requests for its
     /// watches at once. If there is a `late` request, the client then sends it on the old connection.
     Reconnect { member: usize, watches: Vec<PastWatches>, late: Option<RawRequest> },
     /// The client continues its session on a connection without credentials, sends one request, and reconnects.
-    AskUnauthenticated(RawRequest),
+    SendUnauthenticated(RawRequest),
     /// The client closes its session and starts a new one.
     Renew,
     /// Another client connects. If it gets a session, it closes it.
@@ -78,7 +78,7 @@ impl Script {
         let root = format!("/s{number}");
         let has_quotas = number.is_multiple_of(2);
         let plain = |path: String, data: &str| {
-            ask(OpCode::Create, create(path.as_bytes(), Some(data.as_bytes()), AclList::OPEN.encoded(), 0))
+            raw_request(OpCode::Create, create(path.as_bytes(), Some(data.as_bytes()), AclList::OPEN.encoded(), 0))
         };
 
         let mut beginning: VecDeque<RawRequest> =
@@ -91,8 +91,8 @@ impl Script {
         }
         if number == 0 {
             let sequential = create(&[ALMOST_FULL, "/"].concat().into_bytes(), None, AclList::OPEN.encoded(), 2);
-            beginning.extend(vec![ask(OpCode::Create2, sequential); 3]);
-            beginning.push_back(ask(OpCode::GetChildren2, body(ALMOST_FULL.as_bytes(), |out| out.push(0))));
+            beginning.extend(vec![raw_request(OpCode::Create2, sequential); 3]);
+            beginning.push_back(raw_request(OpCode::GetChildren2, body(ALMOST_FULL.as_bytes(), |out| out.push(0))));
         }
 
         Script { values: Values::new(number, root.clone()), root, beginning, members, release, has_quotas }
@@ -105,23 +105,23 @@ impl Script {
     /// Returns the index of the session whose turn it is, and its step.
     pub(crate) fn step(&mut self) -> (usize, Step) {
         if let Some(request) = self.beginning.pop_front() {
-            return (0, Step::Ask(vec![request]));
+            return (0, Step::Send(vec![request]));
         }
         (self.values.random.random_range(0..SESSIONS), self.next())
     }
 
     fn next(&mut self) -> Step {
         match self.values.random.random_range(0..1000) {
-            0..860 => Step::Ask(vec![self.draw(Script::request)]),
-            860..900 if self.has_quotas => Step::Ask(vec![self.quota()]),
+            0..860 => Step::Send(vec![self.draw(Script::request)]),
+            860..900 if self.has_quotas => Step::Send(vec![self.quota()]),
             860..880 => {
                 let count = self.values.random.random_range(2..8);
-                Step::Ask((0..count).map(|_| self.draw(Script::request)).collect())
+                Step::Send((0..count).map(|_| self.draw(Script::request)).collect())
             }
-            880..900 => Step::Ask(self.watch_and_change()),
-            900..930 => Step::Ask(vec![self.draw(Script::last_request)]),
-            930..932 => Step::Ask(vec![self.large()]),
-            932..937 => Step::AskUnauthenticated(self.draw(Script::request)),
+            880..900 => Step::Send(self.watch_and_change()),
+            900..930 => Step::Send(vec![self.draw(Script::last_request)]),
+            930..932 => Step::Send(vec![self.large()]),
+            932..937 => Step::SendUnauthenticated(self.draw(Script::request)),
             937..940 => Step::Visit(Handshake {
                 protocol_version: self.values.one_of(&[0, 0, 1, -1]),
                 ahead: self.values.one_of(&[0, 0, -1, 1, 1 << 40]),
@@ -162,21 +162,21 @@ impl Script {
             47..56 => self.watching(OpCode::GetData, &path),
             56..63 => self.watching(OpCode::GetChildren, &path),
             63..68 => self.watching(OpCode::GetChildren2, &path),
-            68..72 => ask(OpCode::GetAcl, body(&path, |_| {})),
+            68..72 => raw_request(OpCode::GetAcl, body(&path, |_| {})),
             72..77 => self.multi_read(),
-            77..80 => ask(OpCode::Sync, body(text.as_bytes(), |_| {})),
+            77..80 => raw_request(OpCode::Sync, body(text.as_bytes(), |_| {})),
             // For the empty path, Apache's server counts one node more than for the root.
-            80..83 if !path.is_empty() => ask(OpCode::GetAllChildrenNumber, body(&path, |_| {})),
-            80..85 => ask(OpCode::GetEphemerals, body(text.as_bytes(), |_| {})),
-            85..87 => ask(OpCode::WhoAmI, Vec::new()),
+            80..83 if !path.is_empty() => raw_request(OpCode::GetAllChildrenNumber, body(&path, |_| {})),
+            80..85 => raw_request(OpCode::GetEphemerals, body(text.as_bytes(), |_| {})),
+            85..87 => raw_request(OpCode::WhoAmI, Vec::new()),
             87..93 => {
                 let mode = self.values.one_of(&[0, 0, 1, 1, 2]);
-                ask(OpCode::AddWatch, body(text.as_bytes(), |out| out.extend(i32::to_be_bytes(mode))))
+                raw_request(OpCode::AddWatch, body(text.as_bytes(), |out| out.extend(i32::to_be_bytes(mode))))
             }
             _ => {
                 let op = self.values.one_of(&[OpCode::RemoveWatches, OpCode::CheckWatches]);
                 let kind = self.values.one_of(&[1, 2, 3, 4, 5, 6]);
-                ask(op, body(text.as_bytes(), |out| out.extend(i32::to_be_bytes(kind))))
+                raw_request(op, body(text.as_bytes(), |out| out.extend(i32::to_be_bytes(kind))))
             }
         }
     }
@@ -185,7 +185,7 @@ impl Script {
         let path = self.values.path();
         let data = self.values.data();
         let version = self.values.version();
-        ask(OpCode::SetData, body(&path, |out| put_data(out, data.as_deref(), version)))
+        raw_request(OpCode::SetData, body(&path, |out| put_data(out, data.as_deref(), version)))
     }
 
     fn write(&mut self) -> RawRequest {
@@ -194,7 +194,7 @@ impl Script {
         match self.values.random.random_range(0..40) {
             0..16 => self.create(&path),
             16..23 => self.set_data(),
-            23..28 => ask(OpCode::Delete, body(&path, |out| out.extend(version.to_be_bytes()))),
+            23..28 => raw_request(OpCode::Delete, body(&path, |out| out.extend(version.to_be_bytes()))),
             28..32 => {
                 // Nodes that all scripts share stay open to everybody, or the other scripts could do nothing.
                 let is_own = path.starts_with(self.root.as_bytes());
@@ -203,7 +203,7 @@ impl Script {
                     out.extend(&acl);
                     out.extend(version.to_be_bytes());
                 };
-                ask(OpCode::SetAcl, body(&path, rest))
+                raw_request(OpCode::SetAcl, body(&path, rest))
             }
             _ => self.multi(),
         }
@@ -225,14 +225,14 @@ impl Script {
                 authentication(scheme, auth)
             }
             14..20 => (self.values.one_of(&[0, 10, 13, 99, 500]), self.values.path()),
-            20..22 => ask(OpCode::Sasl, vec![0; 4]),
+            20..22 => raw_request(OpCode::Sasl, vec![0; 4]),
             22..24 => {
                 let mut body = Vec::new();
                 for _ in 0..3 {
                     put_buffer(&mut body, None);
                 }
                 body.extend((-1i64).to_be_bytes());
-                ask(OpCode::Reconfig, body)
+                raw_request(OpCode::Reconfig, body)
             }
             _ => self.broken(),
         }
@@ -274,7 +274,7 @@ impl Script {
         let acl = self.values.acl();
         let mut body = create(&path, data.as_deref(), &acl, flags);
         body.extend(ttl_ms.into_iter().flat_map(i64::to_be_bytes));
-        ask(op, body)
+        raw_request(op, body)
     }
 
     /// Creates, changes and deletes the nodes that `setquota` and `delquota` use, in any order.
@@ -302,9 +302,9 @@ impl Script {
 
         let version = self.values.version();
         match self.values.random.random_range(0..10) {
-            0..6 => ask(OpCode::Create, create(&path, Some(text.as_bytes()), AclList::OPEN.encoded(), 0)),
-            6 => ask(OpCode::SetData, body(&path, |out| put_data(out, Some(text.as_bytes()), version))),
-            7 => ask(OpCode::Delete, body(&path, |out| out.extend(version.to_be_bytes()))),
+            0..6 => raw_request(OpCode::Create, create(&path, Some(text.as_bytes()), AclList::OPEN.encoded(), 0)),
+            6 => raw_request(OpCode::SetData, body(&path, |out| put_data(out, Some(text.as_bytes()), version))),
+            7 => raw_request(OpCode::Delete, body(&path, |out| out.extend(version.to_be_bytes()))),
             _ => self.watching(OpCode::GetData, &path),
         }
     }
@@ -316,27 +316,27 @@ impl Script {
         let len = self.values.one_of(&[FRAME_MAX - 1, FRAME_MAX, FRAME_MAX + 1]) - RequestHeader::LEN;
         let filled = |body: &dyn Fn(&[u8]) -> Vec<u8>| body(&vec![letter; len - body(b"").len()]);
         match self.values.random.random_range(0..5) {
-            0 => ask(OpCode::Create, filled(&|data| create(path, Some(data), AclList::OPEN.encoded(), 0))),
+            0 => raw_request(OpCode::Create, filled(&|data| create(path, Some(data), AclList::OPEN.encoded(), 0))),
             1 => self.watching(OpCode::GetData, path),
-            _ => ask(OpCode::SetData, filled(&|data| body(path, |out| put_data(out, Some(data), -1)))),
+            _ => raw_request(OpCode::SetData, filled(&|data| body(path, |out| put_data(out, Some(data), -1)))),
         }
     }
 
     fn watching(&mut self, op: OpCode, path: &[u8]) -> RawRequest {
         let watch = self.values.random.random_ratio(2, 5);
-        ask(op, body(path, |out| out.push(watch.into())))
+        raw_request(op, body(path, |out| out.push(watch.into())))
     }
 
     /// Watches a node, changes it, and removes watches before the client has received the events.
     fn watch_and_change(&mut self) -> Vec<RawRequest> {
         let path = self.values.text_path().into_bytes();
-        let with = |op, value: i32| ask(op, body(&path, |out| out.extend(value.to_be_bytes())));
+        let with = |op, value: i32| raw_request(op, body(&path, |out| out.extend(value.to_be_bytes())));
         let watch = match self.values.random.random_range(0..3) {
-            0 => ask(OpCode::GetData, body(&path, |out| out.push(1))),
-            1 => ask(OpCode::GetChildren, body(&path, |out| out.push(1))),
+            0 => raw_request(OpCode::GetData, body(&path, |out| out.push(1))),
+            1 => raw_request(OpCode::GetChildren, body(&path, |out| out.push(1))),
             _ => with(OpCode::AddWatch, self.values.one_of(&[0, 1])),
         };
-        let change = ask(OpCode::SetData, body(&path, |out| put_data(out, None, -1)));
+        let change = raw_request(OpCode::SetData, body(&path, |out| put_data(out, None, -1)));
         let removed = [1, 2, 3, 4, 5].map(|kind| with(OpCode::RemoveWatches, kind));
         let remove = self.values.one_of(&removed);
         let mut requests = vec![watch, change.clone(), remove, change, with(OpCode::Delete, -1)];
@@ -367,7 +367,7 @@ impl Script {
             }
             .encode_into(&mut raw);
         }
-        ask(OpCode::Multi, MultiRequest::from_encoded(count, &raw).to_vec())
+        raw_request(OpCode::Multi, MultiRequest::from_encoded(count, &raw).to_vec())
     }
 
     fn multi_read(&mut self) -> RawRequest {
@@ -378,7 +378,7 @@ impl Script {
             if self.values.random.random() { ReadOp::GetData(&path) } else { ReadOp::GetChildren(&path) }
                 .encode_into(&mut raw);
         }
-        ask(OpCode::MultiRead, MultiReadRequest::from_encoded(count, &raw).to_vec())
+        raw_request(OpCode::MultiRead, MultiReadRequest::from_encoded(count, &raw).to_vec())
     }
 
     fn past_watches(&mut self) -> PastWatches {
@@ -394,12 +394,12 @@ impl Script {
     /// A request whose body is cut off, has an impossible length or no path, or belongs to another operation.
     fn broken(&mut self) -> RawRequest {
         if !self.is_alone() {
-            return ask(OpCode::GetData, b"\0\0\0\x09/short".to_vec());
+            return raw_request(OpCode::GetData, b"\0\0\0\x09/short".to_vec());
         }
         let (op, mut body) = self.request();
         // Apache's server uses up a zxid for a multi that cannot be decoded.
         if op == OpCode::Multi.code() {
-            return ask(OpCode::MultiRead, body);
+            return raw_request(OpCode::MultiRead, body);
         }
         match self.values.random.random_range(0..5) {
             0 => (op, b"\x7f\xff\xff\xff/a".to_vec()),
@@ -421,7 +421,7 @@ fn can_lack_path(op: OpCode) -> bool {
     !matches!(op, AddWatch | CheckWatches | CreateContainer | CreateTtl | RemoveWatches)
 }
 
-fn ask(op: OpCode, body: Vec<u8>) -> RawRequest {
+fn raw_request(op: OpCode, body: Vec<u8>) -> RawRequest {
     (op.code(), body)
 }
 
@@ -430,7 +430,7 @@ pub(crate) fn authentication(scheme: &str, auth: &[u8]) -> RawRequest {
     let mut packet = vec![0; 4];
     put_string(&mut packet, scheme);
     put_buffer(&mut packet, Some(auth));
-    ask(OpCode::Auth, packet)
+    raw_request(OpCode::Auth, packet)
 }
 
 fn create(path: &[u8], data: Option<&[u8]>, acl: &[u8], flags: i32) -> Vec<u8> {

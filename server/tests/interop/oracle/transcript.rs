@@ -51,7 +51,7 @@ impl Run {
         let (number, step) = script.step();
         let mut line = format!("{number}");
         match step {
-            Step::Ask(requests) => self.ask(number, &requests, &mut line),
+            Step::Send(requests) => self.exchange(number, &requests, &mut line),
             Step::Reconnect { member, watches, late } => {
                 let leader = self.members.len() - 1;
                 let (at, client) = &mut self.clients[number];
@@ -69,15 +69,15 @@ impl Run {
                     line += &self.reply(&late, &old.receive());
                 }
             }
-            Step::AskUnauthenticated(request) => {
+            Step::SendUnauthenticated(request) => {
                 let (member, client) = &mut self.clients[number];
                 client.reconnect_without_credentials(self.members[*member]);
                 line += " without credentials";
-                self.ask(number, &[request], &mut line);
+                self.exchange(number, &[request], &mut line);
                 self.reconnect(number);
             }
             Step::Renew => {
-                self.ask(number, &[(OpCode::CloseSession.code(), Vec::new())], &mut line);
+                self.exchange(number, &[(OpCode::CloseSession.code(), Vec::new())], &mut line);
                 let (member, client) = &mut self.clients[number];
                 *client = Client::new(self.members[*member], self.credentials.as_ref());
                 self.known.push(client.session);
@@ -127,9 +127,9 @@ impl Run {
     pub(crate) fn inventory(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (member, address) in self.members.iter().enumerate() {
-            let ask = |word| four_letter_word(*address, word, WAIT_MAX).expect("the member replies");
-            let watches = ask("wchp");
-            let dump = ask("dump");
+            let send_word = |word| four_letter_word(*address, word, WAIT_MAX).expect("the member replies");
+            let watches = send_word("wchp");
+            let dump = send_word("dump");
             let (_, ephemerals) = dump.split_once("Sessions with Ephemerals").expect("dump lists them");
             let ephemerals = ephemerals.split("Connections dump").next().unwrap_or_default();
             for (kind, list) in [("watched", &*watches), ("ephemeral", ephemerals)] {
@@ -166,8 +166,8 @@ impl Run {
     }
 
     /// Sends all requests at once. If the server closes the connection, the client reconnects.
-    fn ask(&mut self, number: usize, requests: &[RawRequest], line: &mut String) {
-        let replies = self.clients[number].1.ask(requests);
+    fn exchange(&mut self, number: usize, requests: &[RawRequest], line: &mut String) {
+        let replies = self.clients[number].1.exchange(requests);
         for (request, reply) in requests.iter().zip(&replies) {
             *line += &self.reply(request, reply);
         }
@@ -201,7 +201,7 @@ impl Run {
         };
         let requests: Vec<RawRequest> = packets.iter().map(request).collect();
 
-        let replies = client.ask(&requests);
+        let replies = client.exchange(&requests);
         for (request, mut reply) in requests.iter().zip(replies) {
             reply.events.retain(|(_, path, _)| !hidden.contains(&path));
             *line += &self.reply(request, &reply);

@@ -106,21 +106,21 @@ fn deleteall_deletes_a_tree_with_long_paths() {
 #[test]
 fn json_is_one_value_per_line() {
     with_server(|server| {
-        let ask = |words: &[&str]| -> Vec<Value> {
+        let run_json = |words: &[&str]| -> Vec<Value> {
             let out = on(server, &[&["--json"], words].concat());
             out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
         };
-        assert_eq!(ask(&["create", "/a"]), [json!({ "path": "/a" })]);
-        let got = &ask(&["get", "/a"])[0];
+        assert_eq!(run_json(&["create", "/a"]), [json!({ "path": "/a" })]);
+        let got = &run_json(&["get", "/a"])[0];
         assert_eq!(
             (&got["path"], &got["dataLength"], &got["stat"]["version"]),
             (&json!("/a"), &Value::Null, &json!(0))
         );
-        assert_eq!(ask(&["set", "/a", ""])[0]["stat"]["version"], 1);
-        let got = &ask(&["get", "/a"])[0];
+        assert_eq!(run_json(&["set", "/a", ""])[0]["stat"]["version"], 1);
+        let got = &run_json(&["get", "/a"])[0];
         assert_eq!((&got["dataLength"], &got["dataBase64"]), (&json!(0), &json!("")));
-        assert_eq!(ask(&["ls", "-R", "/zookeeper"]).len(), 3);
-        assert!(ask(&["delete", "/a"]).is_empty());
+        assert_eq!(run_json(&["ls", "-R", "/zookeeper"]).len(), 3);
+        assert!(run_json(&["delete", "/a"]).is_empty());
         let Run { code, err, .. } = run(&mut command(&["-server", server, "--json", "get", "/a"]));
         let error: Value = serde_json::from_str(&err).unwrap();
         assert_eq!((code, &error["error"]), (Some(1), &json!("NoNode")));

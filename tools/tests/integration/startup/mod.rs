@@ -1,4 +1,4 @@
-//! A property test of startup. It damages the directories of real servers, and checks that:
+//! A property test of startup. It injects faults into the directories of real servers, and checks that:
 //!
 //! 1. The server has every acknowledged write, or refuses to start, or is a member that does not vote until it has
 //!    resynchronized. A loss is excused only if no remaining file proves it, and such cases must be few.
@@ -108,7 +108,7 @@ impl Campaign {
         let base = Base::new(shape, dir.path(), self.seed);
         let faults = faults::all(&base, self.seed);
 
-        for (name, image) in self.damaged_images(&base.current, &faults) {
+        for (name, image) in self.faulty_images(&base.current, &faults) {
             let name = format!("{shape}:{name}");
             if self.only.as_ref().is_none_or(|only| name.starts_with(only)) {
                 let outcome = self.check_case(&base, &name, &image);
@@ -118,7 +118,7 @@ impl Campaign {
         println!("{shape} is done");
     }
 
-    fn damaged_images(&self, intact: &Image, faults: &[Fault]) -> Vec<(String, Image)> {
+    fn faulty_images(&self, intact: &Image, faults: &[Fault]) -> Vec<(String, Image)> {
         let mut singles = Vec::new();
         for fault in faults {
             let mut image = intact.clone();

@@ -1,4 +1,4 @@
-//! Checks the properties on one damaged directory.
+//! Checks the properties on one directory with injected faults.
 
 use super::base::{Base, Write};
 use super::host::{Running, State};

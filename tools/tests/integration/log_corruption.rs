@@ -1,6 +1,6 @@
-//! Tests `verify`, `repair`, `ls` and `dump` of `corral-tool log` on logs with a torn tail or damage.
+//! Tests `verify`, `repair`, `ls` and `dump` of `corral-tool log` on logs with a torn tail or corruption.
 //!
-//! **Not here**: what exactly counts as damage (`log_judgement.rs`).
+//! **Not here**: what exactly counts as corruption (`log_judgement.rs`).
 
 use crate::common::*;
 use corral_engine::disk::BlockSize;
@@ -99,12 +99,12 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
         run.expect_exit(1).contains(&format!("log-0000000001 offset {at}: the checksum of a record is wrong")),
         "{run:?}"
     );
-    let damage = format!(
+    let corruption = format!(
         "corruption: {} offset {at}, after transaction 0x14: the checksum of a record is wrong; 1 of 5 \
          transactions lost in 0x15..0x19",
         file.display()
     );
-    assert!(run.out.lines().any(|line| line == damage), "{run:?}");
+    assert!(run.out.lines().any(|line| line == corruption), "{run:?}");
     assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("corrupt".into(), "intact".into()));
     let run = run_on_dir("dump", dir.path(), &[]);
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
@@ -112,7 +112,7 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
 
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
-    assert!(out.contains(&damage), "{out}");
+    assert!(out.contains(&corruption), "{out}");
     assert!(out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
     assert!(out.contains("not copied: 97 transactions after the corruption, although readable (0x18..0x78)"), "{out}");
     assert!(out.contains("snapshots that hold transactions after 0x16 do not match the new log"), "{out}");
@@ -245,7 +245,7 @@ fn a_log_may_begin_after_a_snapshot() {
     assert_eq!(read_back(&new, after), records);
     assert!(recover(&new, |_| ()).is_err(), "recovery must refuse this log without a snapshot");
 
-    // The damage is in a part that a newer snapshot covers. A server with that snapshot starts.
+    // The corruption is in a part that a newer snapshot covers. A server with that snapshot starts.
     let first = recover_after(dir.path(), Zxid(after), |_| ()).unwrap().used[0].0.clone();
     flip(&first, 8192 + 100);
     run_on_dir("verify", dir.path(), &[]).expect_exit(1);
