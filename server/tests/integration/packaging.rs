@@ -35,43 +35,68 @@ fn the_journal_keeps_every_line_of_the_audit_log() {
     assert!(unit.lines().any(|line| line == "LogRateLimitIntervalSec=0"), "{unit}");
 }
 
-#[test]
-fn the_parts_of_the_kubernetes_manifest_fit_together() {
+/// Returns one object of the Kubernetes manifest.
+fn object(kind: &str, name: &str) -> Yaml {
     let text = std::fs::read_to_string(packaging("kubernetes.yaml")).unwrap();
-    let all = YamlLoader::load_from_str(&text).unwrap();
-    let of = |kind: &str, name: &str| {
-        let matches =
-            |object: &&Yaml| object["kind"].as_str() == Some(kind) && object["metadata"]["name"].as_str() == Some(name);
-        all.iter().find(matches).unwrap_or_else(|| panic!("{kind} {name} is missing"))
-    };
-    let set = &of("StatefulSet", "corral")["spec"];
-    let pod = &set["template"];
-    let container = &pod["spec"]["containers"][0];
+    let objects = YamlLoader::load_from_str(&text).unwrap();
+    let matches =
+        |object: &Yaml| object["kind"].as_str() == Some(kind) && object["metadata"]["name"].as_str() == Some(name);
+    objects.into_iter().find(matches).unwrap_or_else(|| panic!("{kind} {name} is missing"))
+}
 
-    // The image is the one that the Dockerfile makes. Without a tag it would have to be in a registry.
+fn stateful_set() -> Yaml {
+    object("StatefulSet", "corral")["spec"].clone()
+}
+
+fn container() -> Yaml {
+    stateful_set()["template"]["spec"]["containers"][0].clone()
+}
+
+fn pod_config() -> String {
+    object("ConfigMap", "corral")["data"]["zoo.cfg"].as_str().unwrap().to_owned()
+}
+
+/// Without a tag, the image would have to be in a registry.
+#[test]
+fn the_manifest_uses_the_image_that_the_dockerfile_builds() {
+    let container = container();
     let image = container["image"].as_str().unwrap();
     assert_eq!(image, concat!("corral:", env!("CARGO_PKG_VERSION")));
     assert_eq!(container["imagePullPolicy"].as_str(), Some("IfNotPresent"));
     let dockerfile = std::fs::read_to_string(packaging("Dockerfile")).unwrap();
     assert!(dockerfile.lines().next().unwrap().contains(&format!("-t {image} ")), "{dockerfile}");
+}
 
-    // The members are the pods, with the ports that these open.
+#[test]
+fn the_members_in_the_manifest_match_its_pods_and_ports() {
+    let set = stateful_set();
+    let container = container();
+    let config = pod_config();
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let config = of("ConfigMap", "corral")["data"]["zoo.cfg"].as_str().unwrap();
     let members: Vec<&str> = config.lines().filter(|line| line.starts_with("server.")).collect();
     let service = set["serviceName"].as_str().unwrap();
     let expected =
         (0..set["replicas"].as_i64().unwrap()).map(|n| format!("server.{}=corral-{n}.{service}:2888:3888", n + 1));
     assert_eq!(members, expected.collect::<Vec<_>>());
+
     std::fs::write(dir.path().join("zoo.cfg"), config).unwrap();
     std::fs::write(dir.path().join("myid"), "1").unwrap();
     assert_valid(&dir.path().join("zoo.cfg"), &[format!("dataDir={}", dir.path().display())]);
+
     let ports = |list: &Yaml, key: &str| {
         list.as_vec().unwrap().iter().map(|port| port[key].as_i64().unwrap()).collect::<Vec<_>>()
     };
     assert_eq!(ports(&container["ports"], "containerPort"), [2181, 2888, 3888, 7000]);
-    assert_eq!(ports(&of("Service", service)["spec"]["ports"], "port"), [2888, 3888, 7000]);
-    assert_eq!(of("Service", service)["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
+    assert_eq!(ports(&object("Service", service)["spec"]["ports"], "port"), [2888, 3888, 7000]);
+    assert_eq!(object("Service", service)["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
+}
+
+#[test]
+fn the_annotations_and_the_probe_of_a_pod_reach_its_server() {
+    let set = stateful_set();
+    let pod = &set["template"];
+    let container = container();
+    let config = pod_config();
 
     // Prometheus finds the metrics where the annotations say.
     let annotation = |key: &str| pod["metadata"]["annotations"][&*format!("prometheus.io/{key}")].as_str().unwrap();
@@ -95,19 +120,29 @@ fn the_parts_of_the_kubernetes_manifest_fit_together() {
     assert!(is_ready());
     drop(server);
     assert!(!is_ready());
+}
 
-    // Everything selects these pods.
+#[test]
+fn every_selector_in_the_manifest_matches_the_pods() {
+    let set = stateful_set();
+    let pod = &set["template"];
+    let service = set["serviceName"].as_str().unwrap();
     let labels = &pod["metadata"]["labels"];
     for selector in [
         &set["selector"]["matchLabels"],
-        &of("PodDisruptionBudget", "corral")["spec"]["selector"]["matchLabels"],
-        &of("Service", "corral")["spec"]["selector"],
-        &of("Service", service)["spec"]["selector"],
+        &object("PodDisruptionBudget", "corral")["spec"]["selector"]["matchLabels"],
+        &object("Service", "corral")["spec"]["selector"],
+        &object("Service", service)["spec"]["selector"],
     ] {
         assert_eq!(selector, labels);
     }
+}
 
-    // Data and log have their own volumes, where the configuration looks for them.
+#[test]
+fn the_volumes_of_a_pod_are_mounted_at_the_configured_directories() {
+    let set = stateful_set();
+    let container = container();
+    let config = pod_config();
     let claims = set["volumeClaimTemplates"].as_vec().unwrap();
     for (name, key) in [("data", "dataDir"), ("log", "dataLogDir")] {
         assert!(claims.iter().any(|claim| claim["metadata"]["name"].as_str() == Some(name)), "{name}");

@@ -286,9 +286,15 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     let run = tool(&["import"], &old, &new);
     assert!(run.code == Some(1), "{run:?}");
     assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
+}
 
+#[test]
+fn unsuitable_directories_are_refused_and_left_unchanged() {
+    let dir = temp_dir();
+    let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));
+
     assert!(tool(&["import"], &old, &old.join("below")).expect_exit(2).contains("is inside"));
     assert!(tool(&["import"], &old, Path::new("/proc/new")).expect_exit(1).contains("/proc/new"));
     fs::create_dir(&new).unwrap();
