@@ -14,6 +14,23 @@
 //!
 //! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or
 //! directory, whether they are threads or processes. A missing prerequisite fails the test.
+//!
+//! # Example
+//!
+//! A test starts a server, sends requests, and waits for a condition instead of sleeping. This one uses [`stub::Stub`],
+//! which runs in the test's process. [`Server::start`] runs the real `corral-server`, which must have been built.
+//!
+//! ```
+//! use corral_testkit::stub::Stub;
+//! use corral_testkit::{connect, create, set, wait_until};
+//!
+//! let server = Stub::start(&[]);
+//! let mut client = connect(&[server.address]);
+//!
+//! create(&mut client, "/config", b"old").unwrap();
+//! set(&mut client, "/config", b"new").unwrap();
+//! wait_until("the server has counted the update", || server.writes() == 1);
+//! ```
 
 #![expect(clippy::disallowed_methods, reason = "tests need clocks, threads and the environment")]
 #![allow(missing_docs, reason = "only this workspace's tests use the crate, and accessors need no comment")]
