@@ -88,7 +88,11 @@ fn a_disk_write_takes_more_commits_under_more_load() {
     let server = Server::start(dir.path(), &["preAllocSize=16384"]);
     let mut client = server.client();
     create(&mut client, "/x", b"").unwrap();
-    let alone = batch_size(&server, || (0..100).for_each(|n| set(&mut client, "/x", &[n]).unwrap()));
+    let alone = batch_size(&server, || {
+        for n in 0..100 {
+            set(&mut client, "/x", &[n]).unwrap();
+        }
+    });
     let together = batch_size(&server, || {
         std::thread::scope(|scope| {
             for _ in 0..8 {
@@ -136,7 +140,7 @@ fn retention_deletes_old_snapshots_and_segments_and_loses_nothing() {
     }
 }
 
-/// A damaged snapshot is reported and skipped. If the log does not reach back to an older snapshot, the server
+/// A corrupt snapshot is reported and skipped. If the log does not reach back to an older snapshot, the server
 /// refuses to start.
 #[test]
 fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
@@ -152,20 +156,22 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     });
     server.kill();
     let whole_snapshots = || corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
-    let damage = |path: &Path| {
+    let corrupt = |path: &Path| {
         let mut bytes = fs::read(path).unwrap();
         bytes.truncate(bytes.len() - 1);
         fs::write(path, bytes).unwrap();
     };
-    damage(&whole_snapshots()[0].1);
+    corrupt(&whole_snapshots()[0].1);
     let server = Server::start(dir.path(), &settings);
     let mut client = server.client();
-    (0..1000).for_each(|n| assert!(get(&mut client, &format!("/n{n}")).is_some()));
+    for n in 0..1000 {
+        assert!(get(&mut client, &format!("/n{n}")).is_some());
+    }
     server.kill();
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
         for (_, path) in whole_snapshots().iter() {
-            damage(path);
+            corrupt(path);
         }
         let (code, stderr) = corral_testkit::run_to_end(dir.path(), &settings);
         assert_eq!(code, Some(3), "{stderr}");
@@ -179,7 +185,7 @@ fn resident_bytes(pid: u32) -> u64 {
 }
 
 /// Some connections announce a frame and never complete it, others never read their replies. The server's
-/// memory must depend on the bytes that it received, not on what the clients announced or asked for.
+/// memory must depend on the bytes that it received, not on what the clients announced or requested.
 #[test]
 fn hostile_connections_cost_bounded_memory_and_do_not_block_others() {
     use std::io::Write;
@@ -188,7 +194,8 @@ fn hostile_connections_cost_bounded_memory_and_do_not_block_others() {
     let mut client = server.client();
     create(&mut client, "/big", &vec![1; 500_000]).unwrap();
     let before = resident_bytes(server.pid());
-    let (stop, served) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let served = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let steady = scope.spawn(|| {
             let mut client = server.client();
@@ -241,7 +248,9 @@ fn startup_releases_the_log_that_the_retained_snapshots_cover() {
     let server = Server::start(dir.path(), &[&settings[..], &["autopurge.purgeInterval=0"]].concat());
     let mut client = server.client();
     eventually("there are many snapshots", || {
-        (0..40).for_each(|_| set(&mut client, "/", &[7; 3000]).unwrap());
+        for _ in 0..40 {
+            set(&mut client, "/", &[7; 3000]).unwrap();
+        }
         (corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap().len() >= 12).then_some(())
     });
     server.kill();

@@ -20,7 +20,7 @@ mod client;
 mod server;
 mod sync;
 
-use client::Ask::{Get, GetAll, Set, SetAll, Sync, Watch};
+use client::Operation::{Get, GetAll, Set, SetAll, Sync, Watch};
 use corral_server::mutation::Mutation::{self, *};
 // `machine` uses these modules by their paths in the server.
 use corral_server::{admin, budget, clients, coverage, mutation, replica, requests, stages, transfer};
@@ -130,7 +130,8 @@ fn messages() {
         let poll = Poll::default();
         let wake_up = Arc::new(WakeUp::new(&poll, Token).expect("it cannot fail"));
         let messages = Arc::new([AtomicBool::new(false), AtomicBool::new(false)]);
-        let (sender, sent) = (wake_up.clone(), messages.clone());
+        let sender = wake_up.clone();
+        let sent = messages.clone();
         thread::spawn(move || {
             for message in &*sent {
                 message.store(true, Ordering::Relaxed);
@@ -178,7 +179,7 @@ fn sliced_multi_read(preemptions: usize) {
     explore(Some(preemptions), || serve_contended(&[&[&[SetAll]], &[&[GetAll]]]));
 }
 
-/// Two cores have more requests than the replica has room for.
+/// Two cores have more requests than the replica has capacity for.
 fn many_requests() {
     explore(Some(1), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
 }

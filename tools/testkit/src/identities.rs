@@ -21,7 +21,7 @@ type Work<'a> = &'a dyn Fn(&mut BlockingClient) -> Result<(), ClientError>;
 
 /// Runs `work` with a client of member `at` that has sent these credentials. Returns the error code if the request
 /// was refused. It retries, because followers of Apache 3.8.0 sometimes leave a request unanswered.
-fn ask(
+fn run_as(
     ensemble: &Ensemble,
     at: usize,
     credentials: &[&str],
@@ -52,32 +52,34 @@ pub fn check_identities(ensemble: &Ensemble) {
     let own = encode_acls([entry("auth", "")].into_iter());
     let acl = AclList::from_encoded(&own).expect("a list");
     let no_auth = Some(ErrorCode::NoAuth);
+
     for at in 1..=ensemble.count() {
         let path = format!("/own-{at}");
         let create = request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 }));
         assert_eq!(
-            ask(ensemble, at, &[], &create),
+            run_as(ensemble, at, &[], &create),
             Some(ErrorCode::InvalidAcl),
             "`auth` needs credentials: an address is not enough"
         );
-        let created = ask(ensemble, at, &[OWNER.0], create);
+        let created = run_as(ensemble, at, &[OWNER.0], create);
         assert!(matches!(created, None | Some(ErrorCode::NodeExists)), "{path}: {created:?}");
+
         for via in 1..=ensemble.count() {
             let get = request(Request::GetData(PathWatch { path: &path, watch: false }));
             let set = request(Request::SetData(SetDataRequest { path: &path, data: Some(b"x"), version: -1 }));
             let set_acl = request(Request::SetAcl(SetAclRequest { path: &path, acl: AclList::OPEN, version: -1 }));
             for strangers in [&[][..], &[OTHER]] {
                 for work in [&get as Work<'_>, &set, &set_acl] {
-                    assert_eq!(ask(ensemble, via, strangers, work), no_auth, "{path} via {via} as {strangers:?}");
+                    assert_eq!(run_as(ensemble, via, strangers, work), no_auth, "{path} via {via} as {strangers:?}");
                 }
             }
             for known in [&[OWNER.0][..], &[OTHER, OWNER.0], &[SUPER]] {
                 for work in [&get as Work<'_>, &set] {
-                    assert_eq!(ask(ensemble, via, known, work), None, "{path} via {via} as {known:?}");
+                    assert_eq!(run_as(ensemble, via, known, work), None, "{path} via {via} as {known:?}");
                 }
             }
             // The leader replaces `auth` in the list by the id that it derived from the credentials.
-            let stored = ask(ensemble, via, &[OWNER.0], |client| {
+            let stored = run_as(ensemble, via, &[OWNER.0], |client| {
                 let Response::Acl(acl, _) = client.request(&Request::GetAcl(&path))? else {
                     panic!("unexpected reply")
                 };
@@ -87,18 +89,20 @@ pub fn check_identities(ensemble: &Ensemble) {
             assert_eq!(stored, None);
         }
     }
+
     // The client's address is an identity, too. It is known without credentials, and members forward it as
     // well.
     for (net, expected) in [("127.0.0.0/8", None), ("10.0.0.0/8", no_auth)] {
         let list = encode_acls([entry("ip", net)].into_iter());
         let acl = AclList::from_encoded(&list).expect("a list");
         let path = format!("/net-{}", net.len());
-        ask(ensemble, 1, &[], request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 })));
+        run_as(ensemble, 1, &[], request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 })));
         for via in 1..=ensemble.count() {
             let set = request(Request::SetData(SetDataRequest { path: &path, data: None, version: -1 }));
-            assert_eq!(ask(ensemble, via, &[], set), expected, "{net} via {via}");
+            assert_eq!(run_as(ensemble, via, &[], set), expected, "{net} via {via}");
         }
     }
+
     // Apache's servers send and log this user name as bytes that are not valid UTF-8. All members must keep
     // running.
     let named = encode_acls([entry("digest", "\u{1f600}:x")].into_iter());
@@ -106,14 +110,15 @@ pub fn check_identities(ensemble: &Ensemble) {
     for at in 1..=ensemble.count() {
         let path = format!("/named-{at}");
         let create = request(Request::Create(CreateRequest { path: &path, data: None, acl, flags: 0 }));
-        let created = ask(ensemble, at, &["\u{1f600}:secret"], create);
+        let created = run_as(ensemble, at, &["\u{1f600}:secret"], create);
         assert!(matches!(created, None | Some(ErrorCode::NodeExists)), "{path}: {created:?}");
         for via in 1..=ensemble.count() {
             let get = request(Request::GetData(PathWatch { path: &path, watch: false }));
-            assert_eq!(ask(ensemble, via, &[], get), no_auth, "{path} via {via}");
+            assert_eq!(run_as(ensemble, via, &[], get), no_auth, "{path} via {via}");
         }
     }
+
     // The ACL of the parent node decides who may delete a node.
     let end = request(Request::Delete(PathVersion { path: "/own-1", version: -1 }));
-    assert_eq!(ask(ensemble, 1, &[], end), None);
+    assert_eq!(run_as(ensemble, 1, &[], end), None);
 }

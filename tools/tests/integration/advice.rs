@@ -27,7 +27,7 @@ fn named_keys(message: &str) -> Vec<&str> {
         let name = word.split('=').next()?.trim_end_matches('.');
         let name = name.strip_prefix("zookeeper.").unwrap_or(name);
         let has_family =
-            |(family, _)| KEYS.iter().any(|key| key.name.split_once('.').is_some_and(|(it, _)| it == family));
+            |(family, _)| KEYS.iter().any(|key| key.name.split_once('.').is_some_and(|(prefix, _)| prefix == family));
         let is_camel_case = name.starts_with(char::is_lowercase) && name.contains(char::is_uppercase);
         (!name.contains('{') && (name.split_once('.').is_some_and(has_family) || is_camel_case && word.contains('=')))
             .then_some(name)
@@ -38,7 +38,8 @@ fn named_keys(message: &str) -> Vec<&str> {
 #[test]
 fn every_key_that_a_message_names_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let (mut count, mut unknown) = (0, Vec::new());
+    let mut count = 0;
+    let mut unknown = Vec::new();
     for path in rust_files(root).unwrap() {
         let name = path.strip_prefix(root).unwrap().display().to_string();
         if name.contains("tests") || name.starts_with("tools/testkit/") || name.ends_with("config/keys.rs") {

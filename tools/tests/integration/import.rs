@@ -1,4 +1,4 @@
-//! Imports files of Apache's servers, whole and damaged. `golden/` has a snapshot and a log of a real server.
+//! Imports files of Apache's servers, intact and corrupt. `golden/` has a snapshot and a log of a real server.
 //! `interop/apache.rs` does the same with running servers.
 
 use crate::common;
@@ -27,12 +27,14 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, Vec<String>), String> {
     let path = file.path().to_owned();
     std::io::Write::write_all(&mut file.as_file(), bytes).unwrap();
     let mut progress = Progress { last: Zxid::ZERO, digest: None, gap: None };
-    let (mut zxids, mut notes) = (Vec::new(), Vec::new());
-    let read = replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |note| notes.push(note.to_owned()), |entry| {
-        zxids.push(entry.header.zxid.0);
-        Ok(())
-    });
-    read.map(|()| (zxids, notes)).map_err(|failure| failure.to_string())
+    let mut zxids = Vec::new();
+    let mut warnings = Vec::new();
+    let read =
+        replay(&[(Zxid::new(1, 1), path)], &mut progress, &mut |warning| warnings.push(warning.to_owned()), |entry| {
+            zxids.push(entry.header.zxid.0);
+            Ok(())
+        });
+    read.map(|()| (zxids, warnings)).map_err(|failure| failure.to_string())
 }
 
 #[test]
@@ -41,10 +43,10 @@ fn a_log_that_is_cut_off_anywhere_gives_the_transactions_before() {
     assert_eq!((all.0.len(), all.1.len()), (16, 0));
     for len in 0..LOG.len() {
         for zeros in [0, 4096] {
-            let (zxids, notes) = read(&[&LOG[..len], &vec![0; zeros]].concat()).unwrap();
+            let (zxids, warnings) = read(&[&LOG[..len], &vec![0; zeros]].concat()).unwrap();
             assert!(all.0.starts_with(&zxids), "{len}: {zxids:x?}");
             assert!(zxids.len() < 16, "{len}: {zxids:x?}");
-            assert!(notes.len() <= 1, "{len}: {notes:?}");
+            assert!(warnings.len() <= 1, "{len}: {warnings:?}");
             assert!(len < LAST || zxids.len() == 15, "{len}: {zxids:x?}");
         }
     }
@@ -89,7 +91,8 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
 /// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of
 /// `epoch` on.
 fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
-    let (mut log, mut at) = (LOG[..16].to_vec(), 16);
+    let mut log = LOG[..16].to_vec();
+    let mut at = 16;
     let mut records = Vec::new();
     while let Some(len) = LOG.get(at + 8..at + 12).map(|len| u32::from_be_bytes(len.try_into().unwrap()) as usize) {
         records.extend((len > 0).then(|| &LOG[at + 12..at + 12 + len]));
@@ -98,7 +101,8 @@ fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
     assert_eq!(records.len(), 16);
     for (number, record) in (1..).zip(&records[which]) {
         let mut entry = TxnEntry::decode(record).unwrap();
-        (entry.header.zxid, entry.digest) = (Zxid::new(epoch, number), None);
+        entry.header.zxid = Zxid::new(epoch, number);
+        entry.digest = None;
         let bytes = entry.to_vec();
         log.extend(u64::from(adler32(&bytes.as_slice())).to_be_bytes());
         log.extend((bytes.len() as u32).to_be_bytes());
@@ -273,18 +277,24 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     apache(&old, &[&LOG[..16], &LOG[LAST..]].concat());
     refused(1, "nothing between 0x0 and 0x100000010");
     refused(1, "--without-log");
-    let mut damaged = LOG.to_vec();
-    damaged[100] ^= 1;
-    apache(&old, &damaged);
+    let mut corrupted = LOG.to_vec();
+    corrupted[100] ^= 1;
+    apache(&old, &corrupted);
     refused(1, "log.100000001 is corrupt at offset");
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();
     let run = tool(&["import"], &old, &new);
     assert!(run.code == Some(1), "{run:?}");
     assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
+}
 
+#[test]
+fn unsuitable_directories_are_refused_and_left_unchanged() {
+    let dir = temp_dir();
+    let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));
+
     assert!(tool(&["import"], &old, &old.join("below")).expect_exit(2).contains("is inside"));
     assert!(tool(&["import"], &old, Path::new("/proc/new")).expect_exit(1).contains("/proc/new"));
     fs::create_dir(&new).unwrap();

@@ -123,11 +123,15 @@ pub(crate) struct Client {
 impl Client {
     /// Starts a session.
     pub(crate) fn new(address: SocketAddr, credentials: Option<&RawRequest>) -> Client {
-        let (session, password, last_zxid) = (SessionId::NONE, vec![0; 16], Zxid::ZERO);
+        let session = SessionId::NONE;
+        let password = vec![0; 16];
+        let last_zxid = Zxid::ZERO;
         let connection = Connection::open(address);
         let mut client = Client { session, last_zxid, connection, password, credentials: Vec::new() };
         client.handshake();
-        credentials.map(|credentials| client.ask(std::slice::from_ref(credentials)));
+        if let Some(credentials) = credentials {
+            client.exchange(std::slice::from_ref(credentials));
+        }
         client
     }
 
@@ -157,8 +161,9 @@ impl Client {
         let answer = self.connection.handshake(&request).expect("the server answers the handshake");
         let answer = ConnectResponse::decode(&answer).expect("a valid reply to the handshake");
         assert!(answer.timeout_ms > 0, "the session must not have expired");
-        (self.session, self.password) = (answer.session_id, answer.password.to_vec());
-        let replies = self.ask(&self.credentials.clone());
+        self.session = answer.session_id;
+        self.password = answer.password.to_vec();
+        let replies = self.exchange(&self.credentials.clone());
         assert!(replies.iter().all(|reply| reply.error() == Some(0)), "the credentials were accepted before");
     }
 
@@ -177,7 +182,7 @@ impl Client {
     }
 
     /// Sends all requests at once and receives the replies.
-    pub(crate) fn ask(&mut self, requests: &[RawRequest]) -> Vec<Reply> {
+    pub(crate) fn exchange(&mut self, requests: &[RawRequest]) -> Vec<Reply> {
         self.send(requests);
         let receive = |request: &RawRequest| {
             let reply = self.receive();
@@ -205,7 +210,7 @@ impl Client {
     /// Returns true if the client lacks the permission to read a node.
     pub(crate) fn may_not_read(&mut self, path: &str) -> bool {
         let read = Request::GetData(PathWatch { path, watch: false });
-        let replies = self.ask(&[(OpCode::GetData.code(), read.to_vec())]);
+        let replies = self.exchange(&[(OpCode::GetData.code(), read.to_vec())]);
         replies[0].error() == Some(ErrorCode::NoAuth.code())
     }
 }
