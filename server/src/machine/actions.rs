@@ -362,7 +362,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 let exchange = self.exchange.clone();
                 let now = environment.now();
                 let direct = self.direct_port(now);
-                direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, (upto, digest));
+                direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, upto, digest);
             }
             Action::Truncate(upto) => self.truncate(upto, now, environment)?,
             Action::Serve => self.serve(environment)?,

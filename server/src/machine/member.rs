@@ -26,7 +26,7 @@ use crate::budget::{Bounds, BudgetState};
 use crate::clients::delivery::Delivery;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
-use crate::replica::{Now, Replica};
+use crate::replica::{ApplyLimits, Now, Replica};
 use crate::stages::Timeline;
 use crate::sync::ArrayQueue;
 use corral_engine::disk::Disk;
@@ -375,7 +375,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             let wants_changes = (0..exchange.cores()).any(|core| self.is_watching(core, own_watches));
             let mut changes = Vec::new();
             let before = tree.last_applied();
-            let limits = (APPLY_TXNS_MAX, APPLY_BYTES_MAX);
+            let limits = ApplyLimits { txns: APPLY_TXNS_MAX, bytes: APPLY_BYTES_MAX };
             self.replica.apply(&mut tree, limits, now.uptime, wants_changes.then_some(&mut changes));
 
             let applied = exchange.host.uptime();

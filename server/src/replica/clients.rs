@@ -9,7 +9,7 @@
 
 use super::following::Forwarded;
 use super::leading::LeaderState;
-use super::local_sessions::Scope;
+use super::reconfig::check_reconfig;
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, WaitingSync, charge};
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
@@ -23,8 +23,8 @@ use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
+use corral_zab::LinkId;
 use corral_zab::message::Message;
-use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
 /// A request that a leader is about to decide.
@@ -33,6 +33,17 @@ pub(super) struct Ordered<'a> {
     pub(super) identities: &'a Identities,
     pub(super) op: OpCode,
     pub(super) body: &'a [u8],
+}
+
+/// How a request goes on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Its session must be global, and owned by its connection.
+    Global,
+    /// Its session is local.
+    Local,
+    /// It would give a local session an ephemeral node, and fails in its place among the session's requests.
+    Refused,
 }
 
 impl Replica {
@@ -51,6 +62,14 @@ impl Replica {
             Role::Leading(_) => self.request_as_leader(tree, log, now, request, scope),
             Role::Following(_) => self.request_as_learner(request, scope),
             Role::Idle => {}
+        }
+    }
+
+    /// Refuses a write or a `sync` of a read-only client, or closes its session.
+    fn answer_read_only(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
+        if self.is_read_only() && self.local_sessions.is_owned_by(request.conn, request.session) {
+            let error = if request.op == OpCode::CloseSession { 0 } else { ErrorCode::NotReadOnly.code() };
+            self.answer_locally(tree, request, error);
         }
     }
 
@@ -88,11 +107,8 @@ impl Replica {
     fn request_as_learner(&mut self, request: &WriteRequest<'_>, scope: Scope) {
         let WriteRequest { conn, session, identities, xid, op, body, .. } = *request;
         let Role::Following(following) = &mut self.role else { return };
-        if let Some(owner) = following.clients.get(&session)
-            && owner.conn == conn
-        {
-            following.touched_sessions.insert(session, owner.timeout_ms);
-        } else if scope == Scope::Global {
+        let is_owner = following.touch_if_owned_by(conn, session);
+        if !is_owner && scope == Scope::Global {
             return;
         }
 
@@ -109,13 +125,14 @@ impl Replica {
             following.forward(session, Forwarded { number, client, reads, charge });
         }
 
-        self.forward(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(identities));
+        let forwarded = ForwardedRequest { session, xid: number, op: op.code(), body };
+        following.send_request(forwarded, Some(identities), &mut self.actions);
     }
 
     /// Returns true on a leader that has ordered a reconfiguration which ends its leadership. It ignores requests,
     /// because their connections are about to be closed.
     fn is_handing_over(&self) -> bool {
-        matches!(self.role, Role::Leading(_)) && !self.peer.accepts_proposals()
+        matches!(self.role, Role::Leading(_)) && !self.zab.accepts_proposals()
     }
 
     /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied.
@@ -167,6 +184,35 @@ impl Replica {
         });
     }
 
+    /// Decides a `reconfig` request, and appends the resulting transaction to the log.
+    fn reconfigure(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
+        let Ordered { source, identities, body, .. } = request;
+        let session = source.session;
+        let checked = check_reconfig(&self.zab, session, body);
+
+        let mut accepted = None;
+        self.append_txn(log, now, source, |leading, zxid, append| {
+            let next = match checked {
+                Ok(next) => next.with_version(zxid),
+                Err(error) => return append(Txn::Error(error.code()), None),
+            };
+
+            let text = next.to_string();
+            let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
+            match leading.sequencer.reconfigure(tree, context, &text) {
+                Ok(txn) => {
+                    accepted = Some(next);
+                    append(txn, leading.sequencer.digest(tree, &txn));
+                }
+                Err(error) => append(Txn::Error(error.code()), None),
+            }
+        });
+
+        if let Some(next) = accepted {
+            self.step(now.uptime, |zab, out| zab.reconfigure(next, out));
+        }
+    }
+
     /// Deletes ephemeral nodes of a session that is about to be closed, if there are more than the closing
     /// transaction can list. Returns false if this member no longer leads.
     fn delete_excess_ephemerals(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) -> bool {
@@ -192,7 +238,7 @@ impl Replica {
         source: TxnSource,
         decide: impl FnOnce(&mut LeaderState, Zxid, &mut dyn FnMut(Txn<'_>, Option<TreeDigest>)),
     ) {
-        let Some(zxid) = self.step(now.uptime, |peer, out| peer.assign_zxid(now.uptime, out)) else { return };
+        let Some(zxid) = self.step(now.uptime, |zab, out| zab.assign_zxid(now.uptime, out)) else { return };
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
 
         let TxnSource { session, cxid, from, reads } = source;
@@ -210,25 +256,16 @@ impl Replica {
         self.append_txn(log, now, source, |_, _, append| append(Txn::Error(error.code()), None));
     }
 
-    /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of
-    /// the learner itself have none.
-    pub(super) fn forward(&mut self, request: ForwardedRequest<'_>, who: Option<&Identities>) {
-        let Role::Following(following) = &self.role else { unreachable!("only a learner forwards") };
-        let auth = who.map(|who| who.encoded().clone());
-        let message = Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) };
-        self.actions.push(Action::Send(following.link, message));
-    }
-
-    /// Handles the leader's reply to a `sync`, or to a question about a session.
+    /// Handles the leader's reply to a `sync`, or to the revalidation of a session.
     pub(super) fn on_leader_reply(&mut self, now: Duration, message: &Message) {
         let Role::Following(following) = &mut self.role else { return };
-        let Some((_, learner)) = self.peer.learner() else { return };
+        let Some((_, learner)) = self.zab.learner() else { return };
         if message.kind != PacketKind::Sync {
-            return self.on_revalidated(message);
+            return following.on_revalidated(message, &mut self.actions, &mut self.outbox);
         }
 
         if let Some(observer) = following.sync_answered(learner.committed()) {
-            self.step(now, |peer, out| peer.sync(now, observer, out));
+            self.step(now, |zab, out| zab.sync(now, observer, out));
         }
     }
 
@@ -240,12 +277,12 @@ impl Replica {
 
         let is_leader = matches!(self.role, Role::Leading(_));
         let serves_clients = !is_leader || self.options.leader_serves || self.options.peer.is_standalone;
-        self.serving && !self.peer.is_stale() && serves_clients && !self.is_handing_over()
+        self.serving && !self.zab.is_stale() && serves_clients && !self.is_handing_over()
     }
 
     /// Returns true if this member may append transactions of its own.
     pub(super) fn can_propose(&self) -> bool {
-        self.serving && self.peer.accepts_proposals() && !self.peer.is_stale()
+        self.serving && self.zab.accepts_proposals() && !self.zab.is_stale()
     }
 
     /// Deletes an empty container or an expired TTL node, one at a time. Does nothing unless this member
@@ -294,7 +331,7 @@ impl Replica {
                 }
             }
             PacketKind::Revalidate => self.revalidate(now.uptime, link, message),
-            _ if !self.peer.accepts_proposals() => {}
+            _ if !self.zab.accepts_proposals() => {}
             _ => self.on_forwarded_request(tree, log, now, link, message),
         }
     }
@@ -307,7 +344,7 @@ impl Replica {
 
         let source = TxnSource { session, cxid: xid, from: TxnOrigin::Nobody, reads: None };
         match OpCode::from_code(op) {
-            Some(OpCode::Sync) => self.step(now.uptime, |peer, out| peer.sync(now.uptime, link, out)),
+            Some(OpCode::Sync) => self.step(now.uptime, |zab, out| zab.sync(now.uptime, link, out)),
             Some(OpCode::CreateSession) if !leading.sessions.learner_may_open(link, session) => {
                 self.append_error(log, now, source, ErrorCode::SessionMoved);
             }
@@ -335,7 +372,7 @@ impl Replica {
 
     /// Disconnects a learner that sent an invalid packet.
     pub(super) fn refuse(&mut self, now: Duration, link: LinkId, what: &str) {
-        self.step(now, |peer, out| peer.drop_learner(now, link, format!("it sent {what}"), out));
+        self.step(now, |zab, out| zab.drop_learner(now, link, format!("it sent {what}"), out));
     }
 }
 

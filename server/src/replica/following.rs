@@ -11,16 +11,24 @@
 //! The reply to a forwarded `sync` is a separate packet, also in order. The client gets its reply when everything that
 //! was committed before it has been applied here.
 //!
+//! **Invariants**: the forwarded charge is the sum of the charges of the requests that wait for the leader; a resumed
+//! session goes only to the connection whose revalidation was the last one sent.
+//!
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
+use super::actions::ActionQueue;
+use super::outbox::Outbox;
 use super::{PendingClient, WaitingSync};
 use crate::requests::ReadsWithWrite;
+use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
 use corral_proto::keeper::Features;
-use corral_proto::peer::learner::ActiveSession;
-use corral_proto::{Jute, ServerId, SessionId, TxnHeader, Xid, Zxid};
-use corral_zab::LinkId;
-use corral_zab::message::Message;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
+use corral_proto::request::PathVersion;
+use corral_proto::{Jute, OpCode, Request, ServerId, SessionId, TxnHeader, Xid, Zxid};
+use corral_zab::message::{Extension, Message};
+use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -29,7 +37,7 @@ use std::time::Duration;
 pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
 /// Who waits for a reply of the leader.
-pub(super) enum Requester<T> {
+enum Requester<T> {
     /// A client of this member.
     Client(T),
     /// The observer on this link, if this member is an observer master.
@@ -51,16 +59,16 @@ struct PendingSync {
 }
 
 pub(super) struct FollowerState {
-    pub(super) link: LinkId,
+    link: LinkId,
     /// The sessions of the clients connected here, with their timeouts in ms.
-    pub(super) clients: BTreeMap<SessionId, SessionClient>,
+    clients: BTreeMap<SessionId, SessionClient>,
     /// Requests that were forwarded to the leader, by session and in order.
     forwarded: BTreeMap<SessionId, VecDeque<Forwarded>>,
     /// The sum of the charges for these and for `syncs`.
-    pub(super) forwarded_charge: usize,
+    forwarded_charge: usize,
     /// Clients that want to resume a session, and that wait until the leader confirms it. With the timeout in
     /// ms.
-    pub(super) renewals: BTreeMap<SessionId, VecDeque<Requester<SessionClient>>>,
+    renewals: BTreeMap<SessionId, VecDeque<Requester<SessionClient>>>,
     /// Clients that wait for the leader's reply to their `sync`.
     syncs: VecDeque<Requester<PendingSync>>,
     /// Clients whose `sync` the leader has answered. They wait until everything up to the zxid is applied
@@ -69,7 +77,7 @@ pub(super) struct FollowerState {
     /// Sessions that were active since the last report to the leader, with their timeouts in ms.
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
     /// On an observer master: the link behind which each resumed session is. That is `link` for its own clients.
-    pub(super) session_links: BTreeMap<SessionId, LinkId>,
+    session_links: BTreeMap<SessionId, LinkId>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
     /// The write extensions of ClickHouse Keeper that the leader has announced.
@@ -101,6 +109,45 @@ impl FollowerState {
             synchronizes_since: None,
             leaders_features: Features::NONE,
         }
+    }
+
+    /// The link to the leader, or to the observer master.
+    pub(super) fn link(&self) -> LinkId {
+        self.link
+    }
+
+    /// The number of global sessions whose clients are connected here.
+    pub(super) fn sessions(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// The bytes that are charged for the requests that wait for the leader.
+    pub(super) fn forwarded_charge(&self) -> usize {
+        self.forwarded_charge
+    }
+
+    /// Makes `client` the owner of a new global session.
+    pub(super) fn attach_client(&mut self, session: SessionId, client: SessionClient) {
+        self.clients.insert(session, client);
+    }
+
+    /// Takes a session from the connection that owns it, and returns that connection.
+    pub(super) fn detach_client(&mut self, session: SessionId) -> Option<ConnId> {
+        self.clients.remove(&session).map(|client| client.conn)
+    }
+
+    /// Marks a session as active, if its client is connected here.
+    pub(super) fn touch(&mut self, session: SessionId) {
+        if let Some(client) = self.clients.get(&session) {
+            self.touched_sessions.insert(session, client.timeout_ms);
+        }
+    }
+
+    /// Marks a session as active and returns true, if `conn` owns it.
+    pub(super) fn touch_if_owned_by(&mut self, conn: ConnId, session: SessionId) -> bool {
+        let Some(owner) = self.clients.get(&session).filter(|owner| owner.conn == conn) else { return false };
+        self.touched_sessions.insert(session, owner.timeout_ms);
+        true
     }
 
     /// Copies of a `ping` to the leader that report the sessions which were active since the last report.
@@ -140,11 +187,6 @@ impl FollowerState {
         self.syncs.push_back(Requester::Client(PendingSync { client, path, charge }));
     }
 
-    /// Records the `sync` of an observer that is sent to the leader.
-    pub(super) fn forward_observers_sync(&mut self, link: LinkId) {
-        self.syncs.push_back(Requester::Observer(link));
-    }
-
     /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link
     /// of the observer that has asked, if it was one.
     pub(super) fn sync_answered(&mut self, committed: Zxid) -> Option<LinkId> {
@@ -158,12 +200,94 @@ impl FollowerState {
         }
     }
 
+    /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of
+    /// the learner itself have none.
+    pub(super) fn send_request(
+        &self,
+        request: ForwardedRequest<'_>,
+        who: Option<&Identities>,
+        actions: &mut ActionQueue,
+    ) {
+        let auth = who.map(|who| who.encoded().clone());
+        let message = Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) };
+        actions.send(self.link, message);
+    }
+
+    /// Requests the creation of a session from the leader.
+    pub(super) fn send_create_session(&self, session: SessionId, timeout_ms: i32, actions: &mut ActionQueue) {
+        let body = timeout_ms.to_be_bytes();
+        let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body };
+        self.send_request(request, None, actions);
+    }
+
+    /// Requests the revalidation of a session that a client wants to resume here.
+    pub(super) fn request_revalidation(
+        &mut self,
+        session: SessionId,
+        client: SessionClient,
+        options: &PeerOptions,
+        actions: &mut ActionQueue,
+        outbox: &mut Outbox,
+    ) {
+        // Requests that still arrive on the client's earlier connection must not be forwarded after
+        // this packet. The leader would order them after requests that the client has sent through
+        // other servers in the meantime.
+        let former_owner = self.clients.remove(&session);
+        if options.has_observer_masters {
+            self.session_links.insert(session, self.link);
+        }
+        let requester = Requester::Client(client);
+        self.renewals.entry(session).or_default().push_back(requester);
+
+        let body = ActiveSession { session, timeout_ms: client.timeout_ms }.to_vec();
+        let message = Message::with(PacketKind::Revalidate, Zxid(-1), body);
+        actions.send(self.link, message);
+
+        if let Some(former_owner) = former_owner {
+            outbox.close(former_owner.conn);
+        }
+    }
+
+    /// Passes the result of a revalidation to the client or observer that waits for it.
+    pub(super) fn on_revalidated(&mut self, message: &Message, actions: &mut ActionQueue, outbox: &mut Outbox) {
+        let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
+        let Some(waiting) = self.renewals.get_mut(&session) else { return };
+        let Some(requester) = waiting.pop_front() else { return };
+
+        let is_latest = waiting.is_empty();
+        if is_latest {
+            self.renewals.remove(&session);
+        }
+        if !valid {
+            self.session_links.remove(&session);
+        }
+
+        let client = match requester {
+            Requester::Client(client) => client,
+            Requester::Observer(link) => return actions.send(link, message.clone()),
+        };
+        if !valid {
+            return outbox.reject_session(client.conn);
+        }
+        if !is_latest {
+            // The session has been resumed again meanwhile, here or on an observer. The leader cannot tell these apart.
+            return outbox.close(client.conn);
+        }
+
+        if let Some(former_owner) = self.clients.insert(session, client) {
+            outbox.close(former_owner.conn);
+        }
+        outbox.accept_session(client.conn, session, client.timeout_ms);
+    }
+
     /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends
-    /// here.
-    pub(super) fn forget(&mut self, session: SessionId) {
+    /// here. Returns the connection that owned the session.
+    pub(super) fn session_closed(&mut self, session: SessionId) -> Option<ConnId> {
+        self.touched_sessions.remove(&session);
         self.session_links.remove(&session);
         let requests = self.forwarded.remove(&session).unwrap_or_default();
         self.forwarded_charge -= requests.iter().map(|request| request.charge).sum::<usize>();
+        self.detach_client(session)
     }
 
     /// The local client that requested this transaction, with the reads to answer before it. `None` if no
@@ -181,6 +305,79 @@ impl FollowerState {
         let Forwarded { client, reads, charge, .. } = request?;
         self.forwarded_charge -= charge;
         Some((client, reads))
+    }
+}
+
+/// The requests that an observer master passes between its observers and its leader (`observerMasterPort`).
+///
+/// The leader takes them for this follower's own. A write comes back in the stream of transactions. The replies to
+/// `sync` and to a session's revalidation come in order, so they are matched with the queues of this follower's own
+/// clients.
+///
+/// **Invariant**: a request is not carried out if its session has moved, also between this member and its observers,
+/// which the leader cannot tell apart. (Apache's observer masters forward it.) The observer is told, so that it closes
+/// the connection, and a client that is still there reconnects.
+///
+/// **Not here**: relaying transactions ([`corral_zab`]).
+impl FollowerState {
+    /// Handles an observer's packet about sessions or requests. The error describes a malformed packet.
+    pub(super) fn on_observer_request(
+        &mut self,
+        link: LinkId,
+        message: Message,
+        actions: &mut ActionQueue,
+        outbox: &mut Outbox,
+    ) -> Result<(), &'static str> {
+        match message.kind {
+            PacketKind::Ping => {
+                let active = ActiveSession::list(message.bytes()).map(|active| (active.session, active.timeout_ms));
+                self.touched_sessions.extend(active);
+            }
+            PacketKind::Revalidate => {
+                let Ok(ActiveSession { session, .. }) = ActiveSession::decode(message.bytes()) else {
+                    return Err("a REVALIDATE that cannot be decoded");
+                };
+                self.session_links.insert(session, link);
+                let former_owner = self.clients.remove(&session);
+                self.renewals.entry(session).or_default().push_back(Requester::Observer(link));
+
+                actions.send(self.link, message);
+                if let Some(former_owner) = former_owner {
+                    outbox.close(former_owner.conn);
+                }
+            }
+            _ => self.relay_request(link, message, actions)?,
+        }
+        Ok(())
+    }
+
+    /// Passes an observer's write or `sync` to the leader. A write whose session has moved is replaced by one that
+    /// fails.
+    fn relay_request(
+        &mut self,
+        link: LinkId,
+        mut message: Message,
+        actions: &mut ActionQueue,
+    ) -> Result<(), &'static str> {
+        let Ok(request) = ForwardedRequest::decode(message.bytes()) else {
+            return Err("a request that cannot be decoded");
+        };
+
+        if request.op == OpCode::Sync.code() {
+            self.syncs.push_back(Requester::Observer(link));
+        } else if self.session_links.get(&request.session).is_some_and(|owner| *owner != link) {
+            let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
+            let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
+            actions.send(link, notice);
+
+            // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
+            let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
+            let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
+            message = Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };
+        }
+
+        actions.send(self.link, message);
+        Ok(())
     }
 }
 

@@ -9,7 +9,8 @@
 //!
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 
-use super::{Replica, Role};
+use super::Role;
+use super::read_only::ReadOnlyMode;
 use crate::requests::keeper::{READ_FEATURES, WRITE_FEATURES};
 use corral_proto::keeper::Features;
 use corral_zab::message::{Extension, Message};
@@ -19,33 +20,25 @@ pub(super) fn leaders_features(new_leader: &Message) -> Features {
     new_leader.extension(Extension::KeeperFeatures).map_or(Features::NONE, Features)
 }
 
-impl Replica {
-    /// The write extensions that work in the current role.
-    fn write_features(&self) -> Features {
-        if self.is_read_only() {
-            return Features::NONE;
-        }
-
-        match &self.role {
-            Role::Leading(_) => WRITE_FEATURES,
-            Role::Following(following) => following.leaders_features.intersection(WRITE_FEATURES),
-            Role::Idle => Features::NONE,
-        }
+/// The write extensions that work in the current role.
+fn write_features(role: &Role, read_only: &ReadOnlyMode) -> Features {
+    if read_only.is_on() {
+        return Features::NONE;
     }
 
-    /// Adds this member's write extensions to the `NEWLEADER` that it sends.
-    pub(super) fn with_features(&self, new_leader: Message) -> Message {
-        if !self.options.rules.keeper_extensions {
-            return new_leader;
-        }
-        new_leader.with_extension(Extension::KeeperFeatures, self.write_features().0)
+    match role {
+        Role::Leading(_) => WRITE_FEATURES,
+        Role::Following(following) => following.leaders_features.intersection(WRITE_FEATURES),
+        Role::Idle => Features::NONE,
     }
+}
 
-    /// Tells the workers which flags to offer in the current role.
-    pub(super) fn publish_features(&mut self) {
-        if self.options.rules.keeper_extensions {
-            let features = READ_FEATURES.union(self.write_features());
-            self.outbox.publish_features(features);
-        }
-    }
+/// Adds this member's write extensions to the `NEWLEADER` that it sends.
+pub(super) fn with_features(new_leader: Message, role: &Role, read_only: &ReadOnlyMode) -> Message {
+    new_leader.with_extension(Extension::KeeperFeatures, write_features(role, read_only).0)
+}
+
+/// The flags that clients are offered in the current role.
+pub(super) fn offered_features(role: &Role, read_only: &ReadOnlyMode) -> Features {
+    READ_FEATURES.union(write_features(role, read_only))
 }

@@ -1,24 +1,33 @@
 //! The state that a leader keeps for clients: the sessions of the whole ensemble, and the outstanding transactions.
 //!
+//! **Invariants**: the reply to a revalidation never overtakes the proposal of an earlier request; at most
+//! [`WAITING_MAX`] handshakes wait for a transaction.
+//!
 //! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::clients`]).
 
-use super::local_sessions::ClosedSessions;
+use super::actions::ActionQueue;
+use super::outbox::Outbox;
 use super::{ReplicaOptions, WaitingSync, millis};
+use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
 use crate::requests::session::{ConnId, Sessions};
 use corral_engine::Tree;
-use corral_proto::Zxid;
-use corral_zab::LinkId;
+use corral_proto::{SessionId, Zxid};
 use corral_zab::message::Message;
-use std::collections::VecDeque;
+use corral_zab::{LinkId, Peer, PeerOptions};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+/// Upper bound for the handshakes that wait for a transaction.
+/// Further clients are refused, and try another server. Each waiting one takes 24 bytes.
+const WAITING_MAX: usize = 4096;
+
 /// The reply to a learner's revalidation, which waits until everything up to `zxid` is proposed.
-pub(super) struct WaitingRenewal {
-    pub(super) zxid: Zxid,
-    pub(super) link: LinkId,
-    pub(super) reply: Message,
+struct WaitingRenewal {
+    zxid: Zxid,
+    link: LinkId,
+    reply: Message,
 }
 
 pub(super) struct LeaderState {
@@ -34,9 +43,9 @@ pub(super) struct LeaderState {
     /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If
     /// it overtook an earlier request of the session, Apache's learners would take that for a request of the new
     /// connection.
-    pub(super) renewals: VecDeque<WaitingRenewal>,
+    renewals: VecDeque<WaitingRenewal>,
     /// Connections whose handshake waits until the zxid is applied ([`super::sessions`]).
-    pub(super) handshakes: Vec<(Zxid, ConnId)>,
+    handshakes: Vec<(Zxid, ConnId)>,
     /// It has refused clients, so their sessions get their full timeout again before any expires.
     pub(super) was_stale: bool,
 }
@@ -63,9 +72,78 @@ impl LeaderState {
         }
     }
 
+    /// Queues the reply to a learner's revalidation until everything up to `zxid` is proposed.
+    pub(super) fn defer_renewal(&mut self, zxid: Zxid, link: LinkId, reply: Message) {
+        self.renewals.push_back(WaitingRenewal { zxid, link, reply });
+    }
+
+    /// Sends the replies to the revalidations that wait for no proposal any more.
+    pub(super) fn answer_renewals(&mut self, zab: &Peer, actions: &mut ActionQueue) {
+        // The mutation stands for the whole bug: a request of an earlier connection takes the place of a later one.
+        let proposed = if mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
+            Zxid(i64::MAX)
+        } else {
+            zab.leadership().map_or(Zxid::ZERO, |leadership| leadership.proposed())
+        };
+
+        while let Some(renewal) = self.renewals.pop_front_if(|renewal| renewal.zxid <= proposed) {
+            actions.send(renewal.link, renewal.reply);
+        }
+    }
+
+    /// Lets a handshake wait until `seen` is applied. Closes its connection if too many wait already.
+    pub(super) fn defer_handshake(&mut self, conn: ConnId, seen: Zxid, outbox: &mut Outbox) {
+        if self.handshakes.len() < WAITING_MAX {
+            self.handshakes.push((seen, conn));
+        } else {
+            outbox.close(conn);
+        }
+    }
+
+    /// Resumes the handshakes whose transaction is in the tree now.
+    pub(super) fn resume_handshakes(&mut self, tree: &Tree, outbox: &mut Outbox) {
+        for (_, conn) in self.handshakes.extract_if(.., |(seen, _)| *seen <= tree.last_applied()) {
+            outbox.resume_handshake(conn);
+        }
+    }
+
+    pub(super) fn deferred_handshakes(&self) -> usize {
+        self.handshakes.len()
+    }
+
     /// Records the size of a proposal.
     pub(super) fn record_proposal(&mut self, bytes: usize) {
         let [_, min, max] = self.proposal_bytes.unwrap_or([bytes; 3]);
         self.proposal_bytes = Some([bytes, min.min(bytes), max.max(bytes)]);
+    }
+}
+
+/// The global sessions that a leader has closed, for as long as a learner may serve without knowing that.
+pub(super) struct ClosedSessions {
+    keep: Duration,
+    ids: BTreeSet<SessionId>,
+    by_time: VecDeque<(Duration, SessionId)>,
+}
+
+impl ClosedSessions {
+    fn new(options: &PeerOptions) -> ClosedSessions {
+        // Twice a lease, because an observer master stands between some learners and the leader.
+        ClosedSessions {
+            keep: 2 * options.tick * (options.sync_limit + 1),
+            ids: BTreeSet::new(),
+            by_time: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn contains(&self, id: SessionId) -> bool {
+        self.ids.contains(&id)
+    }
+
+    pub(super) fn insert(&mut self, id: SessionId, now: Duration) {
+        while let Some((_, old)) = self.by_time.pop_front_if(|(closed, _)| *closed + self.keep < now) {
+            self.ids.remove(&old);
+        }
+        self.ids.insert(id);
+        self.by_time.push_back((now, id));
     }
 }

@@ -2,12 +2,23 @@
 //! durability notices and the time. Its output is log records, actions, commits and replies. It opens no
 //! socket and no file, and it reads no clock and no random source.
 //!
-//! The protocol is a [`Peer`], which `protocol` drives. The replica adds the tree and the sessions, as a leader
-//! (`leading`) or as a learner (`following`). A standalone server always leads, and its writes take the same path.
-//! Without a quorum, a member can serve reads (`read_only`). `verification` checks that the tree is what the member
-//! claims. `stats` has what operators ask for. `keeper` negotiates the extensions of ClickHouse Keeper. `clients`
-//! orders or forwards requests, and `sessions` opens, resumes and expires sessions. Transactions wait in `proposals`
-//! until they are applied, and replies wait in `outbox` until they are delivered.
+//! The protocol is a [`Peer`]. The replica adds the tree and the sessions. A standalone server always leads, and its
+//! writes take the same path. This file applies committed transactions, and three others handle the events:
+//!
+//! - `protocol` drives ZAB and follows its changes of role;
+//! - `clients` orders or forwards requests;
+//! - `sessions` opens, resumes and expires sessions.
+//!
+//! They coordinate parts that own their state:
+//!
+//! - `leading`, `following`: what a leader or a learner keeps for clients, until its role ends;
+//! - `read_only`: whether reads are served without a quorum;
+//! - `proposals`: the transactions that are logged but not applied;
+//! - `verification`: the checks that the tree is what the member claims;
+//! - `outbox`, `actions`: the output for the workers and for the caller;
+//! - `stats`, `txn_ages`: the metrics.
+//!
+//! `reconfig` maintains `/zookeeper/config`, and `keeper` negotiates the extensions of ClickHouse Keeper.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -28,12 +39,11 @@
 //! **Not here**: threads, the log's disk ([`corral_engine::txnlog::Log`]), the connections of clients
 //! ([`crate::clients::worker`]) and of members ([`crate::process`]).
 
+mod actions;
 mod clients;
 mod following;
 mod keeper;
 mod leading;
-mod local_sessions;
-mod observer_master;
 mod outbox;
 mod proposals;
 mod protocol;
@@ -54,28 +64,31 @@ use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
-use crate::requests::session::{ConnId, SessionIds, Sessions};
+use crate::requests::session::{ConnId, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
+use actions::ActionQueue;
 use bytes::BytesMut;
 use corral_engine::Tree;
 use corral_engine::tree::{Applied, Change};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, OpCode, SessionId, TreeDigest, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
-use corral_zab::message::{MemberEpochs, Message, Record};
+use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
-use corral_zab::{Action, LinkId, Membership, Peer, PeerOptions};
+use corral_zab::{Action, Membership, Peer, PeerOptions};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
 use outbox::Outbox;
 use proposals::{Proposal, Proposals};
-use read_only::ReadOnly;
+use read_only::ReadOnlyMode;
+use sessions::SessionGate;
+use stats::StatsRecorder;
 use std::sync::Arc;
 use std::time::Duration;
-use txn_ages::TxnAges;
+use verification::Verifier;
 
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and
 /// the links.
@@ -122,6 +135,15 @@ pub struct ReplicaOptions {
     pub cores: usize,
 }
 
+/// Bounds the work of one call of [`Replica::apply`].
+#[derive(Clone, Copy, Debug)]
+pub struct ApplyLimits {
+    /// The number of transactions.
+    pub txns: usize,
+    /// The total size of their records. The last transaction may exceed it.
+    pub bytes: usize,
+}
+
 /// What the member keeps for its clients in the role of its peer.
 enum Role {
     /// It has no leader, or is not connected to it yet.
@@ -133,37 +155,23 @@ enum Role {
 /// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
-    peer: Peer,
-    /// The actions of the peer's current step.
-    peer_actions: Vec<Action>,
-    /// The packet about sessions or requests that this step has delivered.
-    delivered: Option<(LinkId, Message)>,
-    /// The digest of the tree after the last applied transaction.
-    applied_digest: TreeDigest,
-    /// The epoch in which it last took a snapshot because its tree had diverged. To ask twice in one epoch would not
-    /// help, whichever member is wrong.
-    resynced_in_epoch: Option<u32>,
+    zab: Peer,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
     serving: bool,
-    waits_for_log: bool,
-    read_only: ReadOnly,
+    read_only: ReadOnlyMode,
+    session_gate: SessionGate,
     local_sessions: Sessions,
-    proposals: Proposals,
+    request_numbers: RequestNumbers,
     /// For [`ReadsWithWrite::of`].
     reads_buffer: BytesMut,
-    session_ids: SessionIds,
-    request_numbers: RequestNumbers,
-    throttle: Option<Throttle>,
+    proposals: Proposals,
+    verifier: Verifier,
+    /// The output for clients.
     outbox: Outbox,
-    /// The actions that the caller must carry out.
-    actions: Vec<Action>,
-    has_unstored_membership: bool,
-    /// Number of proposals made since the start.
-    proposed: u64,
-    elections: ElectionCounters,
-    counters: ReplicaCounters,
-    ages: TxnAges,
+    /// The output for other members and for the disk.
+    actions: ActionQueue,
+    stats: StatsRecorder,
 }
 
 /// The request from which a transaction results.
@@ -228,35 +236,27 @@ impl Replica {
         tree: &mut Tree,
         now: Duration,
     ) -> Replica {
-        let mut peer_actions = Vec::new();
-        let mut peer = Peer::new(options.peer, options.membership.clone(), epochs, history, now, &mut peer_actions);
+        let mut actions = ActionQueue::default();
+        let mut zab = Peer::new(options.peer, options.membership.clone(), epochs, history, now, actions.step_output());
         if options.early_commit {
-            peer.enable_early_commit();
+            zab.enable_early_commit();
         }
 
+        let throttle = options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now));
         let mut replica = Replica {
-            peer,
-            peer_actions,
-            delivered: None,
-            applied_digest: tree.digest(),
-            resynced_in_epoch: None,
+            zab,
             role: Role::Idle,
             serving: false,
-            waits_for_log: false,
-            read_only: ReadOnly::Off,
+            read_only: ReadOnlyMode::new(options.read_only_after),
+            session_gate: SessionGate::new(options.first_session, throttle),
             local_sessions: Sessions::new(options.peer.tick),
-            proposals: Proposals::default(),
-            reads_buffer: BytesMut::new(),
-            session_ids: SessionIds::new(options.first_session),
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
-            throttle: options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now)),
+            reads_buffer: BytesMut::new(),
+            proposals: Proposals::default(),
+            verifier: Verifier::new(tree),
             outbox: Outbox::new(options.cores),
-            actions: Vec::new(),
-            has_unstored_membership: false,
-            proposed: 0,
-            elections: ElectionCounters::default(),
-            counters: ReplicaCounters::default(),
-            ages: TxnAges::default(),
+            actions,
+            stats: StatsRecorder::default(),
             options,
         };
 
@@ -264,9 +264,9 @@ impl Replica {
             replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, now)));
             replica.serve(tree, now);
         } else {
-            replica.publish_members(tree);
-            replica.counters.unavailable_since = Some(now);
-            replica.plan_read_only(now);
+            reconfig::publish_members(&replica.zab, tree);
+            replica.stats.on_unavailable(now);
+            replica.read_only.schedule(&replica.zab, now);
             replica.step(now, |_, _| ());
         }
         replica
@@ -279,50 +279,50 @@ impl Replica {
             self.proposals.attach_record(zxid, bytes.clone());
             if let Role::Leading(leading) = &mut self.role {
                 leading.record_proposal(bytes.len());
-                self.proposed += 1;
+                self.stats.count_proposal();
             }
 
-            // These actions only send the proposal.
-            self.peer.logged(zxid, Record { bytes, held }, &mut self.actions);
+            self.actions.broadcast(&mut self.zab, zxid, Record { bytes, held });
         }
 
-        self.answer_renewals();
+        if let Role::Leading(leading) = &mut self.role {
+            leading.answer_renewals(&self.zab, &mut self.actions);
+        }
     }
 
     /// The newest transaction that is durable on this member.
     pub fn durable_upto(&self) -> Zxid {
-        self.peer.durable_upto()
+        self.zab.durable_upto()
     }
 
     /// The newest committed transaction. Unless this member leads, it is also durable here.
     pub fn committed(&self) -> Zxid {
-        self.peer.committed()
+        self.zab.committed()
     }
 
     /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
-        let is_due = |zxid| zxid <= self.committed() && (!self.waits_for_log || zxid <= self.durable_upto());
-        self.serving && self.proposals.front().is_some_and(|proposal| is_due(proposal.zxid))
+        self.serving && self.proposals.can_apply(&self.zab)
     }
 
     /// Sets whether a leader, too, applies only what is in its own log.
     pub fn set_waits_for_log(&mut self, waits: bool) {
-        self.waits_for_log = waits;
+        self.proposals.set_waits_for_log(waits);
     }
 
-    /// Applies committed transactions to the tree and creates the replies, until `count` were applied, or `bytes` in
-    /// all. If `changes` is given, adds the changes for watches to it.
+    /// Applies committed transactions to the tree and creates the replies, until one of the `limits` is reached.
+    /// If `changes` is given, adds the changes for watches to it.
     pub fn apply(
         &mut self,
         tree: &mut Tree,
-        (count, bytes): (usize, usize),
+        limits: ApplyLimits,
         now: Duration,
         mut changes: Option<&mut Vec<Change>>,
     ) {
         let mut applied_bytes = 0;
         let mut prefetched = 0;
-        for _ in 0..count {
-            if !self.has_committed() || applied_bytes >= bytes {
+        for _ in 0..limits.txns {
+            if !self.has_committed() || applied_bytes >= limits.bytes {
                 break;
             }
 
@@ -338,16 +338,18 @@ impl Replica {
         }
 
         self.answer_syncs(tree);
-        self.resume_handshakes(tree);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.resume_handshakes(tree, &mut self.outbox);
+        }
     }
 
     /// Applies what is committed and starts to serve clients.
     pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
-        if self.peer.serves() {
+        if self.zab.serves() {
             self.catch_up(tree, self.committed(), now);
         }
         // The role may have ended since the peer asked for this.
-        if !self.peer.serves() {
+        if !self.zab.serves() {
             return;
         }
 
@@ -360,7 +362,7 @@ impl Replica {
             // An epoch start is not a transaction, but clients may have seen its zxid on other members.
             tree.begin_epoch(Zxid::new(self.epochs().current, 0));
         }
-        self.publish_members(tree);
+        reconfig::publish_members(&self.zab, tree);
         self.check_position(tree);
 
         match &mut self.role {
@@ -371,7 +373,7 @@ impl Replica {
 
         self.serving = true;
         self.publish_features();
-        self.record_service(now);
+        self.stats.on_serving(&mut self.role, now);
         self.compare(tree, now);
     }
 
@@ -383,7 +385,7 @@ impl Replica {
         }
 
         let oldest = self.proposals.front()?;
-        let limit = self.peer.catch_up_limit();
+        let limit = self.zab.catch_up_limit();
         (oldest.zxid <= limit).then_some(limit)
     }
 
@@ -420,7 +422,7 @@ impl Replica {
         let entry = TxnEntry::decode(&record).expect("it was checked when received, or encoded here");
         assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
         if matches!(from, TxnOrigin::Nobody) {
-            self.ages.count_other();
+            self.stats.count_remote_txn();
         }
 
         if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
@@ -440,7 +442,7 @@ impl Replica {
             !is_own || entry.digest.is_none_or(|digest| digest == tree.digest()),
             "after {zxid} the tree has the digest that the leader predicted"
         );
-        self.applied_digest = tree.digest();
+        self.verifier.on_applied(tree);
 
         // Only the mutation leaves reads unanswered until now.
         if let Some(reads) = reads {
@@ -451,7 +453,7 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.sequencer.applied(zxid);
         }
-        self.step(now, |peer, out| peer.applied(now, zxid, out));
+        self.step(now, |zab, out| zab.applied(now, zxid, out));
         record.len()
     }
 
@@ -491,8 +493,7 @@ impl Replica {
     /// answered right before it is applied.
     fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
         let zxid = log.last();
-        self.counters.logged += 1;
-        self.ages.logged(zxid, created_ms);
+        self.stats.on_logged(zxid, created_ms);
 
         let charge = charge(log.last_held(), reads.as_ref());
         self.proposals.push(zxid, from, reads, charge);
@@ -502,7 +503,7 @@ impl Replica {
     /// that it has forwarded and that have not come back. The charge does not end with a write's connection.
     pub fn in_flight_bytes(&self) -> usize {
         match &self.role {
-            Role::Following(following) => following.forwarded_charge,
+            Role::Following(following) => following.forwarded_charge(),
             _ => self.proposals.total_charge(),
         }
     }
@@ -515,18 +516,17 @@ impl Replica {
     /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree
     /// changes.
     pub fn has_unstored_membership(&self) -> bool {
-        self.has_unstored_membership
+        self.actions.has_unstored_membership()
     }
 
     /// See [`Peer::take_credentials`].
     pub fn take_credentials(&mut self) -> Option<Credentials> {
-        self.peer.take_credentials()
+        self.zab.take_credentials()
     }
 
     /// Takes the peer's actions since the last call that need sockets or files.
     pub fn take_actions(&mut self) -> Vec<Action> {
-        self.has_unstored_membership = false;
-        std::mem::take(&mut self.actions)
+        self.actions.take()
     }
 
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
@@ -547,17 +547,17 @@ impl Replica {
 
     /// The state machine of the protocol.
     pub fn peer(&self) -> &Peer {
-        &self.peer
+        &self.zab
     }
 
     /// The epochs and the end of the log.
     pub fn epochs(&self) -> MemberEpochs {
-        self.peer.epochs()
+        self.zab.epochs()
     }
 
     /// When this member must stop serving unless its lease is renewed ([`Peer::lease_end`]).
     pub fn lease_end(&self) -> Option<Duration> {
-        if self.serving { self.peer.lease_end() } else { None }
+        if self.serving { self.zab.lease_end() } else { None }
     }
 
     fn tick_time(&self) -> Duration {

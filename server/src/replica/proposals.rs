@@ -14,6 +14,7 @@ use crate::requests::{ReadsWithWrite, prefetch};
 use bytes::Bytes;
 use corral_engine::Tree;
 use corral_proto::Zxid;
+use corral_zab::Peer;
 use std::collections::VecDeque;
 
 /// A lone transaction below this size has too few lookups for their cache misses to overlap, so it is not prefetched.
@@ -38,6 +39,8 @@ pub(super) struct Proposals {
     /// How many proposals at the front have their record.
     with_record: usize,
     total_charge: usize,
+    /// Whether a committed proposal must also be durable here before it is applied. On a learner it always is.
+    waits_for_log: bool,
 }
 
 impl Proposals {
@@ -62,6 +65,16 @@ impl Proposals {
         assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
         proposal.record = record;
         self.with_record += 1;
+    }
+
+    pub(super) fn set_waits_for_log(&mut self, waits: bool) {
+        self.waits_for_log = waits;
+    }
+
+    /// Returns true if the oldest proposal is ready to be applied.
+    pub(super) fn can_apply(&self, zab: &Peer) -> bool {
+        let Some(oldest) = self.queue.front() else { return false };
+        oldest.zxid <= zab.committed() && (!self.waits_for_log || oldest.zxid <= zab.durable_upto())
     }
 
     /// Removes the oldest proposal, which must be committed, and releases its charge.

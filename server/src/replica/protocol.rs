@@ -7,9 +7,11 @@
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::clients`]).
 
 use super::following::FollowerState;
-use super::keeper::leaders_features;
+use super::keeper::{self, leaders_features};
 use super::leading::LeaderState;
+use super::reconfig::reconfigured;
 use super::{Now, Replica, Role, TxnOrigin};
+use crate::mutation::{self, Mutation};
 use crate::requests::session::Sessions;
 use corral_engine::Tree;
 use corral_engine::txnlog::{Durable, GroupCommit};
@@ -31,13 +33,13 @@ impl Replica {
         now: Duration,
         step: impl FnOnce(&mut Peer, &mut Vec<Action>) -> R,
     ) -> R {
-        let result = step(&mut self.peer, &mut self.peer_actions);
-        if !self.peer_actions.is_empty() {
-            let mut actions = std::mem::take(&mut self.peer_actions);
+        let result = step(&mut self.zab, self.actions.step_output());
+        if !self.actions.step_output().is_empty() {
+            let mut actions = std::mem::take(self.actions.step_output());
             for action in actions.drain(..) {
                 self.act(log.as_deref_mut(), now, action);
             }
-            self.peer_actions = actions;
+            *self.actions.step_output() = actions;
         }
         result
     }
@@ -50,17 +52,13 @@ impl Replica {
             }
             // The caller asks for committed transactions when the tree is free ([`Replica::apply`]).
             Action::Commit(_) => {}
-            Action::Deliver(link, message) => self.delivered = Some((link, message)),
+            Action::Deliver(link, message) => self.actions.set_delivered(link, message),
             Action::Transition(transition) => self.transition(now, transition),
             Action::Send(link, message) => self.send(link, message),
             Action::Serve => {
                 // A leader that is a quorum by itself gets here without any packet.
                 self.end_read_only();
                 self.actions.push(Action::Serve);
-            }
-            Action::StoreMembership(_) => {
-                self.has_unstored_membership = true;
-                self.actions.push(action);
             }
             _ => self.actions.push(action),
         }
@@ -87,25 +85,30 @@ impl Replica {
         let is_heartbeat = message.kind == PacketKind::Ping && message.zxid != Message::NO_HEARTBEAT;
         if is_heartbeat
             && let Role::Following(following) = &mut self.role
-            && following.link == link
+            && following.link() == link
         {
             for ping in following.with_active_sessions(&message) {
-                self.actions.push(Action::Send(link, ping));
+                self.actions.send(link, ping);
             }
             return;
         }
 
         if message.kind == PacketKind::NewLeader {
-            message = self.with_features(self.with_digest(message));
+            if self.options.rules.digests {
+                message = self.verifier.with_digest(message, &self.zab, &self.proposals);
+            }
+            if self.options.rules.keeper_extensions {
+                message = keeper::with_features(message, &self.role, &self.read_only);
+            }
         }
-        self.actions.push(Action::Send(link, message));
+        self.actions.send(link, message);
     }
 
     fn transition(&mut self, now: Duration, transition: Transition) {
         match transition {
             Transition::Left => self.leave_role(now),
-            Transition::Abandons => self.counters.leaderships_abandoned += 1,
-            Transition::Looking => self.elections.on_looking(now),
+            Transition::Abandons => self.stats.count_abandoned_leadership(),
+            Transition::Looking => self.stats.on_looking(now),
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => self.role = Role::Following(Box::new(FollowerState::new(link))),
             Transition::Stale => {
@@ -125,15 +128,15 @@ impl Replica {
             self.serving = false;
             self.outbox.close_all(false);
             self.local_sessions = Sessions::new(self.tick_time());
-            self.counters.unavailable_since = Some(now);
-            self.plan_read_only(now);
+            self.stats.on_unavailable(now);
+            self.read_only.schedule(&self.zab, now);
         } else {
-            self.resume_read_only(now);
+            self.read_only.resume(now);
         }
     }
 
     fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
-        let duration = self.elections.on_elected(now, state);
+        let duration = self.stats.on_elected(now, state);
 
         // Alerts look for these words in the logs of Apache's servers.
         let how = match duration {
@@ -142,7 +145,7 @@ impl Replica {
         };
         match state {
             PeerState::Leading => {
-                tracing::info!("LEADING - {how}, in round {}", self.peer.election().round());
+                tracing::info!("LEADING - {how}, in round {}", self.zab.election().round());
                 self.role = Role::Leading(Box::new(LeaderState::new(&self.options, now)));
             }
             PeerState::Following => tracing::info!("FOLLOWING - {how}: server {leader} was elected"),
@@ -150,51 +153,102 @@ impl Replica {
         }
     }
 
+    /// The tree may hold parts of transactions that are yet to come. Clients see it when this member has served it.
+    pub fn withhold_tree(&mut self) {
+        self.read_only.disable();
+    }
+
+    /// Ends read-only mode if this packet, which is the next one on `link`, begins a synchronization.
+    pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
+        if self.zab.begins_synchronization(link, kind, data) {
+            self.end_read_only();
+        }
+    }
+
+    /// Ends read-only mode and its sessions, because the tree is about to change.
+    fn end_read_only(&mut self) {
+        if self.read_only.suspend() {
+            self.local_sessions = Sessions::new(self.tick_time());
+            if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
+                self.outbox.close_all(false);
+            }
+        }
+    }
+
+    /// Returns true if the workers have yet to be told that read-only mode has ended.
+    pub fn is_ending_read_only(&self) -> bool {
+        self.read_only.has_ended() && self.outbox.has_close_all()
+    }
+
+    /// Returns true if this member serves read-only clients.
+    pub fn is_read_only(&self) -> bool {
+        self.read_only.is_on()
+    }
+
+    /// Tells the workers which feature flags of ClickHouse Keeper to offer in the current role.
+    pub(super) fn publish_features(&mut self) {
+        if self.options.rules.keeper_extensions {
+            let features = keeper::offered_features(&self.role, &self.read_only);
+            self.outbox.publish_features(features);
+        }
+    }
+
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.prepare_for_packet(link, message.kind, message.bytes());
         match (message.kind, &mut self.role) {
-            (PacketKind::Ack, _) => self.record_acknowledged(link, message.zxid, now),
-            (PacketKind::LeaderInfo, Role::Following(following)) if following.link == link => {
+            (PacketKind::Ack, _) => self.stats.on_acknowledged(&self.zab, link, message.zxid, now),
+            (PacketKind::LeaderInfo, Role::Following(following)) if following.link() == link => {
                 following.synchronizes_since = Some(now.uptime);
             }
-            (PacketKind::NewLeader, Role::Following(following)) if following.link == link && !self.serving => {
+            (PacketKind::NewLeader, Role::Following(following)) if following.link() == link && !self.serving => {
                 following.leaders_features = leaders_features(&message);
             }
             _ => {}
         }
 
-        self.step_with_log(Some(log), now.uptime, |peer, out| peer.on_message(now.uptime, link, message, out));
-        if let Some((link, message)) = self.delivered.take() {
+        self.step_with_log(Some(log), now.uptime, |zab, out| zab.on_message(now.uptime, link, message, out));
+        if let Some((link, message)) = self.actions.take_delivered() {
             self.on_delivered(tree, log, now, link, message);
         }
 
-        if matches!(&self.role, Role::Following(following) if following.link == link) {
+        if matches!(&self.role, Role::Following(following) if following.link() == link) {
             self.answer_syncs(tree);
         }
     }
 
     /// Handles a packet about sessions or requests, which the peer leaves to the replica.
     fn on_delivered(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
-        match &self.role {
+        match &mut self.role {
             Role::Leading(_) => self.on_learner_request(tree, log, now, link, &message),
-            Role::Following(following) if following.link == link => match message.extension(Extension::SessionMoved) {
-                Some(session) => self.on_session_moved(SessionId(session as i64)),
-                None => self.on_leader_reply(now.uptime, &message),
-            },
-            _ => self.on_observer_request(now.uptime, link, message),
+            Role::Following(following) if following.link() == link => {
+                match message.extension(Extension::SessionMoved) {
+                    Some(session) => self.on_session_moved(SessionId(session as i64)),
+                    None => self.on_leader_reply(now.uptime, &message),
+                }
+            }
+            Role::Following(following) => {
+                if let Err(packet) = following.on_observer_request(link, message, &mut self.actions, &mut self.outbox) {
+                    self.refuse(now.uptime, link, packet);
+                }
+            }
+            Role::Idle => {}
         }
     }
 
     /// Handles expired timers.
     pub fn tick(&mut self, now: Duration) {
-        self.begin_read_only(now);
-        self.step(now, |peer, out| peer.tick(now, out));
+        if self.read_only.begin_if_due(&self.zab, now) {
+            self.outbox.close_all(true);
+            self.publish_features();
+        }
+
+        self.step(now, |zab, out| zab.tick(now, out));
     }
 
     /// The earliest time at which [`Replica::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
-        self.peer.deadline().into_iter().chain(self.read_only_from()).min()
+        self.zab.deadline().into_iter().chain(self.read_only.deadline(&self.zab)).min()
     }
 
     /// Passes an event to the peer that concerns neither the log nor the tree, such as [`Peer::accepted`].
@@ -204,42 +258,49 @@ impl Replica {
 
     /// See [`Peer::durable`].
     pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
-        self.step_with_log(Some(log), now, |peer, out| peer.durable(now, durable, out));
+        self.step_with_log(Some(log), now, |zab, out| zab.durable(now, durable, out));
     }
 
     /// See [`Peer::log_is`].
     pub fn log_is(&mut self, now: Duration, state: LogState) {
-        self.step(now, |peer, out| peer.log_is(now, state, out));
+        self.step(now, |zab, out| zab.log_is(now, state, out));
     }
 
     /// See [`Peer::notified`].
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
-        self.step(now, |peer, out| peer.notified(now, from, notification, out));
+        self.step(now, |zab, out| zab.notified(now, from, notification, out));
     }
 
     /// See [`Peer::dialed`].
     pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>) {
-        self.step(now, |peer, out| peer.dialed(now, to, link, out));
+        self.step(now, |zab, out| zab.dialed(now, to, link, out));
     }
 
     /// See [`Peer::accepted`].
     pub fn accepted(&mut self, now: Duration, link: LinkId) {
-        self.step(now, |peer, out| peer.accepted(now, link, out));
+        self.step(now, |zab, out| zab.accepted(now, link, out));
     }
 
     /// See [`Peer::lost`].
     pub fn lost(&mut self, now: Duration, link: LinkId, why: &str) {
-        self.step(now, |peer, out| peer.lost(now, link, why, out));
+        self.step(now, |zab, out| zab.lost(now, link, why, out));
+    }
+
+    /// A leader's snapshot has arrived, and is about to replace the history.
+    pub fn snapshot_arrived(&mut self, now: Now, tree: &Tree) {
+        if let Some(text) = reconfigured(tree) {
+            self.step(now.uptime, |zab, out| zab.snapshot_arrived(text.as_bytes(), out));
+        }
     }
 
     /// The snapshot that arrived on the link is durable and is the whole history now.
     pub fn loaded(&mut self) {
-        let Some((_, learner)) = self.peer.learner() else { return };
-        if self.peer.has_diverged() {
-            self.resynced_in_epoch = Some(learner.epoch());
+        let Some((_, learner)) = self.zab.learner() else { return };
+        if self.zab.has_diverged() {
+            self.verifier.on_resynced(learner.epoch());
         }
 
-        self.peer.loaded();
+        self.zab.loaded();
         self.proposals.clear();
         // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode
         // yet.
@@ -248,19 +309,19 @@ impl Replica {
 
     /// See [`Peer::truncated`].
     pub fn truncated(&mut self, end: Zxid) {
-        self.peer.truncated(end);
+        self.zab.truncated(end);
         self.proposals.clear();
     }
 
     /// See [`Peer::reloaded`].
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
         self.proposals.clear();
-        self.step(now, |peer, out| peer.reloaded(now, end, out))
+        self.step(now, |zab, out| zab.reloaded(now, end, out))
     }
 
     /// See [`Peer::truncation_refused`].
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
         self.proposals.clear();
-        self.step(now, |peer, out| peer.truncation_refused(now, end, why, out));
+        self.step(now, |zab, out| zab.truncation_refused(now, end, why, out));
     }
 }

@@ -12,20 +12,14 @@
 //! A tree that is known to be wrong or incomplete is not served. But a restart forgets whether the end of the log was
 //! committed.
 //!
-//! **Not here**: handshakes and reads ([`crate::clients::worker`]).
+//! **Not here**: closing connections ([`super::protocol`]), handshakes and reads ([`crate::clients::worker`]).
 
-use super::Replica;
-use crate::mutation::{self, Mutation};
-use crate::requests::WriteRequest;
-use crate::requests::session::Sessions;
-use corral_engine::Tree;
-use corral_proto::peer::PacketKind;
-use corral_proto::{ErrorCode, OpCode, Zxid};
-use corral_zab::LinkId;
+use corral_proto::Zxid;
+use corral_zab::Peer;
 use std::time::Duration;
 
 /// The state of the read-only service.
-pub(super) enum ReadOnly {
+enum State {
     /// It does not begin: it is not enabled, or clients must not see this tree.
     Off,
     /// It begins at this time, unless a synchronization begins before.
@@ -38,86 +32,79 @@ pub(super) enum ReadOnly {
     Postponed(Duration),
 }
 
-impl Replica {
+/// Decides when the read-only service begins and ends.
+pub(super) struct ReadOnlyMode {
+    /// How long the member must be without a quorum. `None` if the service is not enabled.
+    delay: Option<Duration>,
+    state: State,
+}
+
+impl ReadOnlyMode {
+    pub(super) fn new(delay: Option<Duration>) -> ReadOnlyMode {
+        ReadOnlyMode { delay, state: State::Off }
+    }
+
     /// This member has no quorum from now on. Its tree is the one that it has served or restored.
-    pub(super) fn plan_read_only(&mut self, now: Duration) {
-        let has_history = self.epochs().current > 0 || self.epochs().last > Zxid::ZERO;
-        let may_serve = has_history && !self.peer.is_lost() && !self.peer.has_diverged();
-        self.read_only = match self.options.read_only_after {
-            Some(after) if may_serve => ReadOnly::From(now + after),
-            _ => ReadOnly::Off,
+    pub(super) fn schedule(&mut self, zab: &Peer, now: Duration) {
+        let has_history = zab.epochs().current > 0 || zab.epochs().last > Zxid::ZERO;
+        let may_serve = has_history && !zab.is_lost() && !zab.has_diverged();
+        self.state = match self.delay {
+            Some(delay) if may_serve => State::From(now + delay),
+            _ => State::Off,
         };
     }
 
-    /// The tree may hold parts of transactions that are yet to come. Clients see it when this member has served it.
-    pub fn withhold_tree(&mut self) {
-        self.read_only = ReadOnly::Off;
+    /// Keeps the service off until it is scheduled again.
+    pub(super) fn disable(&mut self) {
+        self.state = State::Off;
     }
 
     /// The time at which the service begins. `None` if this member is synchronizing or serves, or if it does not begin.
-    pub(super) fn read_only_from(&self) -> Option<Duration> {
-        match self.read_only {
-            ReadOnly::From(at) if !self.peer.serves() => Some(at),
+    pub(super) fn deadline(&self, zab: &Peer) -> Option<Duration> {
+        match self.state {
+            State::From(at) if !zab.serves() => Some(at),
             _ => None,
         }
     }
 
-    /// Begins the service if it is time.
-    pub(super) fn begin_read_only(&mut self, now: Duration) {
-        if self.read_only_from().is_some_and(|at| at <= now) {
+    /// Begins the service if its deadline has passed. Returns true if it did: the caller must close all connections.
+    #[must_use]
+    pub(super) fn begin_if_due(&mut self, zab: &Peer, now: Duration) -> bool {
+        let is_due = self.deadline(zab).is_some_and(|at| at <= now);
+        if is_due {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
-            self.read_only = ReadOnly::On;
-            self.outbox.close_all(true);
-            self.publish_features();
+            self.state = State::On;
         }
+        is_due
     }
 
-    /// Ends the service if this packet, which is the next one on `link`, begins a synchronization.
-    pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
-        if self.peer.begins_synchronization(link, kind, data) {
-            self.end_read_only();
+    /// Ends or postpones the service. Returns true if it was on: the caller must close its sessions and connections.
+    #[must_use]
+    pub(super) fn suspend(&mut self) -> bool {
+        let was_on = self.is_on();
+        match self.state {
+            State::From(at) => self.state = State::Postponed(at),
+            State::On => self.state = State::Ended,
+            State::Off | State::Ended | State::Postponed(_) => {}
         }
-    }
-
-    /// Returns true if the workers have yet to be told that the service has ended.
-    pub fn is_ending_read_only(&self) -> bool {
-        matches!(self.read_only, ReadOnly::Ended) && self.outbox.has_close_all()
-    }
-
-    /// Ends the service, because the tree is about to change.
-    pub(super) fn end_read_only(&mut self) {
-        match self.read_only {
-            ReadOnly::From(at) => self.read_only = ReadOnly::Postponed(at),
-            ReadOnly::On => {
-                self.read_only = ReadOnly::Ended;
-                self.local_sessions = Sessions::new(self.tick_time());
-                if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                    self.outbox.close_all(false);
-                }
-            }
-            ReadOnly::Off | ReadOnly::Ended | ReadOnly::Postponed(_) => {}
-        }
+        was_on
     }
 
     /// This member has left its role before it has served.
-    pub(super) fn resume_read_only(&mut self, now: Duration) {
-        match self.read_only {
-            ReadOnly::Ended => self.read_only = ReadOnly::From(now),
-            ReadOnly::Postponed(at) => self.read_only = ReadOnly::From(at),
-            ReadOnly::Off | ReadOnly::From(_) | ReadOnly::On => {}
+    pub(super) fn resume(&mut self, now: Duration) {
+        match self.state {
+            State::Ended => self.state = State::From(now),
+            State::Postponed(at) => self.state = State::From(at),
+            State::Off | State::From(_) | State::On => {}
         }
     }
 
-    /// Returns true if this member serves read-only clients.
-    pub fn is_read_only(&self) -> bool {
-        matches!(self.read_only, ReadOnly::On)
+    pub(super) fn is_on(&self) -> bool {
+        matches!(self.state, State::On)
     }
 
-    /// Refuses a write or a `sync` of a read-only client, or closes its session.
-    pub(super) fn answer_read_only(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
-        if self.is_read_only() && self.local_sessions.is_owned_by(request.conn, request.session) {
-            let error = if request.op == OpCode::CloseSession { 0 } else { ErrorCode::NotReadOnly.code() };
-            self.answer_locally(tree, request, error);
-        }
+    /// Returns true if the service was on when it was suspended.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.state, State::Ended)
     }
 }

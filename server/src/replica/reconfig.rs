@@ -1,21 +1,17 @@
-//! The `reconfig` request, and the node `/zookeeper/config`, in which clients read the members.
+//! Validates `reconfig` requests, and maintains the node `/zookeeper/config`, in which clients read the members.
 //!
 //! **Invariant**: while a member serves, the node has the newest configuration that its tree has caught up with.
 //!
 //! **Not here**: what may change and how it is committed ([`corral_zab`]), the files ([`crate::membership_store`]).
 
-use super::clients::Ordered;
-use super::{Now, Replica};
 use crate::mutation::{self, Mutation};
-use crate::requests::sequencer::TxnContext;
 use corral_engine::Tree;
-use corral_engine::txnlog::GroupCommit;
-use corral_proto::{ErrorCode, OpCode, Request, SessionId, Txn, Zxid};
-use corral_zab::{Configuration, Membership};
+use corral_proto::{ErrorCode, OpCode, Request, SessionId, Zxid};
+use corral_zab::{Configuration, Membership, Peer};
 use std::sync::Arc;
 
 /// The text in `/zookeeper/config`, if a reconfiguration has written it.
-fn reconfigured(tree: &Tree) -> Option<&str> {
+pub(super) fn reconfigured(tree: &Tree) -> Option<&str> {
     let (text, modified) = tree.config();
     str::from_utf8(text).ok().filter(|text| Configuration::version_in(text) == Some(modified))
 }
@@ -32,80 +28,42 @@ pub fn with_logged_change(stored: Membership, tree: &Tree, epoch: u32) -> Member
     if is_pending { stored.with_pending(Some(Arc::new(logged))) } else { stored }
 }
 
-impl Replica {
-    /// Decides a `reconfig` request, and appends the resulting transaction to the log.
-    pub(super) fn reconfigure(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
-        let Ordered { source, identities, body, .. } = request;
-        let session = source.session;
-        let checked = self.check_reconfig(session, body);
+/// Returns the configuration that a `reconfig` request leads to, if the protocol allows that change.
+pub(super) fn check_reconfig(zab: &Peer, session: SessionId, body: &[u8]) -> Result<Configuration, ErrorCode> {
+    let Ok(Request::Reconfig(request)) = Request::decode(OpCode::Reconfig, body) else {
+        return Err(ErrorCode::MarshallingError);
+    };
 
-        let mut accepted = None;
-        self.append_txn(log, now, source, |leading, zxid, append| {
-            let next = match checked {
-                Ok(next) => next.with_version(zxid),
-                Err(error) => return append(Txn::Error(error.code()), None),
-            };
-
-            let text = next.to_string();
-            let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
-            match leading.sequencer.reconfigure(tree, context, &text) {
-                Ok(txn) => {
-                    accepted = Some(next);
-                    append(txn, leading.sequencer.digest(tree, &txn));
-                }
-                Err(error) => append(Txn::Error(error.code()), None),
-            }
-        });
-
-        if let Some(next) = accepted {
-            self.step(now.uptime, |peer, out| peer.reconfigure(next, out));
+    match zab.check_reconfig(&request) {
+        Ok(next) => Ok(next),
+        Err(refusal) => {
+            tracing::info!("a reconfiguration of session {session} is refused: {}", refusal.why);
+            Err(refusal.code)
         }
     }
+}
 
-    /// Returns the configuration that a `reconfig` request leads to, if the protocol allows that change.
-    fn check_reconfig(&self, session: SessionId, body: &[u8]) -> Result<Configuration, ErrorCode> {
-        let Ok(Request::Reconfig(request)) = Request::decode(OpCode::Reconfig, body) else {
-            return Err(ErrorCode::MarshallingError);
-        };
-
-        match self.peer.check_reconfig(&request) {
-            Ok(next) => Ok(next),
-            Err(refusal) => {
-                tracing::info!("a reconfiguration of session {session} is refused: {}", refusal.why);
-                Err(refusal.code)
-            }
-        }
+/// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change
+/// that the tree has applied stays, because a learner that gets a snapshot of this tree must store that change
+/// first.
+pub(super) fn publish_members(zab: &Peer, tree: &mut Tree) {
+    let options = zab.options();
+    if options.is_standalone {
+        return;
     }
 
-    /// A leader's snapshot has arrived, and is about to replace the history.
-    pub fn snapshot_arrived(&mut self, now: Now, tree: &Tree) {
-        if let Some(text) = reconfigured(tree) {
-            self.step(now.uptime, |peer, out| peer.snapshot_arrived(text.as_bytes(), out));
-        }
+    let committed = zab.published_configuration();
+    if options.reconfig.is_none() {
+        let published = Configuration::clone(committed).without_secure_ports();
+        return tree.set_config(&published.to_string());
+    }
+    if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) {
+        return;
     }
 
-    /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change
-    /// that the tree has applied stays, because a learner that gets a snapshot of this tree must store that change
-    /// first.
-    pub(super) fn publish_members(&self, tree: &mut Tree) {
-        let options = self.peer.options();
-        if options.is_standalone {
-            return;
-        }
-
-        let committed = self.peer.published_configuration();
-        if options.reconfig.is_none() {
-            let published = Configuration::clone(committed).without_secure_ports();
-            return tree.set_config(&published.to_string());
-        }
-        if mutation::is_on(Mutation::TheConfigNodeIsNotPublished) {
-            return;
-        }
-
-        let (_, version_in_tree) = tree.config();
-        let pending = self.peer.membership().pending().map(|pending| pending.version());
-        if pending != Some(version_in_tree) && committed.version() <= tree.last_applied() {
-            tree.set_config_at(&committed.to_string(), committed.version());
-        }
+    let (_, version_in_tree) = tree.config();
+    let pending = zab.membership().pending().map(|pending| pending.version());
+    if pending != Some(version_in_tree) && committed.version() <= tree.last_applied() {
+        tree.set_config_at(&committed.to_string(), committed.version());
     }
 }

@@ -7,24 +7,35 @@
 //! **Invariant** (R2): the worker checks such a handshake again, so no client is served an older state than it has
 //! seen.
 //!
+//! Local sessions (`localSessionsEnabled`) are known only to this member, and cost no transaction.
+//! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when this
+//! member changes its role. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused.
+//! The sessions of read-only clients are local, too ([`super::read_only`]).
+//!
+//! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local
+//! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
+//!
 //! **Not here**: the handshake on the connection ([`crate::clients::worker`]), the table of sessions
 //! ([`crate::requests::session`]), requests ([`super::clients`]).
 
-use super::clients::Ordered;
-use super::following::{Forwarded, Requester, SessionClient};
-use super::leading::WaitingRenewal;
+use super::clients::{Ordered, Scope};
+use super::following::{Forwarded, SessionClient};
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, charge, millis};
-use crate::mutation::{self, Mutation};
 use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
-use crate::requests::session::{self, ConnId, Owner};
+use crate::requests::session::{self, ConnId, Owner, SessionIds};
+use crate::requests::throttle::{Throttle, ThrottleState};
+use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
+use corral_proto::keeper::{Batch, Write};
 use corral_proto::peer::PacketKind;
-use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
-use corral_proto::{Jute, OpCode, SessionId, Txn, Xid, Zxid};
+use corral_proto::peer::learner::{ActiveSession, Revalidated};
+use corral_proto::request::{CreateRequest, Lifetime};
+use corral_proto::response::Response;
+use corral_proto::{CreateMode, Jute, MultiOp, OpCode, Request, SessionId, Txn, Xid, Zxid};
+use corral_zab::LinkId;
 use corral_zab::message::Message;
-use corral_zab::{Action, LinkId};
 use std::time::Duration;
 
 /// How many expired sessions are closed in one step. Many may expire at once, and other requests must not
@@ -32,9 +43,35 @@ use std::time::Duration;
 const EXPIRE_STEP: usize = 256;
 /// No more sessions expire while this many are being closed.
 const CLOSING_MAX: usize = 2048;
-/// Upper bound for the handshakes that wait for a transaction.
-/// Further clients are refused, and try another server. Each waiting one takes 24 bytes.
-const WAITING_MAX: usize = 4096;
+
+/// Limits the rate of handshakes, and assigns the ids of new sessions. Both outlast changes of role.
+pub(super) struct SessionGate {
+    ids: SessionIds,
+    throttle: Option<Throttle>,
+}
+
+impl SessionGate {
+    pub(super) fn new(first_id: SessionId, throttle: Option<Throttle>) -> SessionGate {
+        SessionGate { ids: SessionIds::new(first_id), throttle }
+    }
+
+    /// Returns true if the rate limit allows another new or resumed session.
+    fn admits(&mut self, is_resumed: bool, now: Duration) -> bool {
+        match &mut self.throttle {
+            Some(throttle) => throttle.admits(is_resumed, now),
+            None => true,
+        }
+    }
+
+    /// Returns an id that no session in `tree` has.
+    fn next_id(&mut self, tree: &Tree) -> SessionId {
+        self.ids.next(|id| tree.sessions().contains_key(&id))
+    }
+
+    pub(super) fn throttle_state(&self) -> ThrottleState {
+        self.throttle.as_ref().map(Throttle::state).unwrap_or_default()
+    }
+}
 
 impl Replica {
     /// Opens a new session for a client.
@@ -43,7 +80,7 @@ impl Replica {
             return self.outbox.close(conn);
         }
 
-        let session = self.session_ids.next(|id| tree.sessions().contains_key(&id));
+        let session = self.session_gate.next_id(tree);
         if self.options.local_sessions != LocalSessions::Off || self.is_read_only() {
             return self.open_local(now.uptime, conn, session, timeout_ms);
         }
@@ -58,7 +95,7 @@ impl Replica {
                 // The id of a new session is unique by itself.
                 let forwarded = Forwarded { number: client.xid, client, reads: None, charge: charge(0, None) };
                 following.forward(session, forwarded);
-                self.forward_create_session(session, timeout_ms);
+                following.send_create_session(session, timeout_ms, &mut self.actions);
             }
             Role::Idle => self.open_local(now.uptime, conn, session, timeout_ms),
         }
@@ -84,13 +121,6 @@ impl Replica {
         });
     }
 
-    /// Requests the creation of a session from the leader.
-    pub(super) fn forward_create_session(&mut self, session: SessionId, timeout_ms: i32) {
-        let body = timeout_ms.to_be_bytes();
-        let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body };
-        self.forward(request, None);
-    }
-
     /// Resumes a session on another connection. Its former connection is closed only after the password is
     /// verified. (Apache closes it before, so anybody could close it.)
     pub fn renew_session(&mut self, now: Now, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32) {
@@ -98,14 +128,18 @@ impl Replica {
             return self.outbox.close(conn);
         }
 
-        self.counters.resumed += 1;
+        self.stats.count_resumption();
         if password != session::password(id) {
             return self.outbox.reject_session(conn);
         }
 
         let is_global = self.local_sessions.timeout(id).is_none() && !self.is_read_only();
         let sessions = match &mut self.role {
-            Role::Following(_) if is_global => return self.request_revalidation(conn, id, timeout_ms),
+            Role::Following(following) if is_global => {
+                let client = SessionClient { conn, timeout_ms };
+                following.request_revalidation(id, client, &self.options.peer, &mut self.actions, &mut self.outbox);
+                return;
+            }
             Role::Leading(leading) if is_global => &mut leading.sessions,
             _ => &mut self.local_sessions,
         };
@@ -119,107 +153,44 @@ impl Replica {
         self.outbox.accept_session(conn, id, timeout_ms);
     }
 
-    /// On a learner: asks the leader whether a client may resume its session here.
-    fn request_revalidation(&mut self, conn: ConnId, session: SessionId, timeout_ms: i32) {
-        let Role::Following(following) = &mut self.role else { return };
-
-        // Requests that still arrive on the client's earlier connection must not be forwarded after
-        // this packet. The leader would order them after requests that the client has sent through
-        // other servers in the meantime.
-        let former_owner = following.clients.remove(&session);
-        if self.options.peer.has_observer_masters {
-            following.session_links.insert(session, following.link);
-        }
-        let requester = Requester::Client(SessionClient { conn, timeout_ms });
-        following.renewals.entry(session).or_default().push_back(requester);
-
-        let body = ActiveSession { session, timeout_ms }.to_vec();
-        let message = Message::with(PacketKind::Revalidate, Zxid(-1), body);
-        self.actions.push(Action::Send(following.link, message));
-
-        if let Some(former_owner) = former_owner {
-            self.outbox.close(former_owner.conn);
-        }
-    }
-
     /// On a leader: moves a session to the learner on `link`, and queues the reply.
     pub(super) fn revalidate(&mut self, now: Duration, link: LinkId, request: &Message) {
         let Role::Leading(leading) = &mut self.role else { return };
         let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(request.bytes()) else {
             return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
         };
-        self.counters.revalidated += 1;
+        self.stats.count_revalidation();
 
         let renewed = leading.sessions.move_to(session, millis(timeout_ms), Owner::Learner(link), now);
         let body = Revalidated { session, valid: renewed.is_some() }.to_vec();
         let reply = Message::with(PacketKind::Revalidate, request.zxid, body);
-        leading.renewals.push_back(WaitingRenewal { zxid: self.peer.epochs().last, link, reply });
+        leading.defer_renewal(self.zab.epochs().last, link, reply);
 
         if let Some(Some(Owner::Client(former_conn))) = renewed {
             self.outbox.close(former_conn);
         }
-        self.answer_renewals();
+        leading.answer_renewals(&self.zab, &mut self.actions);
     }
 
-    /// Sends the answers to learners' questions about sessions that wait for no proposal any more.
-    pub(super) fn answer_renewals(&mut self) {
-        let Role::Leading(leading) = &mut self.role else { return };
-        // The mutation stands for the whole bug: a request of an earlier connection takes the place of a later one.
-        let proposed = if mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
-            Zxid(i64::MAX)
-        } else {
-            self.peer.leadership().map_or(Zxid::ZERO, |leadership| leadership.proposed())
-        };
-
-        while let Some(renewal) = leading.renewals.pop_front_if(|renewal| renewal.zxid <= proposed) {
-            self.actions.push(Action::Send(renewal.link, renewal.reply));
-        }
-    }
-
-    /// On a learner: passes the result of a revalidation to the client or observer that waits for it.
-    pub(super) fn on_revalidated(&mut self, message: &Message) {
+    /// The master of this observer has refused a request, because its session has moved.
+    pub(super) fn on_session_moved(&mut self, session: SessionId) {
         let Role::Following(following) = &mut self.role else { return };
-        let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
-        let Some(waiting) = following.renewals.get_mut(&session) else { return };
-        let Some(requester) = waiting.pop_front() else { return };
-
-        let is_latest = waiting.is_empty();
-        if is_latest {
-            following.renewals.remove(&session);
+        // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is
+        // undecided.
+        let global = following.detach_client(session);
+        if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
+            self.outbox.close(conn);
         }
-        if !valid {
-            following.session_links.remove(&session);
-        }
-
-        let client = match requester {
-            Requester::Client(client) => client,
-            Requester::Observer(link) => return self.actions.push(Action::Send(link, message.clone())),
-        };
-        if !valid {
-            return self.outbox.reject_session(client.conn);
-        }
-        if !is_latest {
-            // The session has been resumed again meanwhile, here or on an observer. The leader cannot tell these apart.
-            return self.outbox.close(client.conn);
-        }
-
-        if let Some(former_owner) = following.clients.insert(session, client) {
-            self.outbox.close(former_owner.conn);
-        }
-        self.outbox.accept_session(client.conn, session, client.timeout_ms);
     }
 
     /// Returns true if a client may open a session here now, or resume its session (`is_resumed`).
     fn admits(&mut self, is_resumed: bool, now: Duration) -> bool {
         if !self.takes_clients() {
-            self.counters.sent_away += 1;
+            self.stats.count_refused_client();
             return false;
         }
 
-        match &mut self.throttle {
-            Some(throttle) => throttle.admits(is_resumed, now),
-            None => true,
-        }
+        self.session_gate.admits(is_resumed, now)
     }
 
     /// Resumes the handshake of a connection when the logged transaction `seen` is applied. A learner that lacks it
@@ -230,11 +201,8 @@ impl Replica {
         }
 
         let may_wait = self.serving && self.takes_clients() && seen <= self.durable_upto();
-        if may_wait
-            && let Role::Leading(leading) = &mut self.role
-            && leading.handshakes.len() < WAITING_MAX
-        {
-            leading.handshakes.push((seen, conn));
+        if may_wait && let Role::Leading(leading) = &mut self.role {
+            leading.defer_handshake(conn, seen, &mut self.outbox);
         } else {
             self.outbox.close(conn);
         }
@@ -243,16 +211,8 @@ impl Replica {
     /// The number of handshakes that wait.
     pub fn handshakes_awaiting_commit(&self) -> usize {
         match &self.role {
-            Role::Leading(leading) => leading.handshakes.len(),
+            Role::Leading(leading) => leading.deferred_handshakes(),
             _ => 0,
-        }
-    }
-
-    /// Resumes the handshakes whose transaction is in the tree now.
-    pub(super) fn resume_handshakes(&mut self, tree: &Tree) {
-        let Role::Leading(leading) = &mut self.role else { return };
-        for (_, conn) in leading.handshakes.extract_if(.., |(seen, _)| *seen <= tree.last_applied()) {
-            self.outbox.resume_handshake(conn);
         }
     }
 
@@ -266,9 +226,7 @@ impl Replica {
         match &mut self.role {
             Role::Following(following) => {
                 for session in sessions {
-                    if let Some(client) = following.clients.get(session) {
-                        following.touched_sessions.insert(*session, client.timeout_ms);
-                    }
+                    following.touch(*session);
                 }
             }
             Role::Leading(leading) => {
@@ -329,7 +287,7 @@ impl Replica {
             // The session was opened when its transaction was ordered. Its timeout starts now.
             (Role::Leading(leading), _) => leading.sessions.touch(session, now),
             (Role::Following(following), TxnOrigin::Client(client)) => {
-                following.clients.insert(session, SessionClient { conn: client.conn, timeout_ms });
+                following.attach_client(session, SessionClient { conn: client.conn, timeout_ms });
             }
             _ => {}
         }
@@ -349,12 +307,140 @@ impl Replica {
                     Owner::Learner(_) => None,
                 }
             }
-            Role::Following(following) => {
-                following.touched_sessions.remove(&session);
-                following.forget(session);
-                following.clients.remove(&session).map(|client| client.conn)
-            }
+            Role::Following(following) => following.session_closed(session),
             Role::Idle => None,
         }
+    }
+}
+
+/// Local sessions.
+impl Replica {
+    /// Opens a local session.
+    pub(super) fn open_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
+        self.local_sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now);
+        self.outbox.accept_session(conn, session, timeout_ms);
+    }
+
+    /// Does what a request needs if its session is local. Returns `None` if nothing is left to do.
+    pub(super) fn scope_of(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        request: &WriteRequest<'_>,
+    ) -> Option<Scope> {
+        let WriteRequest { conn, session, op, body, .. } = *request;
+        let Some(timeout) = self.local_sessions.timeout(session) else { return Some(Scope::Global) };
+        if !self.local_sessions.is_owned_by(conn, session) {
+            return None;
+        }
+        self.local_sessions.touch(session, now.uptime);
+
+        if op == OpCode::CloseSession {
+            // The reply must not overtake those to earlier requests. Then it takes their way.
+            if self.has_unanswered(conn, session) {
+                self.local_sessions.start_closing(session);
+                return Some(Scope::Local);
+            }
+            self.answer_locally(tree, request, 0);
+            return None;
+        }
+
+        if !creates_ephemeral(op, body) {
+            return Some(Scope::Local);
+        }
+        if self.options.local_sessions != LocalSessions::WithUpgrade {
+            return Some(Scope::Refused);
+        }
+
+        self.upgrade(tree, log, now, conn, session, timeout.as_millis() as i32);
+        Some(Scope::Global)
+    }
+
+    fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
+        if self.proposals.has_request_of(conn) {
+            return true;
+        }
+
+        match &self.role {
+            Role::Leading(leading) => leading.syncs.iter().any(|sync| sync.client.conn == conn),
+            Role::Following(following) => following.has_unanswered(conn, session),
+            Role::Idle => false,
+        }
+    }
+
+    /// Replies to a request without a transaction. A `closeSession` ends the session.
+    pub(super) fn answer_locally(&mut self, tree: &Tree, request: &WriteRequest<'_>, error: i32) {
+        let closes_session = request.op == OpCode::CloseSession;
+        if closes_session {
+            self.local_sessions.close(request.session);
+        }
+
+        if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
+        }
+        self.outbox.reply(PendingClient::of(request), tree.last_applied(), error, &Response::Empty, closes_session);
+    }
+
+    /// Makes a local session global. The transaction is ordered right before the client's request, and has no reply.
+    fn upgrade(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        conn: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
+        self.local_sessions.close(session);
+
+        if let Role::Following(following) = &mut self.role {
+            following.attach_client(session, SessionClient { conn, timeout_ms });
+            following.send_create_session(session, timeout_ms, &mut self.actions);
+        } else {
+            let source = TxnSource::of_session(session, TxnOrigin::Nobody);
+            self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
+        }
+    }
+
+    /// Returns true if a leader may carry out a learner's request for a session that it does not know.
+    pub(super) fn is_learners_local_request(&self, session: SessionId, op: OpCode, body: &[u8]) -> bool {
+        let Role::Leading(leading) = &self.role else { return false };
+        self.options.local_sessions != LocalSessions::Off
+            && leading.sessions.timeout(session).is_none()
+            && !leading.closed_sessions.contains(session)
+            && !creates_ephemeral(op, body)
+    }
+
+    /// Ends at most `limit` local sessions whose timeout is over, and returns them.
+    fn expire_local(&mut self, now: Duration, limit: usize) -> Vec<SessionId> {
+        let expired = self.local_sessions.expired(now, limit);
+        for session in &expired {
+            if let Some(Owner::Client(conn)) = self.local_sessions.close(*session) {
+                self.outbox.close(conn);
+            }
+        }
+        expired
+    }
+}
+
+/// Returns true if a request creates an ephemeral node.
+fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
+    let is_ephemeral = |create: CreateRequest<'_>| {
+        CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)
+    };
+    let is_ephemeral_write = |write: Write<'_>| match write {
+        Write::Standard(MultiOp::Create(create) | MultiOp::Create2(create)) | Write::CreateIfNotExists(create) => {
+            is_ephemeral(create)
+        }
+        _ => false,
+    };
+
+    if op == OpCode::Multi {
+        return Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write));
+    }
+    match Request::decode(op, body) {
+        Ok(Request::Create(create) | Request::Create2(create)) => is_ephemeral(create),
+        _ => false,
     }
 }

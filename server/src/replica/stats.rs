@@ -1,16 +1,18 @@
 //! The metrics that a replica reports to operators.
 //!
+//! **Invariant**: metrics never influence what the replica does. The other files only report events.
+//!
 //! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output
 //! ([`crate::admin`]).
 
-use super::txn_ages::{LogPosition, TxnTimes};
+use super::txn_ages::{LogPosition, TxnAges, TxnTimes};
 use super::{Now, Replica, Role};
-use crate::requests::throttle::{Throttle, ThrottleState};
+use crate::requests::throttle::ThrottleState;
 use crate::stages::distribution::Tally;
 use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
 use corral_proto::{SessionId, Zxid};
-use corral_zab::{LinkId, Phase};
+use corral_zab::{LinkId, Peer, Phase};
 use std::time::Duration;
 
 /// Counters since the start. Times are in µs.
@@ -28,14 +30,12 @@ pub struct ReplicaCounters {
     pub synchronized: Tally,
     /// Clients that wanted to resume a session here.
     pub resumed: u64,
-    /// As a leader: learners' questions about such sessions.
+    /// As a leader: learners' requests to revalidate such sessions.
     pub revalidated: u64,
     /// Clients that were sent away, because this member did not serve.
     pub sent_away: u64,
     /// How often it stopped leading because a voter looked for a leader again.
     pub leaderships_abandoned: u64,
-    /// Since when it has not served. `None` if it serves.
-    pub(super) unavailable_since: Option<Duration>,
 }
 
 /// The elections in which a member took part.
@@ -51,39 +51,49 @@ pub struct ElectionCounters {
     pub leads_since: Option<Duration>,
 }
 
-impl ElectionCounters {
+/// Turns the events of a replica into its metrics.
+#[derive(Default)]
+pub(super) struct StatsRecorder {
+    counters: ReplicaCounters,
+    elections: ElectionCounters,
+    ages: TxnAges,
+    /// The number of proposals made since the start.
+    proposed: u64,
+    /// Since when this member has not served. `None` if it serves.
+    unavailable_since: Option<Duration>,
+}
+
+impl StatsRecorder {
     /// Records that an election begins.
     pub(super) fn on_looking(&mut self, now: Duration) {
-        self.count += 1;
-        self.since = Some(now);
-        self.leads_since = None;
+        self.elections.count += 1;
+        self.elections.since = Some(now);
+        self.elections.leads_since = None;
     }
 
     /// Records this member's new role. Returns the duration of the election, or `None` if there was none.
     pub(super) fn on_elected(&mut self, now: Duration, state: PeerState) -> Option<Duration> {
-        self.leads_since = (state == PeerState::Leading).then_some(now);
+        self.elections.leads_since = (state == PeerState::Leading).then_some(now);
 
-        let began = self.since.take()?;
+        let began = self.elections.since.take()?;
         let duration = now.saturating_sub(began);
-        self.times.time(duration);
+        self.elections.times.time(duration);
         Some(duration)
     }
-}
 
-impl Replica {
-    /// The counters since the start.
-    pub fn counters(&self) -> &ReplicaCounters {
-        &self.counters
+    /// Records that this member does not serve from now on.
+    pub(super) fn on_unavailable(&mut self, now: Duration) {
+        self.unavailable_since = Some(now);
     }
 
     /// Records that this member begins to serve.
-    pub(super) fn record_service(&mut self, now: Duration) {
+    pub(super) fn on_serving(&mut self, role: &mut Role, now: Duration) {
         self.ages.forget();
-        let Some(since) = self.counters.unavailable_since.take() else { return };
+        let Some(since) = self.unavailable_since.take() else { return };
 
         let downtime = now.saturating_sub(since);
         self.counters.unavailable.time(downtime);
-        match &mut self.role {
+        match role {
             Role::Following(following) => {
                 if let Some(since) = following.synchronizes_since.take() {
                     self.counters.synchronized.time(now.saturating_sub(since));
@@ -93,42 +103,90 @@ impl Replica {
         }
     }
 
-    /// Records how far the transactions are. Called in every turn, after the disk has reported.
-    pub fn record_steps(&mut self, now: Now) {
-        if !self.serving {
-            return self.ages.forget();
-        }
-        if self.has_committed() {
-            self.ages.begin_apply_wait(now.uptime);
-        }
-
-        let position =
-            LogPosition { logged: self.epochs().last, durable: self.durable_upto(), committed: self.committed() };
-        let times = &mut self.counters.times;
-        match self.peer.learner() {
-            None => self.ages.record_as_leader(position, now.wall_ms, times),
-            Some((_, learner)) if learner.is_observer() => self.ages.record_as_observer(position, now.wall_ms, times),
-            Some(_) => self.ages.record_as_follower(position, now.wall_ms, times),
-        }
-    }
-
-    /// Records that everything up to `upto` is in the tree.
-    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
-        self.ages.record_applied(upto, now, &mut self.counters.times);
-        if !self.has_committed() {
-            self.ages.end_apply_wait();
-        }
+    /// Records that a transaction, which its leader created at `created_ms`, was appended to the log.
+    pub(super) fn on_logged(&mut self, zxid: Zxid, created_ms: i64) {
+        self.counters.logged += 1;
+        self.ages.logged(zxid, created_ms);
     }
 
     /// Records that a learner has acknowledged everything up to `zxid`.
-    pub(super) fn record_acknowledged(&mut self, link: LinkId, zxid: Zxid, now: Now) {
-        let Some(leadership) = self.peer.leadership() else { return };
+    pub(super) fn on_acknowledged(&mut self, zab: &Peer, link: LinkId, zxid: Zxid, now: Now) {
+        let Some(leadership) = zab.leadership() else { return };
         // Only voters are counted, so their number is limited.
         if leadership.acknowledged(link).is_some()
             && let Some(voter) = leadership.learner(link)
             && let Some(us) = self.ages.age_us(zxid, now.wall_ms)
         {
             self.counters.times.acknowledged.entry(voter).or_default().record(us);
+        }
+    }
+
+    /// Records the ages of the transactions that were logged, became durable or were committed since the last call.
+    fn record_ages(&mut self, zab: &Peer, now: Now) {
+        let position =
+            LogPosition { logged: zab.epochs().last, durable: zab.durable_upto(), committed: zab.committed() };
+        let times = &mut self.counters.times;
+        match zab.learner() {
+            None => self.ages.record_as_leader(position, now.wall_ms, times),
+            Some((_, learner)) if learner.is_observer() => self.ages.record_as_observer(position, now.wall_ms, times),
+            Some(_) => self.ages.record_as_follower(position, now.wall_ms, times),
+        }
+    }
+
+    /// Counts a proposal of this leader.
+    pub(super) fn count_proposal(&mut self) {
+        self.proposed += 1;
+    }
+
+    /// Counts an applied transaction that no client of this member waits for.
+    pub(super) fn count_remote_txn(&mut self) {
+        self.ages.count_other();
+    }
+
+    /// Counts an attempt to resume a session here.
+    pub(super) fn count_resumption(&mut self) {
+        self.counters.resumed += 1;
+    }
+
+    /// Counts a learner's request to revalidate a session.
+    pub(super) fn count_revalidation(&mut self) {
+        self.counters.revalidated += 1;
+    }
+
+    /// Counts a client that was refused because this member does not serve.
+    pub(super) fn count_refused_client(&mut self) {
+        self.counters.sent_away += 1;
+    }
+
+    /// Counts a leadership that ended because a voter started an election.
+    pub(super) fn count_abandoned_leadership(&mut self) {
+        self.counters.leaderships_abandoned += 1;
+    }
+}
+
+impl Replica {
+    /// The counters since the start.
+    pub fn counters(&self) -> &ReplicaCounters {
+        &self.stats.counters
+    }
+
+    /// Records how far the transactions are. Called in every turn, after the disk has reported.
+    pub fn record_steps(&mut self, now: Now) {
+        if !self.serving {
+            return self.stats.ages.forget();
+        }
+        if self.has_committed() {
+            self.stats.ages.begin_apply_wait(now.uptime);
+        }
+
+        self.stats.record_ages(&self.zab, now);
+    }
+
+    /// Records that everything up to `upto` is in the tree.
+    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
+        self.stats.ages.record_applied(upto, now, &mut self.stats.counters.times);
+        if !self.has_committed() {
+            self.stats.ages.end_apply_wait();
         }
     }
 
@@ -142,7 +200,7 @@ impl Replica {
     pub fn sessions(&self) -> usize {
         match &self.role {
             Role::Leading(leading) => leading.sessions.len(),
-            Role::Following(following) => following.clients.len(),
+            Role::Following(following) => following.sessions(),
             _ => 0,
         }
     }
@@ -173,7 +231,7 @@ impl Replica {
 
     /// The number of proposals that this member has made as a leader.
     pub fn proposed(&self) -> u64 {
-        self.proposed
+        self.stats.proposed
     }
 
     /// From a leader: the number of `sync` requests of its own clients that wait.
@@ -183,7 +241,7 @@ impl Replica {
 
     /// The state of the limit on new and resumed sessions.
     pub fn throttle(&self) -> ThrottleState {
-        self.throttle.as_ref().map(Throttle::state).unwrap_or_default()
+        self.session_gate.throttle_state()
     }
 
     /// The number of logged transactions that are not applied yet.
@@ -198,8 +256,8 @@ impl Replica {
             return None;
         }
 
-        let learners = self.peer.leadership().map_or((0, 0), |leadership| leadership.synchronized());
-        Some((self.peer.state(), learners))
+        let learners = self.zab.leadership().map_or((0, 0), |leadership| leadership.synchronized());
+        Some((self.zab.state(), learners))
     }
 
     /// The phase of the protocol, in Apache's words. Empty for a standalone server.
@@ -208,7 +266,7 @@ impl Replica {
             return "";
         }
 
-        match self.peer.phase() {
+        match self.zab.phase() {
             Phase::Election => "election",
             Phase::Discovery => "discovery",
             Phase::Broadcast if self.serving => "broadcast",
@@ -218,6 +276,6 @@ impl Replica {
 
     /// The elections since the start.
     pub fn elections(&self) -> &ElectionCounters {
-        &self.elections
+        &self.stats.elections
     }
 }

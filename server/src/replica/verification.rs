@@ -3,11 +3,12 @@
 //! The tree must be at the zxid that the member votes with or acknowledges, and its digest must be the leader's: at the
 //! end of a synchronization with a Corral leader, and after every transaction that carries a digest.
 //!
-//! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and asks its
-//! next leader for a snapshot. It asks once: if the leader's own snapshot does not help, another one would not either.
+//! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and requests
+//! a snapshot from its next leader. It does so once: if that snapshot does not help, another one would not either.
 //!
 //! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::machine`]).
 
+use super::proposals::Proposals;
 use super::{Replica, Role};
 use crate::coverage::Probe;
 use corral_engine::Tree;
@@ -15,7 +16,7 @@ use corral_engine::tree::digest::Difference;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
 use corral_zab::message::{Extension, Message};
-use corral_zab::{Action, LinkId};
+use corral_zab::{LinkId, Peer};
 use std::time::Duration;
 
 /// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for
@@ -24,13 +25,44 @@ fn is_same_state(one: Zxid, other: Zxid) -> bool {
     one == other || one.max(other).counter() == 0
 }
 
-impl Replica {
+/// Tracks the tree's digest, so that it is known without the tree, and the resynchronizations after a divergence.
+pub(super) struct Verifier {
+    /// The digest of the tree after the last applied transaction.
+    applied_digest: TreeDigest,
+    /// The epoch in which this member last loaded a snapshot because its tree had diverged. A second snapshot in that
+    /// epoch would not help, whichever member is wrong.
+    resynced_in_epoch: Option<u32>,
+}
+
+impl Verifier {
+    pub(super) fn new(tree: &Tree) -> Verifier {
+        Verifier { applied_digest: tree.digest(), resynced_in_epoch: None }
+    }
+
+    /// Records that a transaction was applied to `tree`.
+    pub(super) fn on_applied(&mut self, tree: &Tree) {
+        self.applied_digest = tree.digest();
+    }
+
+    /// Records that a snapshot from the leader of `epoch` has replaced a diverged tree.
+    pub(super) fn on_resynced(&mut self, epoch: u32) {
+        self.resynced_in_epoch = Some(epoch);
+    }
+
+    fn has_resynced_in(&self, epoch: u32) -> bool {
+        self.resynced_in_epoch == Some(epoch)
+    }
+
+    fn has_resynced_since(&self, epoch: u32) -> bool {
+        self.resynced_in_epoch.is_some_and(|resynced| resynced >= epoch)
+    }
+
     /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both
-    /// in its votes and to its leader. Call this before the member votes, acknowledges `NEWLEADER` or serves.
-    pub fn check_position(&mut self, tree: &Tree) {
+    /// in its votes and to its leader.
+    fn check_position(&mut self, tree: &Tree, zab: &Peer, proposals: &Proposals) {
         let applied = tree.last_applied();
-        let last = self.epochs().last;
-        let is_consistent = match self.proposals.front() {
+        let last = zab.epochs().last;
+        let is_consistent = match proposals.front() {
             Some(next) => {
                 applied < next.zxid && (applied.next() == Some(next.zxid) || next.zxid.epoch() > applied.epoch())
             }
@@ -38,7 +70,7 @@ impl Replica {
         };
         assert!(is_consistent, "the tree is at {applied}, but the history of this server ends at {last}");
 
-        if let Some((_, learner)) = self.peer.learner() {
+        if let Some((_, learner)) = zab.learner() {
             let claimed = learner.logged();
             assert!(
                 is_same_state(claimed, last),
@@ -49,14 +81,43 @@ impl Replica {
         self.applied_digest = tree.digest();
     }
 
+    /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
+    pub(super) fn with_digest(&self, new_leader: Message, zab: &Peer, proposals: &Proposals) -> Message {
+        if let Some(leadership) = zab.learner_master()
+            && let Some(digest) = self.digest_after(leadership.committed(), proposals)
+        {
+            return new_leader.with_extension(Extension::TreeDigest, digest.0);
+        }
+        new_leader
+    }
+
+    /// The digest that the tree has when all proposals up to `zxid` are applied, if that is known.
+    fn digest_after(&self, zxid: Zxid, proposals: &Proposals) -> Option<TreeDigest> {
+        for proposal in proposals.iter().rev().filter(|proposal| proposal.zxid <= zxid) {
+            let entry = TxnEntry::decode(&proposal.record).expect("it was checked or encoded here");
+            if !matches!(entry.txn, Txn::Error(_)) {
+                return entry.digest;
+            }
+        }
+        Some(self.applied_digest)
+    }
+}
+
+impl Replica {
+    /// Asserts that `tree` is where this member claims to be. Call this before the member votes, acknowledges
+    /// `NEWLEADER` or serves.
+    pub fn check_position(&mut self, tree: &Tree) {
+        self.verifier.check_position(tree, &self.zab, &self.proposals);
+    }
+
     /// Checks the tree that startup has restored, which must not be a leader's incomplete snapshot. Call this before
     /// the first actions are carried out.
     pub fn check_restored(&mut self, tree: &Tree, now: Duration) {
         if let Some(difference) = tree.difference()
             && self.options.rules.digests
-            && self.peer.has_rivals()
+            && self.zab.has_rivals()
         {
-            self.actions.retain(|action| !matches!(action, Action::Notify(..)));
+            self.actions.discard_notifications();
             self.diverge(now, difference);
         }
     }
@@ -69,9 +130,10 @@ impl Replica {
         log: &mut GroupCommit,
         now: Duration,
         link: LinkId,
-        (upto, leaders): (Zxid, TreeDigest),
+        upto: Zxid,
+        leaders: TreeDigest,
     ) {
-        if !matches!(&self.role, Role::Following(following) if following.link == link) {
+        if !matches!(&self.role, Role::Following(following) if following.link() == link) {
             return;
         }
 
@@ -81,39 +143,17 @@ impl Replica {
             self.differs_from_leader(now, Difference { zxid: upto, here: tree.digest(), leaders }, true);
         }
 
-        self.step_with_log(Some(log), now, |peer, out| peer.verified(now, out));
-    }
-
-    /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
-    pub(super) fn with_digest(&self, new_leader: Message) -> Message {
-        if self.options.rules.digests
-            && let Some(leadership) = self.peer.learner_master()
-            && let Some(digest) = self.digest_after(leadership.committed())
-        {
-            return new_leader.with_extension(Extension::TreeDigest, digest.0);
-        }
-        new_leader
-    }
-
-    /// The digest that the tree has when all proposals up to `zxid` are applied, if that is known.
-    fn digest_after(&self, zxid: Zxid) -> Option<TreeDigest> {
-        for proposal in self.proposals.iter().rev().filter(|proposal| proposal.zxid <= zxid) {
-            let entry = TxnEntry::decode(&proposal.record).expect("it was checked or encoded here");
-            if !matches!(entry.txn, Txn::Error(_)) {
-                return entry.digest;
-            }
-        }
-        Some(self.applied_digest)
+        self.step_with_log(Some(log), now, |zab, out| zab.verified(now, out));
     }
 
     /// Acts on a difference that the tree has found while it applied transactions.
     pub fn compare(&mut self, tree: &Tree, now: Duration) {
         let Some(difference) = tree.difference() else { return };
-        let is_leaders_copy = self.resynced_in_epoch.is_some_and(|epoch| epoch >= difference.zxid.epoch());
+        let is_leaders_copy = self.verifier.has_resynced_since(difference.zxid.epoch());
         match self.role {
             Role::Following(_) => self.differs_from_leader(now, difference, difference.zxid == tree.last_applied()),
             // A leader compares its own transactions when it applies them, so this difference is from before.
-            Role::Leading(_) if self.options.rules.digests && self.peer.has_rivals() && !is_leaders_copy => {
+            Role::Leading(_) if self.options.rules.digests && self.zab.has_rivals() && !is_leaders_copy => {
                 self.diverge(now, difference)
             }
             Role::Leading(_) => {
@@ -124,8 +164,8 @@ impl Replica {
     }
 
     fn differs_from_leader(&mut self, now: Duration, difference: Difference, is_new: bool) {
-        let (_, learner) = self.peer.learner().expect("only a learner has a leader");
-        if self.resynced_in_epoch != Some(learner.epoch()) {
+        let (_, learner) = self.zab.learner().expect("only a learner has a leader");
+        if !self.verifier.has_resynced_in(learner.epoch()) {
             self.diverge(now, difference);
         } else if is_new {
             tracing::error!(
@@ -143,6 +183,6 @@ impl Replica {
              for a snapshot. If all members report this, start the one whose data you trust with digest.enabled=false"
         );
         self.withhold_tree();
-        self.step(now, |peer, out| peer.diverged(now, out));
+        self.step(now, |zab, out| zab.diverged(now, out));
     }
 }

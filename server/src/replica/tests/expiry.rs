@@ -48,7 +48,7 @@ fn too_many_clients_at_once_are_disconnected() {
         resumed_session: 1,
         random: None,
     };
-    rig.replica.throttle = Some(Throttle::new(throttle, 1, rig.now.uptime));
+    rig.replica.session_gate = SessionGate::new(FIRST, Some(Throttle::new(throttle, 1, rig.now.uptime)));
     rig.renew(2, session, &session::password(session), TIMEOUT_MS);
     rig.open(3, TIMEOUT_MS);
     rig.open(4, TIMEOUT_MS);

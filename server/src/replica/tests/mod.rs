@@ -31,6 +31,8 @@ use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
 use corral_net::put_frame;
 use corral_proto::request::{CreateRequest, PathVersion, SetDataRequest};
 use corral_proto::{AclList, Decoder, ErrorCode, Jute, ReplyHeader, Request, ServerId};
+use corral_zab::LinkId;
+use corral_zab::message::Message;
 use slow_disk::SlowDisk;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
@@ -173,10 +175,10 @@ impl Rig {
     }
 
     fn apply_some(&mut self, limit: usize) -> Vec<String> {
-        self.apply_within((limit, usize::MAX))
+        self.apply_within(ApplyLimits { txns: limit, bytes: usize::MAX })
     }
 
-    fn apply_within(&mut self, limits: (usize, usize)) -> Vec<String> {
+    fn apply_within(&mut self, limits: ApplyLimits) -> Vec<String> {
         let mut changes = Vec::new();
         self.replica.apply(&mut self.tree, limits, self.now.uptime, Some(&mut changes));
         assert!(self.tree.last_applied() <= self.durable, "applied transactions are durable");
@@ -329,8 +331,8 @@ fn large_transactions_are_applied_a_few_at_a_time() {
     (1..=3).for_each(|xid| rig.ask(1, session, xid, create(&format!("/{}", "x".repeat(400 + xid as usize)), 0)));
     rig.submit();
     rig.finish();
-    assert_eq!(rig.apply_within((100, 700)), ["1: 1 ok @2", "1: 2 ok @3"]);
-    assert_eq!(rig.apply_within((100, 1)), ["1: 3 ok @4"], "at least one");
+    assert_eq!(rig.apply_within(ApplyLimits { txns: 100, bytes: 700 }), ["1: 1 ok @2", "1: 2 ok @3"]);
+    assert_eq!(rig.apply_within(ApplyLimits { txns: 100, bytes: 1 }), ["1: 3 ok @4"], "at least one");
 }
 
 /// With several writes in flight, the second may complete first. It counts only when the first is complete
@@ -415,7 +417,7 @@ fn each_worker_gets_the_replies_of_its_connections() {
     rig.submit();
     rig.finish();
     let mut changes = Vec::new();
-    rig.replica.apply(&mut rig.tree, (100, usize::MAX), rig.now.uptime, Some(&mut changes));
+    rig.replica.apply(&mut rig.tree, ApplyLimits { txns: 100, bytes: usize::MAX }, rig.now.uptime, Some(&mut changes));
     assert_eq!(changes.iter().map(|change| change.zxid.0).collect::<Vec<_>>(), [3, 3, 4, 4, 5]);
     assert_eq!(rig.delivered(0), ["1: 1 ok @3", "1: 2 ok @5"]);
     assert_eq!(rig.delivered(1), ["11: 1 ok @4"]);

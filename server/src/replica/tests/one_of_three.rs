@@ -169,7 +169,7 @@ impl TestMember {
 
     /// Applies what is committed to the tree.
     pub(super) fn apply(&mut self) {
-        self.replica.apply(&mut self.tree, (usize::MAX, usize::MAX), self.now, None);
+        self.replica.apply(&mut self.tree, ApplyLimits { txns: usize::MAX, bytes: usize::MAX }, self.now, None);
     }
 
     fn carry_out(&mut self) {
@@ -281,7 +281,7 @@ fn zookeeper_2355_after_a_diff_that_breaks_off_the_log_ends_with_what_has_arrive
 fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Snap, Zxid::new(1, 9)));
-    member.replica.peer.progress(member.now, link);
+    member.replica.zab.progress(member.now, link);
     member.replica.lost(member.now, link, "the link broke");
     assert_eq!((member.replica.epochs().last, member.tree.last_applied()), (START, START));
     // The `DIFF` of the next leader continues from there.
@@ -404,7 +404,7 @@ fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
         for _ in 0..2 * ticks {
             member.replica.log_is(member.now, state);
             member.now += Duration::from_millis(TICK_MS / 2);
-            member.replica.peer.progress(member.now, link);
+            member.replica.zab.progress(member.now, link);
             member.replica.tick(member.now);
         }
         member.replica.take_actions().contains(&Action::Listen(None))
@@ -439,12 +439,12 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
     for is_connected in [true, true, true, false] {
         member.pass(Duration::from_millis(4 * TICK_MS));
         if is_connected {
-            member.replica.peer.reset_leader_timeout(member.now);
+            member.replica.zab.reset_leader_timeout(member.now);
         }
         member.pass(Duration::from_millis(4 * TICK_MS));
         assert_eq!(member.is_connected(link), is_connected);
         if is_connected {
-            member.replica.peer.reset_leader_timeout(member.now);
+            member.replica.zab.reset_leader_timeout(member.now);
         }
     }
 }
@@ -512,7 +512,7 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
 #[test]
 fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_sessions() {
     let mut leader = TestMember::new();
-    leader.replica.peer.identify(Credentials::new(1, None));
+    leader.replica.zab.identify(Credentials::new(1, None));
     leader.elect(ME, (1, START));
     let [follower, replacement] = [leader.connected(), leader.connected()];
     for packet in hostile::follower().into_iter() {
@@ -528,7 +528,7 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     };
     assert_eq!(after(&mut leader, 7), (false, vec![]));
     let now = leader.now;
-    leader.replica.step(now, |peer, out| peer.streamed(now, replacement, out));
+    leader.replica.step(now, |zab, out| zab.streamed(now, replacement, out));
     leader.on_message(replacement, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
     assert_eq!(after(&mut leader, 1), (true, vec![]));
     assert_eq!(after(&mut leader, 3), (true, vec![SessionId(7)]));
@@ -579,15 +579,15 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
         }
         for _ in 0..10 {
             leader.pass_with_followers(limit - Duration::from_millis(TICK_MS));
-            leader.replica.peer.sent(leader.now, link, None);
+            leader.replica.zab.sent(leader.now, link, None);
             assert!(leader.is_connected(link), "it reads what it is sent");
         }
-        leader.replica.tell(leader.now, |peer, out| peer.streamed(leader.now, link, out));
+        leader.replica.tell(leader.now, |zab, out| zab.streamed(leader.now, link, out));
         // Data that fits into the socket buffer after that, such as pings, does not prove that the learner is
         // alive.
-        leader.replica.peer.sent(leader.now, link, Some(bytes));
+        leader.replica.zab.sent(leader.now, link, Some(bytes));
         for part in [silent / 2, silent - silent / 2] {
-            leader.replica.peer.sent(leader.now, link, Some(bytes));
+            leader.replica.zab.sent(leader.now, link, Some(bytes));
             leader.pass_with_followers(part);
         }
         leader.is_connected(link)
