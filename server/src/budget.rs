@@ -269,7 +269,8 @@ mod tests {
 
     #[test]
     fn only_large_requests_are_counted_and_all_cores_share_the_count() {
-        let (one, other) = (LargeRequests::new(10, 30), LargeRequests::none());
+        let one = LargeRequests::new(10, 30);
+        let other = LargeRequests::none();
         one.hold(10);
         assert!(one.has_capacity(30));
         assert!(!one.has_capacity(31));

@@ -353,7 +353,8 @@ mod tests {
         while departure.step(&tree, 1, 1, &mut bytes) {}
         for chunk in [1, 7, bytes.len()] {
             let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
-            let (mut have, mut used) = (0, 0);
+            let mut have = 0;
+            let mut used = 0;
             while !arrival.is_complete() {
                 have = (have + chunk).min(bytes.len());
                 used += arrival.take(&bytes[used..have]).unwrap();
@@ -395,7 +396,8 @@ mod tests {
     /// Regression: the node had the open ACL in between, and nothing showed that the deletion was in the snapshot.
     #[test]
     fn a_new_acl_and_a_deletion_during_the_transfer_end_its_fuzzy_range() {
-        let (mut tree, mut bytes) = (small(), Vec::new());
+        let mut tree = small();
+        let mut bytes = Vec::new();
         let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes);
         let acl = AclList::from_encoded(b"\0\0\0\x01\0\0\0\x01\0\0\0\x02ip\0\0\0\x03::1").unwrap();
         let later = [(5, Txn::SetAcl { path: "/a", acl, version: 1 }), (6, Txn::Delete { path: "/b" })];
@@ -415,7 +417,8 @@ mod tests {
 
     #[test]
     fn an_acl_number_that_the_table_lacks_grants_nothing() {
-        let (mut image, stat) = (Builder::new(1), StatPersisted::new(Zxid(1), 0, SessionId::NONE));
+        let mut image = Builder::new(1);
+        let stat = StatPersisted::new(Zxid(1), 0, SessionId::NONE);
         restore_node(&mut image, &BTreeMap::new(), "/a", None, 77, stat).unwrap();
         let tree = image.finish_fuzzy(Zxid(1));
         assert_eq!(Vec::from_iter(tree.acl(tree.find("/a").unwrap()).iter().map(|entry| entry.perms)), [0]);
@@ -426,7 +429,9 @@ mod tests {
     /// digests after this one. So a correct member looked as if its tree were wrong.
     #[test]
     fn the_digest_of_a_tree_with_parts_of_later_transactions_is_not_remembered() {
-        let (tree, last, mut bytes) = (small(), Zxid(128), Vec::new());
+        let tree = small();
+        let last = Zxid(128);
+        let mut bytes = Vec::new();
         let mut departure = SnapshotEncoder::new(&tree, last, &mut bytes);
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(last, 1 << 20, 2);
@@ -441,7 +446,10 @@ mod tests {
     #[test]
     fn a_later_state_of_a_tree_is_recognized_and_another_tree_is_not() {
         let is_later_state = |theirs: &Tree, own: &Tree| TreeSample::of(own).is_continued_by(theirs);
-        let (empty, own, mut later, mut other) = (Tree::new(1), small(), small(), Tree::new(1));
+        let empty = Tree::new(1);
+        let own = small();
+        let mut later = small();
+        let mut other = Tree::new(1);
         apply(&mut later, 5, Txn::Delete { path: "/b" });
         apply(&mut other, 1, create("/b", AclList::OPEN, 1));
         apply(&mut other, 2, create("/other", AclList::OPEN, 2));

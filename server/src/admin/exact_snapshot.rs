@@ -271,7 +271,8 @@ mod tests {
         paths.retain(|path| !path.starts_with("/zookeeper"));
         let path = paths.swap_remove(random.random_range(0..paths.len()));
         let id = tree.find(&path).unwrap();
-        let (stat, session) = (tree.stat(id), SessionId(random.random_range(1..4)));
+        let stat = tree.stat(id);
+        let session = SessionId(random.random_range(1..4));
         let acl = if random.random() { AclList::OPEN } else { AclList::READ_ONLY };
         let child = format!("{}/{}", if path == "/" { "" } else { &path }, random.random_range(0..6));
         let ephemerals = tree.ephemerals(session);
@@ -279,7 +280,8 @@ mod tests {
         for path in ephemerals.iter() {
             put_string(&mut listed, path);
         }
-        let (mut parts, data) = (Vec::new(), [random.random::<u8>(); 3]);
+        let mut parts = Vec::new();
+        let data = [random.random::<u8>(); 3];
         let set = Txn::SetData { path: &path, data: Some(&data), version: stat.version + 1 };
         SubTxns::push(&mut parts, &Txn::Check(PathVersion { path: &path, version: -1 }));
         SubTxns::push(&mut parts, &set);
@@ -308,16 +310,22 @@ mod tests {
     fn a_snapshot_taken_between_changes_is_exact() {
         for seed in 0..400 {
             let mut random = SmallRng::seed_from_u64(seed);
-            let (mut tree, mut txns) = (Tree::new(1), Vec::new());
+            let mut tree = Tree::new(1);
+            let mut txns = Vec::new();
             let mut change = |tree: &mut Tree, random: &mut SmallRng| {
                 txns.push(next_txn(tree, random));
                 tree.apply(&TxnEntry::decode(txns.last().unwrap()).unwrap(), None);
             };
-            (0..40).for_each(|_| change(&mut tree, &mut random));
-            let (start, mut image) = (tree.last_applied(), Vec::new());
+            for _ in 0..40 {
+                change(&mut tree, &mut random);
+            }
+            let start = tree.last_applied();
+            let mut image = Vec::new();
             let mut walk = SnapshotEncoder::new(&tree, start, &mut image);
             while walk.step(&tree, random.random_range(1..4), usize::MAX >> 1, &mut image) {
-                (0..random.random_range(0..4)).for_each(|_| change(&mut tree, &mut random));
+                for _ in 0..random.random_range(0..4) {
+                    change(&mut tree, &mut random);
+                }
             }
             let walk = Walk { start, end: tree.last_applied(), digest: tree.digest() };
             let mut file = Vec::new();
@@ -331,7 +339,8 @@ mod tests {
 
     #[test]
     fn an_image_with_a_wrong_node_is_refused() {
-        let (tree, mut image) = (Tree::new(1), Vec::new());
+        let tree = Tree::new(1);
+        let mut image = Vec::new();
         SnapshotEncoder::new(&tree, Zxid::ZERO, &mut image).step(&tree, 100, 1 << 20, &mut image);
         let walk = Walk { start: Zxid::ZERO, end: Zxid::ZERO, digest: TreeDigest(1) };
         let refused = write_exact(&mut Cursor::new(image), walk, &[], &mut Vec::new()).unwrap_err();

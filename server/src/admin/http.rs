@@ -146,7 +146,9 @@ mod tests {
     #[test]
     fn a_request_is_complete_with_its_empty_line() {
         let whole = b"GET /commands/stat?a=b HTTP/1.1\r\nHost: x\r\nauthorization: digest a:b\r\n\r\n";
-        (0..whole.len()).for_each(|len| assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}"));
+        for len in 0..whole.len() {
+            assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}");
+        }
         let [path, query, authorization] = ["/commands/stat", "a=b", "digest a:b"].map(str::to_owned);
         let request =
             Request { method: Method::Get, path, query, authorization: Some(authorization), body: Vec::new() };
@@ -156,7 +158,9 @@ mod tests {
     #[test]
     fn a_short_body_belongs_to_the_request() {
         let whole = b"POST /a HTTP/1.1\r\nContent-Length: 3\r\n\r\nabcd";
-        (0..whole.len() - 1).for_each(|len| assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}"));
+        for len in 0..whole.len() - 1 {
+            assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}");
+        }
         let body = |request: &[u8]| Request::parse(request).unwrap().unwrap().body;
         assert_eq!(body(whole), b"abc");
         for length in ["0", "-1", "x", "100000", "18446744073709551615", "99999999999999999999"] {

@@ -185,7 +185,8 @@ mod tests {
     #[test]
     fn the_parameter_streaming_is_apaches() {
         let found = |method, path: &str, query: &str| {
-            let (path, query) = (path.to_owned(), query.to_owned());
+            let path = path.to_owned();
+            let query = query.to_owned();
             let request = Request { method, path, query, authorization: None, body: Vec::new() };
             Protected::find(&request, "/commands")
         };
@@ -217,7 +218,8 @@ mod tests {
 
     #[test]
     fn an_identity_needs_all_permissions_on_the_root() {
-        let (mut tree, access) = (Tree::new(1), AccessOptions::default());
+        let mut tree = Tree::new(1);
+        let access = AccessOptions::default();
         let status = |tree: &Tree, authorization| {
             let checked = Protected::Restore.check(authorization, [127, 0, 0, 1].into(), &access, tree);
             checked.map_or_else(|response| response.status, |()| "200")

@@ -565,7 +565,8 @@ mod tests {
     /// Regression: a leader that was cut back by the next one was reported as a leader until its tree was restored.
     #[test]
     fn a_member_that_waits_for_its_history_serves_nobody() {
-        let (state, phase) = (Some((PeerState::Leading, (2, 0))), "broadcast");
+        let state = Some((PeerState::Leading, (2, 0)));
+        let phase = "broadcast";
         let mut report = ReplicaReport { state, phase, takes_clients: true, ..ReplicaReport::default() };
         assert_eq!(report.mode(), Some("leader"));
         report.waits();

@@ -527,7 +527,8 @@ mod tests {
         let info = ServerInfo::default();
         let mut readings = Readings::default();
         let mut at = |uptime_ms, core: &crate::admin::CoreReport| {
-            let (cores, storage) = (vec![core.clone()], Default::default());
+            let cores = vec![core.clone()];
+            let storage = Default::default();
             let report = ServerReport {
                 cores,
                 uptime_ms,

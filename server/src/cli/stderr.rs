@@ -135,7 +135,9 @@ mod tests {
         let (reader, out) = pipe().unwrap();
         let writer = StderrWriter::to(out);
         let line = format!("{}\n", "x".repeat(999));
-        (0..3000).for_each(|_| writer.write(false, line.clone()));
+        for _ in 0..3000 {
+            writer.write(false, line.clone());
+        }
         writer.write(true, "audit\n".to_owned());
         assert_eq!(writer.take_dropped(false), None, "there is no room for the message that says so");
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);

@@ -59,7 +59,8 @@ fn the_flags_are_those_that_the_shell_would_pass() {
         let read = |path: &Path| if path.ends_with("java.env") { Ok(script.to_owned()) } else { Ok(String::new()) };
         let environment = Environment::from([("PATH".to_owned(), "/bin".to_owned())]);
         let flags = JavaFlags::read(Side::Server, Some(Path::new("/conf")), &environment, &read).unwrap();
-        let ours: Vec<String> = flags.properties.iter().map(|it| format!("-D{}={}", it.key, it.value)).collect();
+        let ours: Vec<String> =
+            flags.properties.iter().map(|property| format!("-D{}={}", property.key, property.value)).collect();
         let mut bash = Command::new("/bin/bash");
         let output =
             bash.env_clear().envs(&environment).args(["-c", &format!("{script}\necho $JVMFLAGS")]).output().unwrap();
@@ -74,7 +75,10 @@ fn the_flags_are_those_that_the_shell_would_pass() {
 fn each_source_has_the_precedence_that_zookeeper_gives_it() {
     let flag = |number: u32| format!("-Dzookeeper.maxCnxns={number}");
     let script = |number| format!("SERVER_JVMFLAGS=\"$SERVER_JVMFLAGS {}\"", flag(number));
-    let (first, second, (own, common)) = (script(2), script(3), (flag(1), flag(4)));
+    let first = script(2);
+    let second = script(3);
+    let own = flag(1);
+    let common = flag(4);
     let files = [("zookeeper-env.sh", first.as_bytes()), ("java.env", second.as_bytes())];
     let variables = [("SERVER_JVMFLAGS", &*own), ("CLIENT_JVMFLAGS", "-Dzookeeper.maxCnxns=9"), ("JVMFLAGS", &*common)];
     let max = |lines, files, variables| load(lines, files, variables).unwrap().0.max_cnxns.unwrap();
@@ -165,6 +169,10 @@ fn a_property_that_cannot_be_known_stops_the_start() {
         assert!(error.starts_with(expected), "{script}: {error}");
         assert!(!error.contains("secret"), "{script}: {error}");
     }
+}
+
+#[test]
+fn a_script_that_is_not_utf8_stops_the_start() {
     let error = load("", &[("java.env", b"A=f\xfcr")], &[]).unwrap_err();
     assert!(error.starts_with("java.env: cannot be read: line 1 is not UTF-8"), "{error}");
 }

@@ -293,7 +293,8 @@ mod tests {
     #[test]
     fn the_stored_members_override_older_ones_unless_they_are_another_ensembles() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, defaults) = (dir.path().join("zoo.cfg"), Defaults { cores: 1 });
+        let file = dir.path().join("zoo.cfg");
+        let defaults = Defaults { cores: 1 };
         let start_with = |line: &str| {
             let text =
                 format!("dataDir={}\nreconfigEnabled=true\nstandaloneEnabled=false\n{line}", dir.path().display());

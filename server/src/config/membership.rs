@@ -139,7 +139,8 @@ mod tests {
             files.extend(kept.map(|(path, version)| (path, versioned(version))));
             start(lines, &files).unwrap().0.unwrap().pending().map(|pending| pending.version().0)
         };
-        let (named, committed) = ("dynamicConfigFile=/c/m.200000005", "/d/membership/zoo.cfg.dynamic");
+        let named = "dynamicConfigFile=/c/m.200000005";
+        let committed = "/d/membership/zoo.cfg.dynamic";
         assert_eq!(pending(MEMBERS, Some(("/d/membership/zoo.cfg.dynamic.next", "100000000"))), Some(0x1_0000_0000));
         assert_eq!(pending(MEMBERS, None), None, "the data was wiped, and the members are static again");
         assert_eq!(pending(named, Some((committed, "200000005"))), None);

@@ -223,7 +223,8 @@ fn default_log_sizes_are_reduced_on_a_small_volume() {
         let config = ok(text);
         (config.log.segment_bytes.of(volume), config.snapshots.log_bytes.of(volume))
     };
-    let (mib, small) = (1 << 20, Some(128 << 20));
+    let mib = 1 << 20;
+    let small = Some(128 << 20);
     assert_eq!(on("", None), (64 * mib, 4096 * mib));
     assert_eq!(on("", Some(100 << 30)), (64 * mib, 4096 * mib));
     assert_eq!(on("", Some(8 << 30)), (64 * mib, 1024 * mib));

@@ -137,7 +137,8 @@ mod tests {
             "zookeeper.superUser=ann sasl.jaasFile=/j",
             "ssl.quorum.crl.location=/c admin.forceHttps=true STORES",
         ] {
-            let (key, reported) = (settings.split('=').next().unwrap(), warnings(settings));
+            let key = settings.split('=').next().unwrap();
+            let reported = warnings(settings);
             assert!(
                 matches!(&reported[..], [only] if only.starts_with(&format!("-o: {key} "))),
                 "{settings}: {reported:?}"

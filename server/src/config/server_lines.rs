@@ -450,6 +450,10 @@ mod tests {
              server.3=[0:0:0:0:0:0:0:1]:2888:3888:participant\nserver.9=d:2888:3888:observer\nversion=0"
         );
         assert_eq!(warnings, [""; 0]);
+    }
+
+    #[test]
+    fn an_even_number_of_participants_causes_one_warning() {
         // The client port in another server's line does not apply to this server.
         assert_eq!(
             member("1", &format!("{THREE}\nserver.4=e:1:2")).unwrap().1.len(),
@@ -474,13 +478,21 @@ mod tests {
         );
         assert!(warnings.iter().all(|warning| !warning.contains("peerType")), "{warnings:?}");
         let tls = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
-        assert!(!warnings.iter().any(|it| it == tls));
-        assert!(member("1", two).unwrap().1.iter().any(|it| it == tls));
+        assert!(!warnings.iter().any(|warning| warning == tls));
+        assert!(member("1", two).unwrap().1.iter().any(|warning| warning == tls));
         // Without effect, because there are two participants.
         assert!(member("1", &format!("{two}\nstandaloneEnabled=false")).is_ok());
+    }
+
+    #[test]
+    fn without_standalone_mode_one_participant_is_required_and_sufficient() {
         assert!(member("1", "server.1=a:1:2;2181\nstandaloneEnabled=false").unwrap().0.members.is_some());
         let nobody = with(Some("clientPort=2181\nstandaloneEnabled=false"), &[]).unwrap_err();
         assert!(nobody.contains("there is no participant"), "{nobody}");
+    }
+
+    #[test]
+    fn a_wildcard_client_address_overrides_the_server_line_only_from_the_command_line() {
         let line = "server.1=h:2888:3888;10.0.0.1:2181";
         serves(Some(&format!("{line}\nclientPortAddress=0.0.0.0")), &[], Some("10.0.0.1"), 2181);
         serves(Some(line), &["clientPortAddress=0.0.0.0"], Some("0.0.0.0"), 2181);
@@ -499,6 +511,10 @@ mod tests {
             "{}",
             members.config_text
         );
+    }
+
+    #[test]
+    fn invalid_groups_and_weights_are_refused() {
         for (line, error) in [
             ("group.1=1:2:7", "group.1: \"7\" is not listed"),
             ("group.1=1:2:3\ngroup.2=3", "group.2: server.3 is also in another group"),

@@ -264,7 +264,7 @@ mod tests {
         let (config, warnings) = with(&format!("{line}\nclientPort=2181")).unwrap();
         let warning = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(config.tls.is_none(), "{warnings:?}");
-        assert!(warnings.iter().any(|it| it == warning), "{warnings:?}");
+        assert!(warnings.iter().any(|reported| reported == warning), "{warnings:?}");
         refused(
             &format!("{line}\nsecureClientPort=2282"),
             "zoo.cfg:3: secureClientPort: \"2282\" differs from the TLS port in server.1; \

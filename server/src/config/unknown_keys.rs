@@ -59,7 +59,8 @@ mod tests {
     /// The warnings of a start with this line, or its error.
     fn start(line: &str, is_in_container: bool) -> Result<String, String> {
         let dir = tempfile::tempdir().unwrap();
-        let (path, defaults) = (dir.path().join("zoo.cfg"), Defaults { cores: 1 });
+        let path = dir.path().join("zoo.cfg");
+        let defaults = Defaults { cores: 1 };
         std::fs::write(&path, format!("dataDir=/d\nclientPort=2181\n{line}\n")).unwrap();
         let environment = is_in_container.then(|| (IMAGE_VARIABLE.to_owned(), "bitnami".to_owned()));
         let environment = environment.into_iter().collect();

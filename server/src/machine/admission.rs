@@ -111,7 +111,8 @@ mod tests {
         let mut admission = Admission::new(Bounds::PRODUCTION, 1);
         admission.current.put(ReplicaRequest::ActiveSessions(Vec::new()));
         admission.has_deferred = true;
-        let (mut large, mut small) = (0, 0);
+        let mut large = 0;
+        let mut small = 0;
         while large < 4 {
             let is_forwarded = admission.is_learners_turn();
             *(if is_forwarded { &mut small } else { &mut large }) += 1;

@@ -133,10 +133,13 @@ mod tests {
     #[test]
     fn only_draining_half_of_the_queue_ends_the_congestion() {
         let write = || Message::with(PacketKind::Request, Zxid(-1), vec![0; 100]);
-        let (mut deferred, s) = (DeferredRequests::new(8 * bytes_of(&write())), Duration::from_secs);
+        let mut deferred = DeferredRequests::new(8 * bytes_of(&write()));
+        let s = Duration::from_secs;
         let sheds = [(8, 10), (8, 11), (8, 12), (7, 13), (8, 14), (3, 15), (8, 16), (8, 18)].map(|(waiting, at)| {
             while deferred.pop().is_some() {}
-            (0..waiting).for_each(|_| deferred.push(write()));
+            for _ in 0..waiting {
+                deferred.push(write());
+            }
             deferred.must_shed(s(2), s(at))
         });
         assert_eq!(sheds, [false, false, true, false, true, false, false, true]);

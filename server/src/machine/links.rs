@@ -459,7 +459,8 @@ mod tests {
             let (theirs, remote) = listener.accept().unwrap();
             (links.dialed(ours, remote, &mut |_, _| Ok(())).unwrap(), theirs)
         };
-        let ((slow, _theirs), (other, mut reads)) = (connect(), connect());
+        let (slow, _theirs) = connect();
+        let (other, mut reads) = connect();
         // The record is shared, not copied, so only the queue grows.
         let record = Bytes::from(vec![7; 1 << 20]);
         for sent in 1..=(QUEUE_MAX >> 20) + 8 {
@@ -518,8 +519,12 @@ mod tests {
         let [large, small] = [(); 2].map(|()| links.dialed(io::empty(), remote, &mut |_, _| Ok(())).unwrap());
         let request =
             |session: u8, len| Message::with(PacketKind::Request, Zxid(-1), [vec![0; 7], vec![session; len]].concat());
-        (0..3).for_each(|_| links.defer(large, request(1, 40_000)));
-        (0..5).for_each(|_| links.defer(small, request(2, 10)));
+        for _ in 0..3 {
+            links.defer(large, request(1, 40_000));
+        }
+        for _ in 0..5 {
+            links.defer(small, request(2, 10));
+        }
         assert!(links.is_paused(large));
         assert!(links.has_deferred(small, SessionId(2)));
         assert!(!links.has_deferred(small, SessionId(1)));

@@ -319,7 +319,8 @@ mod tests {
         {
             let ours = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             ours.set_nonblocking(true).unwrap();
-            let (mut ours, mut theirs) = (ours, listener.accept().unwrap().0);
+            let mut ours = ours;
+            let mut theirs = listener.accept().unwrap().0;
             let (chunks, stream) = crossbeam::channel::bounded(2);
             chunks.send(StreamChunk::Bytes(Bytes::from_static(b"part"))).unwrap();
             for last in last.into_iter() {
@@ -347,7 +348,8 @@ mod tests {
     fn nothing_is_sent_that_follows_a_stream_without_a_beginning() {
         let (chunks, stream) = crossbeam::channel::bounded(1);
         chunks.send(StreamChunk::Broken("gone".to_owned())).unwrap();
-        let (mut outbound, mut sent) = (SendQueue::new(QUEUE_MAX), Vec::<u8>::new());
+        let mut outbound = SendQueue::new(QUEUE_MAX);
+        let mut sent = Vec::<u8>::new();
         outbound.stream(stream, Arc::new(()));
         outbound.write(&mut sent).unwrap();
         outbound.packet(Message::with(PacketKind::Inform, Zxid(7), &b"seven"[..]));
@@ -374,8 +376,11 @@ mod tests {
             })
             .collect();
         for step in 1..encoded.len() {
-            let (mut outbound, mut at) = (SendQueue::new(QUEUE_MAX), 0);
-            packets.iter().cloned().for_each(|packet| outbound.packet(packet));
+            let mut outbound = SendQueue::new(QUEUE_MAX);
+            let mut at = 0;
+            for packet in packets.iter().cloned() {
+                outbound.packet(packet);
+            }
             assert_eq!(outbound.held.held(), encoded.len());
             while at < encoded.len() {
                 let mut rest = Vec::new();

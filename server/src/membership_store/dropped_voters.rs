@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn data_without_a_record_is_judged_by_its_snapshot() {
-        let (three, local) = ("server.1=a:1:2 server.2=b:1:2 server.3=c:1:2", "server.1=localhost:2888:3888");
+        let three = "server.1=a:1:2 server.2=b:1:2 server.3=c:1:2";
+        let local = "server.1=localhost:2888:3888";
         for (node, configured, passes) in [
             ("", local, false),
             ("server.1=a:1:2", local, false),
@@ -127,8 +128,8 @@ mod tests {
             ("1,2,3", "1", [false, false]),
             ("1,2,3", "1,4,5", [false, false]),
         ] {
-            let (node, record) =
-                (Configuration::without_addresses(&ensemble(former)).to_string(), format!("1.0 1 voters:1:{former}"));
+            let node = Configuration::without_addresses(&ensemble(former)).to_string();
+            let record = format!("1.0 1 voters:1:{former}");
             let passes = |record| {
                 check_voters(&Configuration::without_addresses(&ensemble(configured)), record, node.as_bytes()).is_ok()
             };

@@ -114,7 +114,9 @@ mod tests {
 
     #[test]
     fn an_edit_wins_until_the_first_reconfiguration() {
-        let (none, first, changed) = (Zxid::ZERO, Zxid::new(1, 0), Zxid::new(1, 7));
+        let none = Zxid::ZERO;
+        let first = Zxid::new(1, 0);
+        let changed = Zxid::new(1, 7);
         for (stored, configured, expected) in [
             ((3, first), (3, none), Source::Stored),
             ((3, first), (5, none), Source::Edited),
@@ -148,7 +150,7 @@ mod tests {
         let stored = Membership::new(voters(5, Zxid::new(1, 0)).into(), Some(voters(3, Zxid::new(2, 0)).into()));
         let edit = Configuration::parse(&voters(5, Zxid::ZERO).lines()[2..].join("\n")).unwrap();
         assert_eq!(
-            [&stored.with_pending(None), &stored].map(|it| choose(ServerId(3), &edit, it, true)),
+            [&stored.with_pending(None), &stored].map(|membership| choose(ServerId(3), &edit, membership, true)),
             [Source::Edited, Source::Stored]
         );
     }

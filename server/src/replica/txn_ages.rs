@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn each_transaction_is_counted_once_in_each_step() {
-        let (mut ages, mut times) = (TxnAges::default(), Distribution::default());
+        let mut ages = TxnAges::default();
+        let mut times = Distribution::default();
         // Three in one millisecond, two in the next. The last one begins an epoch.
         let created = [(1, 1, 100), (1, 2, 100), (1, 3, 100), (1, 4, 101), (2, 1, 101)];
         for (epoch, counter, ms) in created.iter() {
@@ -223,7 +224,9 @@ mod tests {
     #[test]
     fn the_creation_is_known_for_a_while() {
         let mut ages = TxnAges::default();
-        (1..=TRACKED_MAX as i64 + 5).for_each(|n| ages.logged(Zxid(n), n * 10));
+        for n in 1..=TRACKED_MAX as i64 + 5 {
+            ages.logged(Zxid(n), n * 10);
+        }
         assert_eq!(
             [5, 6, 77, TRACKED_MAX as i64 + 6].map(|n| ages.created_ms(Zxid(n))),
             [None, Some(60), Some(770), None]

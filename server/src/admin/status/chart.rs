@@ -212,13 +212,16 @@ mod tests {
     use super::*;
 
     fn sample(from_ms: u64, p99_us: Option<u64>) -> Sample {
-        let (until_ms, has_election) = (from_ms + 5000, false);
+        let until_ms = from_ms + 5000;
+        let has_election = false;
         Sample { from_ms, until_ms, rate: 0.0, p99_us, has_election, snapshot_ms: 0, stall_ms: 0 }
     }
 
     #[test]
     fn a_line_has_steps_and_gaps() {
-        let (uptime_ms, wall_ms, storage) = (3_620_000, 3_620_000, Default::default());
+        let uptime_ms = 3_620_000;
+        let wall_ms = 3_620_000;
+        let storage = Default::default();
         let report = ServerReport {
             cores: Vec::new(),
             uptime_ms,
@@ -246,8 +249,11 @@ mod tests {
     #[test]
     fn the_axis_is_as_long_as_the_server_has_run() {
         let lengths = [5, 360, 361, 1801, 90_000].map(|seconds| {
-            let (uptime_ms, storage) = (seconds * 1000, Default::default());
-            let (cores, descriptors, downloads_failed) = (Vec::new(), (0, 0), [0; 2]);
+            let uptime_ms = seconds * 1000;
+            let storage = Default::default();
+            let cores = Vec::new();
+            let descriptors = (0, 0);
+            let downloads_failed = [0; 2];
             let report =
                 ServerReport { cores, uptime_ms, storage, descriptors, downloads_failed, ..ServerReport::default() };
             let axis = Axis::new(&report);

@@ -126,13 +126,15 @@ mod tests {
     use std::time::Duration;
 
     fn report(uptime_ms: u64, core: CoreReport) -> ServerReport {
-        let (storage, cores) = (Default::default(), vec![core]);
+        let storage = Default::default();
+        let cores = vec![core];
         ServerReport { cores, uptime_ms, storage, ..ServerReport::default() }
     }
 
     #[test]
     fn a_sample_has_what_happened_since_the_last_one() {
-        let (mut time_series, mut core) = (TimeSeries::default(), CoreReport::default());
+        let mut time_series = TimeSeries::default();
+        let mut core = CoreReport::default();
         core.replica = Some(ReplicaReport { state: Some((PeerState::Leading, (0, 0))), ..ReplicaReport::default() });
         let replica = |core: &mut CoreReport, change: fn(&mut ReplicaReport)| change(core.replica.as_mut().unwrap());
         core.workers.reads.count = 100;
@@ -178,11 +180,15 @@ mod tests {
     #[test]
     fn an_hour_is_kept() {
         let mut time_series = TimeSeries::default();
-        (1..=800).for_each(|n| time_series.add(&report(n * 5000, CoreReport::default())));
+        for n in 1..=800 {
+            time_series.add(&report(n * 5000, CoreReport::default()));
+        }
         let samples = time_series.samples();
         assert_eq!((samples.len(), samples[0].until_ms), (721, 4_000_000 - KEPT_MS));
         assert!(samples[0].has_election, "this server never had a leader");
-        (1..=100).for_each(|n| time_series.add(&report(4_000_000 + n, CoreReport::default())));
+        for n in 1..=100 {
+            time_series.add(&report(4_000_000 + n, CoreReport::default()));
+        }
         assert_eq!(time_series.samples().len(), SAMPLES_MAX);
     }
 }

@@ -29,7 +29,9 @@ fn settings(plan: &Plan) -> Vec<String> {
 #[track_caller]
 fn assert_has(plan: &Plan, expected: &str) {
     let settings = settings(plan);
-    expected.split(' ').for_each(|line| assert!(settings.iter().any(|it| it == line), "{line}: {settings:#?}"));
+    for line in expected.split(' ') {
+        assert!(settings.iter().any(|setting| setting == line), "{line}: {settings:#?}");
+    }
 }
 
 #[test]
@@ -148,7 +150,7 @@ fn security_settings_do_not_depend_on_a_guess() {
         plan("ZOO_ENABLE_AUTH=yes", &[("/data/corral-identity", "")]).unwrap_err().contains("is a security setting")
     );
     let forced = plan("CORRAL_IMAGE=bitnami|ALLOW_ANONYMOUS_LOGIN=yes", &[("/data/version-2/snapshot.0", "")]).unwrap();
-    assert!(forced.warnings.iter().any(|it| it.starts_with("/data contains data")), "{:?}", forced.warnings);
+    assert!(forced.warnings.iter().any(|warning| warning.starts_with("/data contains data")), "{:?}", forced.warnings);
 
     let environment = with_kafka_flags([("KAFKA_OPTS".to_owned(), "-Da=b".to_owned())].into_iter().collect());
     assert_eq!((environment["SERVER_JVMFLAGS"].as_str(), environment.len()), ("-Da=b", 1));
@@ -159,7 +161,8 @@ fn the_log_stays_on_the_volume_that_has_it() {
     let anonymous = format!("1 2 0:3 /docker/volumes/{}/_data", "0f".repeat(32));
     let mounts = |own: &str, other: &str| format!("1 2 0:3 /srv/zk {own} rw\n{anonymous} {other} rw\n");
     let only_data = mounts("/data", "/datalog");
-    let (own_log, datalog) = (mounts("/log", "/datalog"), mounts("/datalog", "/log"));
+    let own_log = mounts("/log", "/datalog");
+    let datalog = mounts("/datalog", "/log");
     for (variables, file, expected) in [
         ("", ("", ""), "/log"),
         ("", ("/proc/self/mountinfo", only_data.as_str()), "/data"),
@@ -182,7 +185,7 @@ fn the_log_stays_on_the_volume_that_has_it() {
 #[test]
 fn variables_outrank_a_mount() {
     let layout = |variables, at| {
-        plan(variables, &[("/proc/self/mountinfo", &format!("1 2 0:3 /srv {at} rw"))]).map(|it| it.layout)
+        plan(variables, &[("/proc/self/mountinfo", &format!("1 2 0:3 /srv {at} rw"))]).map(|plan| plan.layout)
     };
     assert_eq!(layout("ZOO_DATA_DIR=/var/lib/zookeeper/data", "/var/lib/zookeeper"), Ok(Layout::Official));
     assert_eq!(layout("ZOOKEEPER_CLIENT_PORT=1", "/bitnami"), Ok(Layout::Confluent));

@@ -331,7 +331,9 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         write_log(dir.path());
         let range = |upto| {
-            let (sid, have, newest) = (ServerId(2), Zxid(3), Zxid(11));
+            let sid = ServerId(2);
+            let have = Zxid(3);
+            let newest = Zxid(11);
             LogRange { sid, have, have_crc: None, upto, newest, continues: false }
         };
         let sent = |upto| read_log_range(dir.path(), range(upto), |_| Ok::<_, ()>(())).map(|walk| walk.sent());

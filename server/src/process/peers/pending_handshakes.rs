@@ -185,7 +185,9 @@ mod tests {
         let mut pending = Pending::default();
         let other = pending.admit(Duration::ZERO, host(1), false).unwrap();
         let mut flood = |now| Vec::from_iter((0..100).filter_map(|_| pending.admit(now, host(2), false)));
-        let (first, second, third) = (flood(Duration::ZERO), flood(GRACE), flood(2 * GRACE));
+        let first = flood(Duration::ZERO);
+        let second = flood(GRACE);
+        let third = flood(2 * GRACE);
         assert_eq!([first.len(), second.len(), third.len()], [PER_ADDRESS, PER_ADDRESS, 0]);
         assert!(first.iter().all(|flag| flag.load(Ordering::Relaxed)));
         assert!(!other.load(Ordering::Relaxed));

@@ -282,12 +282,13 @@ mod tests {
 
     #[test]
     fn others_are_refused() {
-        let (member, stranger) = (member("secret", "secret", true, true), member("guessed", "guessed", true, true));
-        let [dialing, accepting] = meet(&stranger, &member);
+        let trusted = member("secret", "secret", true, true);
+        let stranger = member("guessed", "guessed", true, true);
+        let [dialing, accepting] = meet(&stranger, &trusted);
         assert_eq!(dialing, Err("it does not accept the login of this member; its log may say why".into()));
         assert!(accepting.unwrap_err().starts_with("its login is refused: "));
         let silent = PeerSasl { initiators: None, ..stranger };
-        let [_, accepting] = meet(&silent, &member);
+        let [_, accepting] = meet(&silent, &trusted);
         assert_eq!(accepting, Err("it does not log in; set quorum.auth.learnerRequireSasl=true there".into()));
     }
 

@@ -52,14 +52,17 @@ mod tests {
 
     #[test]
     fn equal_warnings_are_rare() {
-        let (warnings, now) = (PeerWarnings::default(), Instant::now());
+        let warnings = PeerWarnings::default();
+        let now = Instant::now();
         let host = |nth: u32| IpAddr::from(nth.to_be_bytes());
         assert!(warnings.is_new(host(1), "a", now));
         assert!(warnings.is_new(host(2), "a", now));
         assert!(!warnings.is_new(host(1), "a", now + REPEAT_INTERVAL / 2));
         assert!(warnings.is_new(host(1), "b", now));
         assert!(warnings.is_new(host(2), "a", now + REPEAT_INTERVAL));
-        (0..1000).for_each(|nth| assert!(warnings.is_new(host(nth + 10), "a", now + 2 * REPEAT_INTERVAL)));
+        for nth in 0..1000 {
+            assert!(warnings.is_new(host(nth + 10), "a", now + 2 * REPEAT_INTERVAL));
+        }
         assert_eq!(warnings.0.lock().len(), HOSTS_MAX);
     }
 }

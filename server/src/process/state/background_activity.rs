@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn work_during_a_write_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (dir.path().join("one"), dir.path().join("other"));
+        let one = dir.path().join("one");
+        let other = dir.path().join("other");
         let started = Instant::now();
         let activity = BackgroundActivity::new(started);
         let files = activity.files(BackgroundWork::Snapshot);

@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn utilization_covers_the_time_since_the_previous_sample() {
-        let (mut meter, ms) = (UtilizationMeter::default(), Duration::from_millis);
+        let mut meter = UtilizationMeter::default();
+        let ms = Duration::from_millis;
         let samples = [(1000, 900), (3000, 1400), (3000, 1400), (3010, 1500)];
         assert_eq!(samples.map(|(uptime, cpu_time)| meter.sample(ms(uptime), ms(cpu_time))), [90, 25, 0, 100]);
     }

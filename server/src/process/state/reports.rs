@@ -254,7 +254,9 @@ mod tests {
         assert!(!reports.publish_lists(0, 0, 1, &lists()));
         for _ in 1..100 {
             let health_check = reports.want(&[], None);
-            (0..2).for_each(|core| _ = reports.publish(core, health_check.number, CoreReport::default()));
+            for core in 0..2 {
+                _ = reports.publish(core, health_check.number, CoreReport::default());
+            }
             assert!(reports.are_complete(&health_check), "it does not wait for a list");
         }
         assert!(!reports.are_complete(&wanted));

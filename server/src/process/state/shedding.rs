@@ -225,14 +225,16 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     fn part(left: usize, conns: u32) -> Part {
-        let (busy, closed) = (AtomicUsize::new(1), AtomicUsize::new(0));
+        let busy = AtomicUsize::new(1);
+        let closed = AtomicUsize::new(0);
         let order = Order { parts: vec![left], busy, closed, is_cancelled: AtomicBool::new(false) };
         Part::new(Arc::new(order), 0, (0..conns).collect(), Duration::ZERO)
     }
 
     /// The connections that are closed until the part is done, and how long that takes.
     fn run(mut part: Part, inspect: impl Fn(u32, Duration) -> Candidate) -> (Vec<u32>, Duration) {
-        let (mut closed, mut now) = (Vec::new(), Duration::ZERO);
+        let mut closed = Vec::new();
+        let mut now = Duration::ZERO;
         while !part.is_done(now) {
             closed.extend(part.next(now, |slot| inspect(slot, now)));
             now += MS;

@@ -21,7 +21,9 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (conn, session, node) = (|| prop_oneof![0..3u32, Just(10u32)], || 0..4i64, || 0..3usize);
+    let conn = || prop_oneof![0..3u32, Just(10u32)];
+    let session = || 0..4i64;
+    let node = || 0..3usize;
     prop_oneof![
         2 => conn().prop_map(Step::Open),
         3 => (conn(), session(), prop::bool::weighted(0.8)).prop_map(|(a, b, right)| Step::Renew(a, b, right)),
@@ -43,8 +45,9 @@ type Life = (Vec<Vec<Vec<u8>>>, Vec<String>);
 
 fn live(steps: &[Step], seed: u64) -> Life {
     let dir = dir();
-    let mut rig = Rig::with(&dir, With { depth: 2, seed });
-    let (mut delivered, mut ms) = (Vec::new(), 0);
+    let mut rig = Rig::with(&dir, RigOptions { depth: 2, seed });
+    let mut delivered = Vec::new();
+    let mut ms = 0;
     let session = |n: &i64| SessionId(FIRST.0 + n);
     let path = |node: &usize| ["/a", "/a/b", "/n-"][*node];
     for (xid, step) in (1..).zip(steps) {
@@ -54,10 +57,10 @@ fn live(steps: &[Step], seed: u64) -> Life {
                 let password = if *right { session::password(session(of)) } else { [1; 16] };
                 rig.renew(*conn, session(of), &password, 4000);
             }
-            Step::Create(conn, of, node, flags) => rig.ask(*conn, session(of), xid, create(path(node), *flags)),
-            Step::Set(conn, of, node) => rig.ask(*conn, session(of), xid, set(path(node))),
-            Step::Delete(conn, of, node) => rig.ask(*conn, session(of), xid, delete(path(node))),
-            Step::CloseSession(conn, of) => rig.ask(*conn, session(of), xid, Request::CloseSession),
+            Step::Create(conn, of, node, flags) => rig.request(*conn, session(of), xid, create(path(node), *flags)),
+            Step::Set(conn, of, node) => rig.request(*conn, session(of), xid, set(path(node))),
+            Step::Delete(conn, of, node) => rig.request(*conn, session(of), xid, delete(path(node))),
+            Step::CloseSession(conn, of) => rig.request(*conn, session(of), xid, Request::CloseSession),
             Step::Touch(of) => rig.replica.touch(&[session(of)], rig.now.uptime),
             Step::Pass(time) => {
                 ms += time;

@@ -13,7 +13,9 @@ fn a_hundred_thousand_sessions_expire_a_few_hundred_at_a_time() {
     let mut rig = Rig::new(&dir);
     let alive = rig.opened(1);
     let Role::Leading(leading) = &mut rig.replica.role else { panic!("a standalone server leads") };
-    (0..MANY).for_each(|id| leading.sessions.open(SessionId(1_000_000 + id), Duration::ZERO, None, rig.now.uptime));
+    for id in 0..MANY {
+        leading.sessions.open(SessionId(1_000_000 + id), Duration::ZERO, None, rig.now.uptime);
+    }
     rig.now.uptime += Duration::from_millis(TICK_MS);
     let mut expired = 0;
     while expired < MANY as usize {
@@ -26,7 +28,7 @@ fn a_hundred_thousand_sessions_expire_a_few_hundred_at_a_time() {
             steps += 1;
             assert!(steps < 10, "the number of closing sessions is bounded");
         }
-        rig.ask(1, alive, 1, Request::Sync(None));
+        rig.request(1, alive, 1, Request::Sync(None));
         rig.submit();
         rig.finish();
         assert!(rig.apply().iter().any(|line| line.starts_with("1: 1 ok")), "other clients are served in between");

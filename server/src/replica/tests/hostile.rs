@@ -58,9 +58,11 @@ fn leader() -> Vec<Message> {
 /// A member that was elected, with a link on which the first `words` packets of a follower have arrived.
 pub(super) fn leads(words: usize) -> (TestMember, LinkId) {
     let mut member = TestMember::new();
-    member.elect(ServerId(1), (1, one_of_three::START));
+    member.elect(ServerId(1), 1, one_of_three::START);
     let link = member.connected();
-    follower().into_iter().take(words).for_each(|word| member.on_message(link, word));
+    for packet in follower().into_iter().take(words) {
+        member.on_message(link, packet);
+    }
     (member, link)
 }
 
@@ -68,7 +70,9 @@ pub(super) fn leads(words: usize) -> (TestMember, LinkId) {
 pub(super) fn follows(words: usize) -> (TestMember, LinkId) {
     let mut member = TestMember::new();
     let link = member.dialed();
-    leader().into_iter().take(words).for_each(|word| member.on_message(link, word));
+    for packet in leader().into_iter().take(words) {
+        member.on_message(link, packet);
+    }
     (member, link)
 }
 
@@ -102,7 +106,7 @@ fn strangers_cannot_write_or_cause_a_panic() {
 #[test]
 fn strangers_do_not_influence_the_epoch() {
     let mut member = TestMember::new();
-    member.elect(ServerId(1), (1, one_of_three::START));
+    member.elect(ServerId(1), 1, one_of_three::START);
     let stranger = member.connected();
     member.on_message(stranger, Message { zxid: Zxid::new(900, 0), ..info(99) });
     let link = member.connected();

@@ -34,7 +34,8 @@ fn set(path: &str) -> Request<'_> {
 fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
     let (mut member, link) = hostile::leads(4);
     member.on_message(link, hostile::create_session());
-    let (owner, other) = (who(&[("digest", "a:1")]), who(&[("digest", "b:1")]));
+    let owner = who(&[("digest", "a:1")]);
+    let other = who(&[("digest", "b:1")]);
     let acl = of_the_client();
     let refused = Txn::Error(ErrorCode::NoAuth.code());
     for (request, auth, taken) in [
@@ -69,7 +70,8 @@ fn a_learner_forwards_the_identities_of_its_client() {
         });
         sent.last().expect("it was forwarded")
     };
-    let (tree, now) = (Tree::new(1), Now { uptime: Duration::ZERO, wall_ms: 0 });
+    let tree = Tree::new(1);
+    let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     member.replica.open_session(&tree, &mut member.log, now, id(1), TIMEOUT_MS);
     let message = forwarded(&mut member);
     assert_eq!(message.auth, None);
@@ -83,7 +85,7 @@ fn a_learner_forwards_the_identities_of_its_client() {
     member.apply();
     let who = who(&[("digest", "a:1")]);
     for request in [set("/a"), Request::Sync(Some("/")), Request::CloseSession] {
-        let (body, since) = (request.to_vec(), Duration::ZERO);
+        let body = request.to_vec();
         let request = WriteRequest {
             conn: id(1),
             session,
@@ -91,7 +93,7 @@ fn a_learner_forwards_the_identities_of_its_client() {
             xid: Xid(1),
             op: request.op(),
             body: &body,
-            received_at: since,
+            received_at: Duration::ZERO,
             reads: &[],
         };
         member.replica.request(&tree, &mut member.log, now, &request);
@@ -105,8 +107,10 @@ fn a_learner_forwards_the_identities_of_its_client() {
 fn reads_answered_with_a_write_use_the_identities_of_their_client() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (session, acl) = (rig.opened(1), of_the_client());
-    let (owner, other) = (who(&[("digest", "a:1")]), who(&[]));
+    let session = rig.opened(1);
+    let acl = of_the_client();
+    let owner = who(&[("digest", "a:1")]);
+    let other = who(&[]);
     let get = Request::GetData(PathWatch { path: "/a", watch: false }).to_vec();
     let read = |xid| {
         let mut reads = Vec::new();
@@ -119,10 +123,20 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
     for (who, xid, request, reads) in
         [(&owner, 1, create("/a", &acl), vec![]), (&owner, 3, set("/a"), read(2)), (&other, 5, set("/a"), read(4))]
     {
-        let (body, since) = (request.to_vec(), Duration::ZERO);
-        let (xid, op, reads) = (Xid(xid), request.op(), &reads);
-        let request =
-            WriteRequest { conn: id(1), session, identities: who, xid, op, body: &body, received_at: since, reads };
+        let body = request.to_vec();
+        let xid = Xid(xid);
+        let op = request.op();
+        let reads = &reads;
+        let request = WriteRequest {
+            conn: id(1),
+            session,
+            identities: who,
+            xid,
+            op,
+            body: &body,
+            received_at: Duration::ZERO,
+            reads,
+        };
         rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     }
     let delivered = rig.settle();
@@ -139,13 +153,16 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
             |command: &Action| matches!(command, Action::Send(to, message) if *to == link && message.kind == kind);
         member.replica.take_actions().iter().filter(|command| is_it(command)).count()
     };
-    let (tree, now) = (Tree::new(1), Now { uptime: Duration::ZERO, wall_ms: 0 });
-    let (session, who, body) = (SessionId(77), who(&[]), set("/a").to_vec());
+    let tree = Tree::new(1);
+    let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
+    let session = SessionId(77);
+    let who = who(&[]);
+    let body = set("/a").to_vec();
     let renew = |member: &mut TestMember, conn| {
         member.replica.renew_session(now, conn, session, &session::password(session), TIMEOUT_MS);
     };
-    let ask = |member: &mut TestMember| {
-        let (op, since) = (OpCode::SetData, Duration::ZERO);
+    let send_request = |member: &mut TestMember| {
+        let op = OpCode::SetData;
         let request = WriteRequest {
             conn: id(1),
             session,
@@ -153,7 +170,7 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
             xid: Xid(1),
             op,
             body: &body,
-            received_at: since,
+            received_at: Duration::ZERO,
             reads: &[],
         };
         member.replica.request(&tree, &mut member.log, now, &request);
@@ -162,7 +179,7 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
     renew(&mut member, id(1));
     let valid = corral_proto::peer::learner::Revalidated { session, valid: true }.to_vec();
     member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
-    assert_eq!(ask(&mut member), 1);
+    assert_eq!(send_request(&mut member), 1);
     renew(&mut member, id(2));
-    assert_eq!(ask(&mut member), 0, "the client has left this connection");
+    assert_eq!(send_request(&mut member), 0, "the client has left this connection");
 }

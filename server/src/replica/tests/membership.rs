@@ -11,25 +11,27 @@ use corral_zab::reconfig::ReconfigRules;
 #[test]
 fn only_a_recent_change_in_the_log_becomes_pending_at_startup() {
     let configuration = |version: Zxid| Configuration::parse("server.1=a:1:2").unwrap().with_version(version);
-    let pending = |stored: Zxid, (logged, modified): (Zxid, Zxid), epoch: u32| {
+    let pending = |stored: Zxid, logged: Zxid, modified: Zxid, epoch: u32| {
         let mut tree = Tree::new(1);
         tree.set_config_at(&configuration(logged).to_string(), modified);
         let stored = Membership::new(Arc::new(configuration(stored)), None);
         with_logged_change(stored, &tree, epoch).pending().map(|pending| pending.version())
     };
-    let (first, change) = (Zxid::new(1, 0), Zxid::new(2, 5));
-    assert_eq!(pending(first, (change, change), 2), Some(change));
-    assert_eq!(pending(change, (change, change), 2), None, "it is committed");
-    assert_eq!(pending(first, (change, change), 3), None, "a later leader has decided it");
-    assert_eq!(pending(Zxid::ZERO, (change, change), 2), None, "the operator has gone back to static members");
-    assert_eq!(pending(first, (change, Zxid::new(2, 9)), 2), None, "a client has written the text");
+    let first = Zxid::new(1, 0);
+    let change = Zxid::new(2, 5);
+    assert_eq!(pending(first, change, change, 2), Some(change));
+    assert_eq!(pending(change, change, change, 2), None, "it is committed");
+    assert_eq!(pending(first, change, change, 3), None, "a later leader has decided it");
+    assert_eq!(pending(Zxid::ZERO, change, change, 2), None, "the operator has gone back to static members");
+    assert_eq!(pending(first, change, Zxid::new(2, 9), 2), None, "a client has written the text");
 }
 
 /// Regression: the snapshot of such a member hid the change, and a learner that had stored it later led without the
 /// change.
 #[test]
 fn a_restart_keeps_a_pending_change_in_the_config_node() {
-    let (first, change) = (Zxid::new(1, 0), START);
+    let first = Zxid::new(1, 0);
+    let change = START;
     let node_after_start = |is_pending: bool| {
         let options = of_the_first_of(3);
         let versioned = |version| Arc::new(Configuration::clone(options.membership.committed()).with_version(version));
@@ -52,7 +54,7 @@ fn a_restart_keeps_a_pending_change_in_the_config_node() {
 fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
     let mut leader =
         TestMember::with(ReplicaOptions { local_sessions: LocalSessions::WithUpgrade, ..of_the_first_of(3) });
-    leader.elect(ServerId(1), (1, START));
+    leader.elect(ServerId(1), 1, START);
     let link = leader.connected();
     for message in [info(2), promise(START), Message::about(PacketKind::Ack, Zxid::new(2, 0))] {
         leader.on_message(link, message);
@@ -84,7 +86,8 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
     follower
         .on_message(link, Message::with(PacketKind::NewLeader, Zxid::new(2, 0), "server.1=a:1:2\nversion=200000000"));
     let acknowledgement = follower.sent.pop().unwrap();
-    let (ordinary, refused) = (Message::about(PacketKind::Ack, Zxid::new(2, 0)), Some(ErrorCode::ReconfigDisabled));
+    let ordinary = Message::about(PacketKind::Ack, Zxid::new(2, 0));
+    let refused = Some(ErrorCode::ReconfigDisabled);
     // The acknowledgements of voter 2 and of server 4, which is no member, and the line that the request adds.
     for (acks, joining, expected) in [
         ([&acknowledgement, &ordinary], None, refused),
@@ -94,7 +97,7 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
         let reconfig = Some(ReconfigRules { voters_min: 1, allows_multiple_addresses: false });
         let options = of_the_first_of(3);
         let mut leader = TestMember::with(ReplicaOptions { peer: PeerOptions { reconfig, ..options.peer }, ..options });
-        leader.elect(ServerId(1), (1, START));
+        leader.elect(ServerId(1), 1, START);
         for (id, ack) in [2, 4].into_iter().zip(acks) {
             let link = leader.connected();
             for message in [info(id), promise(START), ack.clone()].into_iter() {

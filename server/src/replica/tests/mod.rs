@@ -45,12 +45,12 @@ const CORES: usize = 2;
 
 /// The settings of a rig.
 #[derive(Clone, Copy)]
-struct With {
+struct RigOptions {
     depth: usize,
     seed: u64,
 }
 
-const USUAL: With = With { depth: 1, seed: 1 };
+const USUAL: RigOptions = RigOptions { depth: 1, seed: 1 };
 
 struct Rig {
     tree: Tree,
@@ -68,33 +68,41 @@ impl Rig {
         Rig::with(dir, USUAL)
     }
 
-    fn with(dir: &TempDir, with: With) -> Rig {
+    fn with(dir: &TempDir, rig: RigOptions) -> Rig {
         let recovered = recover(dir.path(), |_| ()).expect("the directory is empty");
-        Rig::on(dir.path(), with, Tree::new(with.seed), &recovered, 0, FIRST)
+        Rig::on(dir.path(), rig, Tree::new(rig.seed), &recovered, 0, FIRST)
     }
 
     /// The same server after a restart. Only the contents of its files are left.
     fn restarted(dir: &TempDir, first_session: SessionId) -> Rig {
         let mut tree = Tree::new(99);
         let recovered =
-            recover(dir.path(), |record| drop(tree.apply(&record.entry, None))).expect("nothing is damaged");
+            recover(dir.path(), |record| drop(tree.apply(&record.entry, None))).expect("nothing is corrupt");
         // The uptime starts again.
         Rig::on(dir.path(), USUAL, tree, &recovered, 500, first_session)
     }
 
-    fn on(dir: &Path, with: With, mut tree: Tree, recovered: &Recovered, at_ms: u64, first_session: SessionId) -> Rig {
+    fn on(
+        dir: &Path,
+        rig: RigOptions,
+        mut tree: Tree,
+        recovered: &Recovered,
+        at_ms: u64,
+        first_session: SessionId,
+    ) -> Rig {
         let options = LogOptions {
             files: corral_engine::disk::files::real(),
             dir: dir.to_owned(),
             mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MAX, why: String::new() },
             segment_bytes: 1 << 16,
-            pipeline_depth: with.depth,
+            pipeline_depth: rig.depth,
             group_commit_delay: Duration::ZERO,
         };
         let (ready, segment_ready) = channel();
         let wake = Arc::new(move || _ = ready.send(()));
         let log = Log::open(&options, SlowDisk::default(), recovered, wake).expect("the log can be opened");
-        let options = ReplicaOptions { first_session, seed: with.seed, ..one_of_three::of_the_first_of(1) };
+
+        let options = ReplicaOptions { first_session, seed: rig.seed, ..one_of_three::of_the_first_of(1) };
         let now = Now { uptime: Duration::from_millis(at_ms), wall_ms: 1_000_000 + at_ms as i64 };
         let epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let replica = Replica::new(options, epochs, CommittedLog::new(), &mut tree, now.uptime);
@@ -122,17 +130,16 @@ impl Rig {
         self.replica.renew_session(self.now, id(conn), session, password, timeout_ms);
     }
 
-    fn ask(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
+    fn request(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
         let body = request.to_vec();
-        let (conn, xid, op, since) = (id(conn), Xid(xid), request.op(), Duration::ZERO);
         let request = WriteRequest {
-            conn,
+            conn: id(conn),
             session,
             identities: &Identities::NOBODY,
-            xid,
-            op,
+            xid: Xid(xid),
+            op: request.op(),
             body: &body,
-            received_at: since,
+            received_at: Duration::ZERO,
             reads: &[],
         };
         self.replica.request(&self.tree, &mut self.log.group, self.now, &request);
@@ -147,12 +154,14 @@ impl Rig {
     fn submit(&mut self) -> usize {
         loop {
             let before = self.log.in_flight();
-            let (replica, written) = (&mut self.replica, &mut self.written);
+            let replica = &mut self.replica;
+            let written = &mut self.written;
             let each = |batch: &PlacedBatch| {
                 replica.cut(batch.uncut());
                 written.push(batch.entries().map(|(_, record)| record.to_vec()).collect());
             };
             self.log.submit(self.now.uptime, each).expect("the disk works");
+
             // If a batch is not written although the disk is idle, it waits for its segment to be created.
             if self.log.group.is_empty() || self.log.in_flight() > before || before > 0 {
                 return self.log.in_flight();
@@ -194,6 +203,7 @@ impl Rig {
         assert_eq!(self.replica.has_delivery(core), !self.replica.outbox.items(core).is_empty());
         let delivery = self.replica.take_delivery(core, None, Duration::ZERO);
         assert!(!self.replica.has_delivery(core));
+
         let mut last_zxid = Zxid::ZERO;
         for item in &delivery.items {
             let (Item::Session { conn, .. } | Item::Close { conn } | Item::Reply { conn, .. }) = item else {
@@ -208,6 +218,7 @@ impl Rig {
                 last_zxid = *zxid;
             }
         }
+
         lines(&delivery)
     }
 
@@ -244,6 +255,7 @@ fn lines(delivery: &Delivery) -> Vec<String> {
             assert_eq!(u32::from_be_bytes(*len) as usize, body.len());
             let header = ReplyHeader::decode(&mut Decoder::new(body)).expect("an answer has a header");
             assert_eq!((header.xid, header.zxid), (*xid, *zxid));
+
             let error = ErrorCode::from_code(header.error).map_or("ok".to_owned(), |error| format!("{error:?}"));
             format!("{}: {} {error} @{}{}", conn.slot, xid.0, zxid.0, if *last { " last" } else { "" })
         }
@@ -253,7 +265,7 @@ fn lines(delivery: &Delivery) -> Vec<String> {
 
 /// A directory for the segments of a log.
 fn dir() -> TempDir {
-    tempfile::tempdir().expect("there is room for temporary files")
+    tempfile::tempdir().expect("there is space for temporary files")
 }
 
 /// Connection `conn`. Numbers from 10 on belong to core 1, the others to core 0.
@@ -287,8 +299,8 @@ fn a_write_is_answered_when_it_is_durable_and_applied() {
     assert!(rig.replica.has_committed());
     assert!(!rig.replica.has_delivery(0), "it is committed, but not applied");
     assert_eq!(rig.apply(), ["1: session 0x100 9000ms"]);
-    rig.ask(1, FIRST, 1, create("/a", 0));
-    rig.ask(1, FIRST, 2, set("/missing"));
+    rig.request(1, FIRST, 1, create("/a", 0));
+    rig.request(1, FIRST, 2, set("/missing"));
     assert_eq!(rig.apply(), NOTHING);
     rig.submit();
     assert_eq!(rig.apply(), NOTHING);
@@ -306,10 +318,10 @@ fn requests_during_a_write_are_committed_together() {
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
     let writes = rig.written.len();
-    rig.ask(1, session, 1, create("/a", 0));
+    rig.request(1, session, 1, create("/a", 0));
     assert_eq!(rig.submit(), 1);
     for xid in 2..=6 {
-        rig.ask(1, session, xid, set("/a"));
+        rig.request(1, session, xid, set("/a"));
         assert_eq!(rig.submit(), 1, "one write at a time");
     }
     rig.finish();
@@ -328,7 +340,9 @@ fn large_transactions_are_applied_a_few_at_a_time() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
-    (1..=3).for_each(|xid| rig.ask(1, session, xid, create(&format!("/{}", "x".repeat(400 + xid as usize)), 0)));
+    for xid in 1..=3 {
+        rig.request(1, session, xid, create(&format!("/{}", "x".repeat(400 + xid as usize)), 0));
+    }
     rig.submit();
     rig.finish();
     assert_eq!(rig.apply_within(ApplyLimits { txns: 100, bytes: 700 }), ["1: 1 ok @2", "1: 2 ok @3"]);
@@ -340,10 +354,10 @@ fn large_transactions_are_applied_a_few_at_a_time() {
 #[test]
 fn a_write_completed_out_of_order_sends_no_reply_yet() {
     let dir = dir();
-    let mut rig = Rig::with(&dir, With { depth: 3, ..USUAL });
+    let mut rig = Rig::with(&dir, RigOptions { depth: 3, ..USUAL });
     let session = rig.opened(1);
     for xid in 1..=3 {
-        rig.ask(1, session, xid, create(&format!("/{xid}"), 0));
+        rig.request(1, session, xid, create(&format!("/{xid}"), 0));
         assert_eq!(rig.submit(), xid as usize);
     }
     rig.finish_at(2);
@@ -357,10 +371,10 @@ fn a_write_completed_out_of_order_sends_no_reply_yet() {
 #[test]
 fn a_failed_write_sends_no_reply() {
     let dir = dir();
-    let mut rig = Rig::with(&dir, With { depth: 2, ..USUAL });
+    let mut rig = Rig::with(&dir, RigOptions { depth: 2, ..USUAL });
     let session = rig.opened(1);
     for xid in 1..=2 {
-        rig.ask(1, session, xid, create(&format!("/{xid}"), 0));
+        rig.request(1, session, xid, create(&format!("/{xid}"), 0));
         assert_eq!(rig.submit(), xid as usize);
     }
     rig.log.disk().fail();
@@ -370,7 +384,7 @@ fn a_failed_write_sends_no_reply() {
     rig.log.disk().finish(0);
     assert!(rig.log.complete(|_| ()).is_err());
     assert_eq!(rig.apply(), NOTHING);
-    rig.ask(1, session, 3, create("/3", 0));
+    rig.request(1, session, 3, create("/3", 0));
     let replica = &mut rig.replica;
     assert!(
         rig.log.submit(rig.now.uptime, |batch| replica.cut(batch.uncut())).is_err(),
@@ -383,20 +397,21 @@ fn a_failed_write_sends_no_reply() {
 fn a_sync_is_answered_when_everything_that_was_ordered_before_is_applied() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (one, two) = (rig.opened(1), rig.opened(2));
-    rig.ask(2, two, 1, Request::Sync(Some("/")));
+    let one = rig.opened(1);
+    let two = rig.opened(2);
+    rig.request(2, two, 1, Request::Sync(Some("/")));
     assert_eq!(rig.apply(), ["2: 1 ok @2"], "no write is outstanding");
-    rig.ask(1, one, 1, create("/a", 0));
-    rig.ask(2, two, 2, Request::Sync(None));
-    rig.ask(1, one, 2, set("/a"));
+    rig.request(1, one, 1, create("/a", 0));
+    rig.request(2, two, 2, Request::Sync(None));
+    rig.request(1, one, 2, set("/a"));
     rig.submit();
     assert_eq!(rig.apply(), NOTHING);
     rig.finish();
     assert_eq!(rig.apply_some(1), ["1: 1 ok @3", "2: 2 ok @3"]);
     assert_eq!(rig.apply(), ["1: 2 ok @4"]);
-    rig.ask(1, one, 3, set("/a"));
-    rig.ask(1, one, 4, Request::Sync(None));
-    rig.ask(1, one, 5, set("/a"));
+    rig.request(1, one, 3, set("/a"));
+    rig.request(1, one, 4, Request::Sync(None));
+    rig.request(1, one, 5, set("/a"));
     rig.submit();
     rig.finish();
     assert_eq!(
@@ -410,10 +425,11 @@ fn a_sync_is_answered_when_everything_that_was_ordered_before_is_applied() {
 fn each_worker_gets_the_replies_of_its_connections() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (near, far) = (rig.opened(1), rig.opened(11));
-    rig.ask(1, near, 1, create("/a", 0));
-    rig.ask(11, far, 1, create("/b", 0));
-    rig.ask(1, near, 2, set("/b"));
+    let near = rig.opened(1);
+    let far = rig.opened(11);
+    rig.request(1, near, 1, create("/a", 0));
+    rig.request(11, far, 1, create("/b", 0));
+    rig.request(1, near, 2, set("/b"));
     rig.submit();
     rig.finish();
     let mut changes = Vec::new();
@@ -451,7 +467,7 @@ fn a_session_can_send_requests_before_its_creation_is_applied() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
     rig.open(1, TIMEOUT_MS);
-    rig.ask(1, FIRST, 1, create("/a", 1));
+    rig.request(1, FIRST, 1, create("/a", 1));
     assert_eq!(rig.settle(), ["1: session 0x100 9000ms", "1: 1 ok @2"]);
 }
 
@@ -485,28 +501,32 @@ fn a_session_moves_to_a_connection_that_knows_its_password() {
 fn only_the_newest_connection_can_use_a_session() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (session, other) = (rig.opened(1), rig.opened(3));
-    rig.ask(1, session, 1, create("/a", 0));
-    rig.ask(1, session, 2, create("/b", 0));
+    let session = rig.opened(1);
+    let other = rig.opened(3);
+    rig.request(1, session, 1, create("/a", 0));
+    rig.request(1, session, 2, create("/b", 0));
     rig.renew(2, session, &session::password(session), TIMEOUT_MS);
     // From here on, requests on the old connection are dropped. Earlier ones are carried out.
-    rig.ask(1, session, 3, create("/c", 0));
-    rig.ask(1, session, 4, Request::CloseSession);
-    rig.ask(2, session, 1, create("/d", 0));
+    rig.request(1, session, 3, create("/c", 0));
+    rig.request(1, session, 4, Request::CloseSession);
+    rig.request(2, session, 1, create("/d", 0));
     // A connection also cannot use a session of another connection, or no session.
-    rig.ask(3, session, 1, create("/e", 0));
-    rig.ask(2, other, 2, create("/e", 0));
-    rig.ask(2, SessionId::NONE, 2, create("/e", 0));
-    rig.ask(2, SessionId(0x777), 2, create("/e", 0));
+    rig.request(3, session, 1, create("/e", 0));
+    rig.request(2, other, 2, create("/e", 0));
+    rig.request(2, SessionId::NONE, 2, create("/e", 0));
+    rig.request(2, SessionId(0x777), 2, create("/e", 0));
     assert_eq!(rig.replica.outstanding(), 3);
     let delivered = rig.settle();
     assert_eq!(delivered, ["1: close", "2: session 0x100 9000ms", "1: 1 ok @3", "1: 2 ok @4", "2: 1 ok @5"]);
     assert_eq!((rig.tree.find("/c"), rig.tree.find("/e")), (None, None));
     // The same slot in the table, but a different connection.
     let conn = ConnId { generation: 77, ..id(2) };
-    let (body, since) = (create("/e", 0).to_vec(), Duration::ZERO);
-    let (who, xid, op) = (&Identities::NOBODY, Xid(9), OpCode::Create);
-    let request = WriteRequest { conn, session, identities: who, xid, op, body: &body, received_at: since, reads: &[] };
+    let body = create("/e", 0).to_vec();
+    let who = &Identities::NOBODY;
+    let xid = Xid(9);
+    let op = OpCode::Create;
+    let request =
+        WriteRequest { conn, session, identities: who, xid, op, body: &body, received_at: Duration::ZERO, reads: &[] };
     rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     assert_eq!(rig.replica.outstanding(), 0);
 }
@@ -517,20 +537,20 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
     let other = rig.opened(12);
-    rig.ask(1, session, 1, create("/there", 1));
-    rig.ask(1, session, 2, create("/stays", 0));
+    rig.request(1, session, 1, create("/there", 1));
+    rig.request(1, session, 2, create("/stays", 0));
     rig.settle();
     // 9 s after 0 is in the bucket that ends at 10 s.
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(10)));
     rig.at(3000);
-    rig.ask(12, other, 1, create("/theirs", 1));
+    rig.request(12, other, 1, create("/theirs", 1));
     rig.at(9999);
     rig.replica.touch(&[other, SessionId(0x777)], rig.now.uptime);
     assert_eq!(rig.tick(9999), []);
     assert_eq!(rig.tick(10_000), [session]);
     assert_eq!(rig.tick(10_000), [], "the session is closed once");
     // From here on the session counts as gone, although the transaction that closes it is still in flight.
-    rig.ask(1, session, 3, create("/late", 0));
+    rig.request(1, session, 3, create("/late", 0));
     rig.renew(2, session, &session::password(session), TIMEOUT_MS);
     assert_eq!(rig.apply(), ["2: no session"]);
     assert_eq!(rig.settle(), ["1: close", "12: 1 ok @5"]);
@@ -547,10 +567,11 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
 fn an_expiring_session_also_deletes_ephemeral_nodes_still_in_flight() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (session, other) = (rig.opened(1), rig.opened(2));
-    rig.ask(1, session, 1, create("/first", 1));
+    let session = rig.opened(1);
+    let other = rig.opened(2);
+    rig.request(1, session, 1, create("/first", 1));
     rig.submit();
-    rig.ask(1, session, 2, create("/second", 1));
+    rig.request(1, session, 2, create("/second", 1));
     // A request keeps a session alive. These two sent none after the start.
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(10)));
     assert_eq!(rig.tick(10_000), [session, other]);
@@ -564,7 +585,7 @@ fn any_sign_of_a_client_keeps_its_session_alive() {
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
     rig.at(9000);
-    rig.ask(1, session, 1, create("/a", 0));
+    rig.request(1, session, 1, create("/a", 0));
     rig.settle();
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(20)));
     rig.at(19_000);
@@ -575,7 +596,7 @@ fn any_sign_of_a_client_keeps_its_session_alive() {
     rig.settle();
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(50)), "the new timeout applies");
     rig.at(40_000);
-    rig.ask(1, session, 2, set("/a"));
+    rig.request(1, session, 2, set("/a"));
     rig.replica.touch(&[], rig.now.uptime);
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(50)), "the old connection cannot keep it alive");
 }
@@ -586,11 +607,11 @@ fn close_session_gets_the_last_reply_and_leaves_nothing() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
-    rig.ask(1, session, 1, create("/mine", 1));
-    rig.ask(1, session, 2, create("/mine-too", 1));
-    rig.ask(1, session, 3, Request::CloseSession);
-    rig.ask(1, session, 4, create("/late", 0));
-    rig.ask(1, session, 5, Request::CloseSession);
+    rig.request(1, session, 1, create("/mine", 1));
+    rig.request(1, session, 2, create("/mine-too", 1));
+    rig.request(1, session, 3, Request::CloseSession);
+    rig.request(1, session, 4, create("/late", 0));
+    rig.request(1, session, 5, Request::CloseSession);
     assert_eq!(rig.tick(60_000), [], "a closing session does not expire");
     rig.renew(2, session, &session::password(session), TIMEOUT_MS);
     assert_eq!(rig.settle(), ["2: no session", "1: 1 ok @2", "1: 2 ok @3", "1: 3 ok @4 last"]);
@@ -615,21 +636,22 @@ fn a_session_without_a_connection_expires() {
 fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     let dir = dir();
     let mut rig = Rig::new(&dir);
-    let (session, short) = (rig.opened(1), {
+    let session = rig.opened(1);
+    let short = {
         rig.open(2, 4000);
         rig.settle();
         SessionId(FIRST.0 + 1)
-    });
-    rig.ask(1, session, 1, create("/mine", 1));
-    rig.ask(2, short, 1, create("/n-", 2));
+    };
+    rig.request(1, session, 1, create("/mine", 1));
+    rig.request(2, short, 1, create("/n-", 2));
     assert_eq!(rig.settle(), ["1: 1 ok @3", "2: 1 ok @4"]);
     rig.at(3000);
     rig.renew(3, session, &session::password(session), 20_000);
     rig.settle();
     // The power fails while these writes are in flight. No client got a reply.
-    rig.ask(3, session, 2, create("/lost", 0));
+    rig.request(3, session, 2, create("/lost", 0));
     rig.submit();
-    rig.ask(3, session, 3, create("/lost-too", 0));
+    rig.request(3, session, 3, create("/lost-too", 0));
     assert_eq!(rig.apply(), NOTHING);
     drop(rig);
 
@@ -640,12 +662,12 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     // The clock started at 500 ms. The short session expires after 4.5 s. The other one has the 9 s of its
     // transaction, not the 20 s that its client negotiated later.
     assert_eq!(rig.tick(5999), []);
-    rig.ask(3, session, 4, create("/nobody", 0));
+    rig.request(3, session, 4, create("/nobody", 0));
     assert_eq!(rig.replica.outstanding(), 0, "no connection has renewed the session yet");
     assert_eq!(rig.tick(6000), [short]);
     assert_eq!(rig.settle(), NOTHING, "the session has no connection");
     rig.renew(5, session, &session::password(session), TIMEOUT_MS);
-    rig.ask(5, session, 1, create("/n-", 2));
+    rig.request(5, session, 1, create("/n-", 2));
     rig.open(6, TIMEOUT_MS);
     assert_eq!(rig.settle(), ["5: session 0x100 9000ms", "5: 1 ok @6", "6: session 0x200 9000ms"]);
     assert!(rig.tree.find("/n-0000000002").is_some(), "the root had two children created before");

@@ -41,7 +41,8 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
     member.replica.renew_session(now, id(1), SESSION, &session::password(SESSION), TIMEOUT_MS);
     let valid = Revalidated { session: SESSION, valid: true }.to_vec();
     member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
-    let (body, tree) = (request("/second"), Tree::new(1));
+    let body = request("/second");
+    let tree = Tree::new(1);
     let write = WriteRequest {
         conn: id(1),
         session: SESSION,
@@ -78,8 +79,8 @@ fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     let deliver =
         |member: &mut TestMember, message| member.replica.on_message(&member.tree, &mut member.log, now, link, message);
     deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
-    let asked = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
-    deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), asked));
+    let revalidation = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
+    deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), revalidation));
     assert!(member.replica.take_actions().is_empty(), "the log has not taken the first request yet");
     member.on_message(link, Message::about(PacketKind::Ping, START));
     let kinds: Vec<PacketKind> = member.sent.iter().rev().take(2).map(|message| message.kind).collect();
@@ -90,7 +91,8 @@ fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
 #[test]
 fn a_local_session_that_an_observer_master_refuses_loses_its_connection() {
     let (mut member, _) = hostile::follows(4);
-    let (conn, session) = (ConnId { core: 0, slot: 1, generation: 1 }, SessionId(9));
+    let conn = ConnId { core: 0, slot: 1, generation: 1 };
+    let session = SessionId(9);
     member.replica.open_local(member.now, conn, session, 4000);
     member.replica.on_session_moved(session);
     assert!(matches!(member.replica.outbox.items(0).last(), Some(Item::Close { conn: closed }) if *closed == conn));

@@ -64,6 +64,7 @@ impl TestMember {
         tree.apply(&TxnEntry::decode(&record(START)).expect("it was just encoded"), None);
         let mut history = CommittedLog::new();
         history.push(START, &record(START));
+
         let epochs = MemberEpochs { accepted: 1, current: 1, last: START };
         let replica = Replica::new(options, epochs, history, &mut tree, Duration::ZERO);
         let log = GroupCommit::new(START, BlockSize::MAX, Duration::ZERO);
@@ -71,13 +72,14 @@ impl TestMember {
     }
 
     /// The other members cast this vote, which ends the election. Returns the member's commands.
-    pub(super) fn elect(&mut self, leader: ServerId, vote: (u32, Zxid)) -> Vec<Action> {
+    pub(super) fn elect(&mut self, leader: ServerId, epoch: u32, zxid: Zxid) -> Vec<Action> {
         let round = self.replica.peer().election().round();
-        let vote = Vote { leader, zxid: vote.1, epoch: vote.0.into() };
+        let vote = Vote { leader, zxid, epoch: epoch.into() };
         for other in [2, 3] {
             let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
             self.replica.notified(self.now, ServerId(other), &notification);
         }
+
         self.now += Duration::from_millis(200);
         self.replica.tick(self.now);
         self.replica.take_actions()
@@ -100,7 +102,7 @@ impl TestMember {
     }
 
     fn dialed_in(&mut self, epoch: u32) -> LinkId {
-        let commands = self.elect(LEADER, (epoch, Zxid::new(epoch, 9)));
+        let commands = self.elect(LEADER, epoch, Zxid::new(epoch, 9));
         assert!(commands.contains(&Action::Dial(LEADER, PeerPort::Quorum)), "{commands:?}");
         let link = self.link();
         self.replica.dialed(self.now, LEADER, Some(link));
@@ -146,8 +148,8 @@ impl TestMember {
     }
 
     /// The member is elected with this vote. Returns the transactions that it has in memory for learners.
-    fn at_hand_of_the_elected(mut self, vote: (u32, Zxid)) -> Vec<Zxid> {
-        let commands = self.elect(ME, vote);
+    fn committed_log_as_leader(mut self, epoch: u32, zxid: Zxid) -> Vec<Zxid> {
+        let commands = self.elect(ME, epoch, zxid);
         assert!(commands.contains(&Action::Listen(Some(PeerPort::Quorum))), "{commands:?}");
         self.replica.peer().leadership().expect("it was elected").history().iter().map(|(zxid, _)| *zxid).collect()
     }
@@ -156,8 +158,10 @@ impl TestMember {
         if !self.is_connected(link) {
             return;
         }
+
         let now = Now { uptime: self.now, wall_ms: 0 };
         self.replica.on_message(&self.tree, &mut self.log, now, link, message);
+
         let at = Position { segment: 1, offset: 4096 };
         while let Some(batch) = self.log.take(self.now) {
             self.replica.cut(batch.place(1, at, Position::START, 0, Position::START).uncut());
@@ -233,7 +237,7 @@ fn zookeeper_2845_what_was_logged_counts_in_the_vote_and_is_cut_off_if_it_must_b
 fn a_member_that_cannot_truncate_asks_that_leader_for_a_snapshot() {
     let mut member = TestMember::new();
     let reported = |member: &mut TestMember, leader: ServerId, epoch: u32| {
-        member.elect(leader, (1, Zxid::new(1, 9)));
+        member.elect(leader, 1, Zxid::new(1, 9));
         let link = member.link();
         member.replica.dialed(member.now, leader, Some(link));
         member.on_message(link, Message::with(PacketKind::LeaderInfo, Zxid::new(epoch, 0), vec![0; 4]));
@@ -308,7 +312,7 @@ fn zookeeper_4925_what_came_as_a_diff_is_at_hand_for_others() {
     }
     member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
     member.replica.lost(member.now, link, "the link broke");
-    assert_eq!(member.at_hand_of_the_elected((2, came[2])), [START, came[0], came[1], came[2]]);
+    assert_eq!(member.committed_log_as_leader(2, came[2]), [START, came[0], came[1], came[2]]);
 }
 
 /// The member had logged two transactions without their commits. The first survived and the second was
@@ -322,7 +326,7 @@ fn after_a_truncation_the_rest_of_the_log_is_in_memory() {
     let link = member.follow(3, Message::about(PacketKind::Trunc, first));
     assert_eq!(member.replica.epochs().last, first);
     member.replica.lost(member.now, link, "the link broke");
-    assert_eq!(member.at_hand_of_the_elected((2, first)), [START, first]);
+    assert_eq!(member.committed_log_as_leader(2, first), [START, first]);
 }
 
 /// The creation of a session, with this digest of the leader's tree after it.
@@ -490,7 +494,8 @@ fn a_learner_sends_stamps_while_no_ping_arrives() {
 /// exited.
 #[test]
 fn a_reloaded_history_may_end_at_the_beginning_of_the_next_epoch() {
-    let (mut member, next_epoch) = (TestMember::new(), Zxid::new(2, 0));
+    let mut member = TestMember::new();
+    let next_epoch = Zxid::new(2, 0);
     for (end, is_same) in [(Zxid(START.0 - 1), false), (Zxid(START.0 + 1), false), (START, true), (next_epoch, true)] {
         assert_eq!(member.replica.reloaded(member.now, end), is_same, "{end}");
     }
@@ -513,7 +518,7 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
 fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_sessions() {
     let mut leader = TestMember::new();
     leader.replica.zab.identify(Credentials::new(1, None));
-    leader.elect(ME, (1, START));
+    leader.elect(ME, 1, START);
     let [follower, replacement] = [leader.connected(), leader.connected()];
     for packet in hostile::follower().into_iter() {
         leader.on_message(follower, packet);
@@ -522,7 +527,9 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     leader.on_message(replacement, Message::with(PacketKind::AckEpoch, Zxid::ZERO, vec![0; 4]));
     leader.replica.lost(leader.now, follower, "it has crashed");
     let after = |leader: &mut TestMember, ticks| {
-        (0..2 * ticks).for_each(|_| leader.pass(Duration::from_millis(TICK_MS / 2)));
+        for _ in 0..2 * ticks {
+            leader.pass(Duration::from_millis(TICK_MS / 2));
+        }
         let expired = leader.replica.expire(&leader.tree, &mut leader.log, Now { uptime: leader.now, wall_ms: 0 });
         (leader.replica.takes_clients(), expired)
     };
@@ -609,7 +616,7 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
 fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let peer = PeerOptions { epoch_wait: Some(Duration::from_secs(1)), ..of_the_first_of(3).peer };
     let mut member = TestMember::with(ReplicaOptions { peer, ..of_the_first_of(3) });
-    member.elect(ME, (1, START));
+    member.elect(ME, 1, START);
     let round = member.replica.peer().election().round();
     let mut leads_after = |ms, from, round| {
         member.now += Duration::from_millis(ms);
@@ -624,7 +631,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     assert!(!leads_after(0, 2, round + 1));
 
     let mut member = TestMember::new();
-    member.elect(ME, (1, START));
+    member.elect(ME, 1, START);
     let vote = Vote { leader: ServerId(2), zxid: START, epoch: 1 };
     let round = member.replica.peer().election().round() + 1;
     let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };

@@ -30,8 +30,9 @@ fn open(member: &mut TestMember, conn: u32) -> Vec<String> {
     delivered(member)
 }
 
-fn ask(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
-    let (now, body) = (now(member), request.to_vec());
+fn send_request(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
+    let now = now(member);
+    let body = request.to_vec();
     let request = WriteRequest {
         conn: id(conn),
         session,
@@ -69,7 +70,7 @@ fn the_service_lasts_from_some_time_without_a_quorum_until_a_synchronization_beg
 fn an_election_does_not_end_the_service() {
     for winner in [1, 3] {
         let mut member = read_only();
-        member.elect(ServerId(winner), (1, START));
+        member.elect(ServerId(winner), 1, START);
 
         assert_eq!(open(&mut member, 1), ["1: session 0x100 9000ms"]);
         assert_eq!(member.log.last(), START, "nothing was logged");
@@ -79,15 +80,16 @@ fn an_election_does_not_end_the_service() {
 #[test]
 fn writes_are_refused_and_a_session_belongs_to_its_last_connection() {
     let mut member = read_only();
-    let (applied, session) = (START.0, FIRST);
+    let applied = START.0;
+    let session = FIRST;
     open(&mut member, 1);
     let refused = |xid: i32| vec![format!("1: {xid} NotReadOnly @{applied}")];
-    assert_eq!(ask(&mut member, 1, session, 1, create("/a", 0)), refused(1));
-    assert_eq!(ask(&mut member, 1, session, 2, Request::Sync(Some("/"))), refused(2));
+    assert_eq!(send_request(&mut member, 1, session, 1, create("/a", 0)), refused(1));
+    assert_eq!(send_request(&mut member, 1, session, 2, Request::Sync(Some("/"))), refused(2));
     member.replica.renew_session(now(&member), id(11), session, &session::password(session), TIMEOUT_MS);
     assert_eq!(delivered(&mut member), ["1: close", "11: session 0x100 9000ms"]);
-    assert_eq!(ask(&mut member, 1, session, 3, create("/a", 0)), NOTHING);
-    assert_eq!(ask(&mut member, 11, session, 1, Request::CloseSession), [format!("11: 1 ok @{applied} last")]);
+    assert_eq!(send_request(&mut member, 1, session, 3, create("/a", 0)), NOTHING);
+    assert_eq!(send_request(&mut member, 11, session, 1, Request::CloseSession), [format!("11: 1 ok @{applied} last")]);
     member.replica.renew_session(now(&member), id(1), session, &session::password(session), TIMEOUT_MS);
     assert_eq!(delivered(&mut member), ["1: no session"]);
     assert_eq!((member.log.last(), member.tree.sessions().len()), (START, 1), "only {START} is in the log");

@@ -11,8 +11,8 @@ fn an_empty_container_is_deleted_without_a_session() {
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
     let container = CreateRequest { path: "/c", data: None, acl: AclList::OPEN, flags: 4 };
-    rig.ask(1, session, 1, Request::CreateContainer(container));
-    rig.ask(1, session, 2, create("/c/kid", 0));
+    rig.request(1, session, 1, Request::CreateContainer(container));
+    rig.request(1, session, 2, create("/c/kid", 0));
     rig.settle();
     let reap = |rig: &mut Rig, ms: u64| {
         rig.at(ms);
@@ -22,7 +22,7 @@ fn an_empty_container_is_deleted_without_a_session() {
     };
     reap(&mut rig, 60_000);
     assert_eq!(rig.submit(), 0, "it has a child");
-    rig.ask(1, session, 3, Request::Delete(PathVersion { path: "/c/kid", version: -1 }));
+    rig.request(1, session, 3, Request::Delete(PathVersion { path: "/c/kid", version: -1 }));
     reap(&mut rig, 120_000);
     assert_eq!(rig.settle(), ["1: 3 ok @4"], "the deletion of the child was outstanding");
     let before = rig.logged();

@@ -54,7 +54,8 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
 fn a_leader_counts_how_long_each_voter_takes() {
     let (mut member, link) = hostile::leads(4);
     assert_eq!(member.replica.counters().unavailable_as_leader.count, 1);
-    let (first, now) = (member.replica.epochs().last, at(member.now, -20));
+    let first = member.replica.epochs().last;
+    let now = at(member.now, -20);
     member.replica.open_session(&member.tree, &mut member.log, now, id(1), TIMEOUT_MS);
     let zxid = member.replica.epochs().last;
     assert!(zxid > first);
