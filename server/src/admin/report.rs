@@ -150,8 +150,10 @@ pub struct ReplicaReport {
     pub proposal_bytes: Option<[usize; 3]>,
     /// Number of proposals that this server has made as a leader.
     pub proposed: u64,
-    /// As a leader: the number of times that a learner was sent transactions, and a snapshot.
-    pub synchronized: (u64, u64),
+    /// As a leader: the number of times that a learner was sent transactions.
+    pub diff_syncs: u64,
+    /// As a leader: the number of times that a learner was sent a snapshot.
+    pub snapshot_syncs: u64,
     /// From a leader: `sync` requests of its clients that wait.
     pub pending_syncs: usize,
     /// Number of txns after which the digest of the tree differed from the leader's.
@@ -363,8 +365,10 @@ pub struct ServerReport {
     pub wall_ms: i64,
     /// What the directories hold, as it was found last.
     pub storage: StorageStats,
-    /// File descriptors in use, and their upper bound.
-    pub descriptors: (u64, u64),
+    /// File descriptors in use.
+    pub open_descriptors: u64,
+    /// Upper bound for file descriptors.
+    pub descriptors_max: u64,
     /// Requests for a snapshot over HTTP that failed, and those that came too early.
     pub downloads_failed: [u64; 2],
     /// TLS for clients. `None` if there is none.

@@ -6,6 +6,7 @@
 //!
 //! **Invariants**: an existing file is never touched; an error leaves nothing behind.
 
+use super::apache::directory::EpochPair;
 use super::error::ConversionError;
 use super::log_writer::{self, Writer};
 use corral_engine::disk::files::{Files, RealFiles, real};
@@ -176,13 +177,13 @@ impl NewServer {
     ///
     /// # Errors
     /// When a file cannot be written, or the log reads back differently.
-    pub fn finish(mut self, epochs: Option<(u32, u32)>, id: Option<&str>) -> Result<Tree, ConversionError> {
+    pub fn finish(mut self, epochs: Option<EpochPair>, id: Option<&str>) -> Result<Tree, ConversionError> {
         self.ensure_snapshot()?;
         // After an error the log is dropped first: its thread may be creating a segment.
         let NewServer { dirs, tree, log, identity, .. } = self;
 
         let data = &dirs[0].path;
-        if let Some((accepted, current)) = epochs {
+        if let Some(EpochPair { accepted, current }) = epochs {
             let mut epochs = Epochs::open(real(), data, Zxid::new(current, 0))?;
             epochs.promise(accepted)?;
         }

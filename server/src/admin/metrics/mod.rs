@@ -296,8 +296,8 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             value: Value::Each("limit", report.held().map(|held| (held.what.to_owned(), held.bytes as u64)).collect()),
         },
         gauge("uptime", "Time since startup, in ms.", report.uptime_ms),
-        gauge("open_file_descriptor_count", "Open files and connections.", report.descriptors.0),
-        gauge("max_file_descriptor_count", "Limit of open files and connections.", report.descriptors.1),
+        gauge("open_file_descriptor_count", "Open files and connections.", report.open_descriptors),
+        gauge("max_file_descriptor_count", "Limit of open files and connections.", report.descriptors_max),
         gauge("process_resident_memory_bytes", "Resident memory of this process.", process.resident_bytes),
         counter(
             "process_cpu_seconds_total",
@@ -344,11 +344,10 @@ fn certificates(report: &ServerReport) -> Vec<Metric> {
 }
 
 fn ensemble(replica: &ReplicaReport, uptime_ms: u64) -> Vec<Metric> {
-    let (diff_syncs, snapshot_syncs) = replica.synchronized;
     let mut all = vec![
         counter("proposal_count", "Proposals that this server has made as a leader.", replica.proposed),
-        counter("diff_count", "Learners that this server has synchronized from its log.", diff_syncs),
-        counter("snap_count", "Learners that this server has synchronized by snapshot.", snapshot_syncs),
+        counter("diff_count", "Learners that this server has synchronized from its log.", replica.diff_syncs),
+        counter("snap_count", "Learners that this server has synchronized by snapshot.", replica.snapshot_syncs),
         counter("looking_count", "Elections in which this server took part.", replica.elections.count),
         summary("election_time", "Time to elect a leader, in ms.", Aggregate::of(&replica.elections.times, 1e6)),
     ];

@@ -227,7 +227,8 @@ mod tests {
             uptime_ms,
             wall_ms,
             storage,
-            descriptors: (0, 0),
+            open_descriptors: 0,
+            descriptors_max: 0,
             downloads_failed: [0; 2],
             tls: None,
             peer_certificate: None,
@@ -252,10 +253,8 @@ mod tests {
             let uptime_ms = seconds * 1000;
             let storage = Default::default();
             let cores = Vec::new();
-            let descriptors = (0, 0);
             let downloads_failed = [0; 2];
-            let report =
-                ServerReport { cores, uptime_ms, storage, descriptors, downloads_failed, ..ServerReport::default() };
+            let report = ServerReport { cores, uptime_ms, storage, downloads_failed, ..ServerReport::default() };
             let axis = Axis::new(&report);
             assert_eq!(axis.position(uptime_ms), axis.length);
             axis.length

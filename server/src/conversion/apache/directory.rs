@@ -41,11 +41,20 @@ pub struct EpochFiles {
     unfinished: Option<u32>,
 }
 
+/// The epochs with which a member starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochPair {
+    /// The newest epoch that it has promised.
+    pub accepted: u32,
+    /// The epoch of the last leader whose history it has adopted.
+    pub current: u32,
+}
+
 impl EpochFiles {
     /// The promised and the current epoch of a member whose history ends with `last`. A missing file counts as at a
     /// start of Apache's server. If the current epoch is older than `last`, that server does not start: the member
     /// stopped while it took over a leader's history.
-    pub fn of(self, last: Zxid) -> Option<(u32, u32)> {
+    pub fn of(self, last: Zxid) -> Option<EpochPair> {
         if self.accepted.is_none() && self.current.is_none() {
             return None;
         }
@@ -63,7 +72,7 @@ impl EpochFiles {
         }
 
         let accepted = self.accepted.unwrap_or(epoch).max(current).max(epoch);
-        Some((accepted, current))
+        Some(EpochPair { accepted, current })
     }
 }
 
@@ -201,13 +210,14 @@ mod tests {
     #[test]
     fn epochs_count_as_at_a_start_of_apaches_server() {
         let last = Zxid::new(5, 1);
+        let pair = |accepted, current| Some(EpochPair { accepted, current });
         let of = |accepted, current, unfinished| EpochFiles { accepted, current, unfinished }.of(last);
         assert_eq!(of(None, None, Some(5)), None, "a standalone server");
-        assert_eq!(of(Some(7), Some(6), None), Some((7, 6)));
-        assert_eq!([of(Some(7), None, None), of(None, Some(6), None)], [Some((7, 5)), Some((6, 6))]);
-        assert_eq!([of(Some(5), Some(4), None), of(Some(5), Some(4), Some(5))], [Some((5, 4)), Some((5, 5))]);
+        assert_eq!(of(Some(7), Some(6), None), pair(7, 6));
+        assert_eq!([of(Some(7), None, None), of(None, Some(6), None)], [pair(7, 5), pair(6, 6)]);
+        assert_eq!([of(Some(5), Some(4), None), of(Some(5), Some(4), Some(5))], [pair(5, 4), pair(5, 5)]);
         let new = EpochFiles { accepted: Some(1), current: Some(0), unfinished: None };
-        assert_eq!([new.of(Zxid::ZERO), new.of(Zxid(9))], [Some((1, 0)), Some((1, 1))]);
+        assert_eq!([new.of(Zxid::ZERO), new.of(Zxid(9))], [pair(1, 0), pair(1, 1)]);
     }
 
     #[test]

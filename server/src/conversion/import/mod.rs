@@ -13,7 +13,7 @@
 mod alone;
 
 use super::apache;
-use super::apache::directory::Directory;
+use super::apache::directory::{Directory, EpochPair};
 use super::apache::log::{self, Progress};
 use super::apache::snapshot::{self, Image};
 use super::error::{ConversionError, ImportError};
@@ -158,7 +158,7 @@ pub(super) fn import_with_log(
 fn finish(server: NewServer, source: &Directory, warn: &mut dyn FnMut(&str)) -> Result<Tree, ConversionError> {
     let last = server.tree.last_applied();
     let epochs = source.epochs.of(last);
-    if let Some((_, current)) = epochs
+    if let Some(EpochPair { current, .. }) = epochs
         && current < last.epoch()
     {
         warn(&format!(

@@ -116,6 +116,15 @@ impl Download {
     }
 }
 
+/// Identifies a period in which the server serves clients without interruption.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ServingPeriod {
+    /// The number of elections so far.
+    elections: u64,
+    /// A read-only server may find a leader without another election, which changes only its mode.
+    mode: &'static str,
+}
+
 struct Job<'a> {
     shared: &'a ServerState,
     wanted: Weak<()>,
@@ -138,20 +147,19 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so
-    /// far, and the mode: a read-only server may find a leader without another election.
-    fn serves(&self) -> Result<(u64, &'static str), DownloadError> {
+    /// Checks that the server serves clients. Otherwise its tree may be incomplete.
+    fn serves(&self) -> Result<ServingPeriod, DownloadError> {
         let request = self.shared.want_reports(&[]);
         self.wait(|| self.shared.reported(&request))?;
 
         let report = self.shared.report(&request);
         let replica = report.replica();
         let mode = replica.mode().ok_or(DownloadError::NotServing)?;
-        Ok((replica.elections.count, mode))
+        Ok(ServingPeriod { elections: replica.elections.count, mode })
     }
 
-    /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
-    fn exact(&self, served: (u64, &'static str)) -> Result<FinishedSnapshot, DownloadError> {
+    /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has returned before.
+    fn exact(&self, served: ServingPeriod) -> Result<FinishedSnapshot, DownloadError> {
         let shared = self.shared;
         let dir = &shared.info().snapshot_dir;
         let mut image = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
