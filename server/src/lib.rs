@@ -4,6 +4,32 @@
 //! reads `zoo.cfg` into [`options`]. The other modules are public only for the simulator, the tools and the tests. They
 //! are hidden from this documentation, and may change in any release.
 //!
+//! # Example
+//!
+//! Start a standalone server on a free loopback port, open a session, and stop the server:
+//!
+//! ```
+//! use corral_net::client::{BlockingClient, Session};
+//! use corral_proto::{Request, request::PathWatch, response::Response};
+//! use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+//! use std::time::Duration;
+//!
+//! let dir = tempfile::tempdir()?;
+//! let settings = vec!["preAllocSize=1024".to_owned()];
+//! let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings })?;
+//!
+//! // Any ZooKeeper client can connect to this address.
+//! let timeout = Duration::from_secs(20);
+//! let mut client = BlockingClient::connect(server.address(), Session::new(timeout), timeout)?;
+//! let reply = client.request(&Request::GetData(PathWatch { path: "/", watch: false }))?;
+//! assert!(matches!(reply, Response::Data(..)));
+//!
+//! server.stop()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Modules
+//!
 //! Each module imports only from those listed above it:
 //! - `settings`, `membership_store`: the syntax of configuration files, and the members that are stored with the data;
 //! - [`options`], [`config`]: the configuration;

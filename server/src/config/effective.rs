@@ -38,7 +38,7 @@ impl EffectiveSettings {
             check_value(setting, known, &mut warnings)?;
 
             match known.support {
-                // It asks for nothing that this server lacks.
+                // It requests nothing that this server lacks.
                 KeySupport::NotYet | KeySupport::Ignored(_) if is_off(known.kind, &setting.value) => {}
                 KeySupport::NotYet if key.starts_with("authProvider.") && keys::is_built_in(&setting.value) => {}
                 KeySupport::NotYet => not_yet.push(one_line(&key)),

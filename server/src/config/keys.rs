@@ -12,7 +12,7 @@
 //! - *ignored*: it has no effect, and there is no warning, because nothing is lost. The key tunes parts of
 //!   the Java server, or Corral does without it what the key is for, or it concerns other members and a
 //!   standalone server has none. In an ensemble, a key of the last kind is treated as *not yet*;
-//! - *refused*: without this feature the server would be unsafe, or would not do what was asked. So it does
+//! - *refused*: without this feature the server would be unsafe, or would not do what was requested. So it does
 //!   not start.
 //!
 //! **Invariants**: names are unique; a default is a value that the key's own kind accepts, or a text with
@@ -82,7 +82,7 @@ pub enum KeySupport {
     Refused {
         /// The reason.
         reason: &'static str,
-        /// The one value that does not ask for the missing feature, and so is accepted.
+        /// The one value that does not request the missing feature, and so is accepted.
         except: Option<&'static str>,
     },
 }
@@ -398,7 +398,7 @@ pub const KEYS: &[Key] = &[
         "a local session becomes global with its first ephemeral node; if false, such a node is refused"),
     java("quorum.cnxn.threads.size"),
 
-    // Storage. A segment of 64 KiB has room for a few batches. A segment above 16 GiB would take minutes to
+    // Storage. A segment of 64 KiB has space for a few batches. A segment above 16 GiB would take minutes to
     // prepare.
     supported("preAllocSize", Kind::Int(64, 2 << 20), "65536",
         "size of a transaction log segment in KiB; the default is at most a sixteenth of the log's volume"),

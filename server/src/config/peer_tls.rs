@@ -17,7 +17,7 @@ use std::time::Duration;
 /// TLS between members, and for the admin server.
 #[derive(Clone, Debug)]
 pub struct PeerTlsConfig {
-    /// Key and trust store, and what is asked of others.
+    /// Key and trust store, and what is required of others.
     pub options: PeerOptions,
     /// How members use it. `None`: only the admin server does.
     pub members: Option<MemberTls>,
@@ -215,7 +215,7 @@ mod tests {
         let text = format!("{STORES}admin.forceHttps=true\nadmin.portUnification=true\nadmin.needClientAuth=true");
         let (https, options) = of(&text).unwrap();
         assert_eq!((https, options.unwrap().operator_auth), (Https::Only, ClientAuth::Need));
-        // Nobody asks an admin server that is off.
+        // Nobody connects to an admin server that is off.
         assert!(matches!(of("admin.forceHttps=true\nadmin.enableServer=false"), Ok((_, None))));
     }
 

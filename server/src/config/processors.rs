@@ -1,6 +1,6 @@
 //! CPU lists in the kernel's format, such as `0,2-5`.
 
-/// The number of processors that Linux's `cpu_set_t` has room for.
+/// The number of processors that Linux's `cpu_set_t` can hold.
 const COUNT_MAX: usize = 1024;
 
 /// Parses a list, and keeps its order. `None` if it is empty, invalid, or has a processor twice.

@@ -215,7 +215,7 @@ fn force_sync_and_log_sync() {
     assert!(!ok("skipACL=true").access.skip, "as with Apache: only yes is yes");
 }
 
-/// Three snapshots are kept, and so three times the log between two snapshots. There must be room left
+/// Three snapshots are kept, and so three times the log between two snapshots. There must be space left
 /// for new segments.
 #[test]
 fn default_log_sizes_are_reduced_on_a_small_volume() {

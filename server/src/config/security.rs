@@ -39,8 +39,8 @@ impl Config {
 pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<String> {
     let Config { access, tls, peer_tls, http, jaas, .. } = config;
     let is_on = |key: &str| given.get(key).is_some_and(|setting| setting.value.eq_ignore_ascii_case("true"));
-    let asks_clients = tls.as_ref().is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
-    let asks_operators = http.admin.is_some() && http.https != Https::Off && is_on("admin.needClientAuth");
+    let requests_client_certs = tls.as_ref().is_some_and(|tls| tls.options.client_auth != ClientAuth::None);
+    let requests_admin_certs = http.admin.is_some() && http.https != Https::Off && is_on("admin.needClientAuth");
     let of_members = peer_tls.as_ref().filter(|tls| tls.members.is_some()).map(|tls| &tls.options);
     let needs_login = is_on("sessionRequireClientSASLAuth");
     let enforces = |scheme| access.enforced.contains(&scheme);
@@ -58,7 +58,7 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
             "has no effect, because sessionRequireClientSASLAuth=true overrides it; remove one of the two"),
         ("enforce.auth.schemes", enforces(Scheme::Ip),
             "rejects no client, because every client has an ip identity; remove ip"),
-        ("enforce.auth.schemes", enforces(Scheme::X509) && !asks_clients,
+        ("enforce.auth.schemes", enforces(Scheme::X509) && !requests_client_certs,
             "lists x509, but no client is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),
         ("enforce.auth.schemes", enforces(Scheme::Sasl) && jaas.is_none(), "lists sasl, but nobody can log in; set sasl.jaasFile"),
         ("requireClientAuthScheme", !needs_login && access.enforced != [Scheme::Sasl],
@@ -68,9 +68,9 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
         ("audit.impl.class", has_own_logger,
             "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),
-        ("ssl.crl ssl.crl.location ssl.trustStore.location", tls.is_some() && !asks_clients,
+        ("ssl.crl ssl.crl.location ssl.trustStore.location", tls.is_some() && !requests_client_certs,
             "has no effect, because clients are not asked for certificates; set a trust store and ssl.clientAuth=need"),
-        ("X509AuthenticationProvider.superUser", !asks_clients && !asks_operators,
+        ("X509AuthenticationProvider.superUser", !requests_client_certs && !requests_admin_certs,
             "has no effect, because nobody is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),
         ("DigestAuthenticationProvider.superDigest", access.digest.is_none(),
             "has no effect; set DigestAuthenticationProvider.enabled=true"),
@@ -82,9 +82,9 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("ssl.quorum.clientHostnameVerification",
             of_members.is_some_and(|options| !options.checks_name || options.client_auth == ClientAuth::None),
             "has no effect; it needs ssl.quorum.hostnameVerification=true and ssl.quorum.clientAuth=need"),
-        ("ssl.quorum.clientAuth", peer_tls.is_some() && of_members.is_none() && !asks_operators && config.members.is_some(),
+        ("ssl.quorum.clientAuth", peer_tls.is_some() && of_members.is_none() && !requests_admin_certs && config.members.is_some(),
             "has no effect; set sslQuorum=true for members, or admin.needClientAuth=true for operators"),
-        ("ssl.quorum.crl ssl.quorum.crl.location", peer_tls.is_some() && of_members.is_none() && !asks_operators,
+        ("ssl.quorum.crl ssl.quorum.crl.location", peer_tls.is_some() && of_members.is_none() && !requests_admin_certs,
             "has no effect, because nobody is asked for a certificate; set sslQuorum=true or admin.needClientAuth=true"),
         ("quorum.auth.kerberos.servicePrincipal quorum.auth.learner.saslLoginContext quorum.auth.server.saslLoginContext",
             config.members.is_some() && config.peer_sasl.is_none(), "has no effect; set quorum.auth.enableSasl=true"),

@@ -21,7 +21,7 @@ pub struct TlsConfig {
     pub port: Option<(Option<String>, u16)>,
     /// The client port takes them too.
     pub is_unified: bool,
-    /// Key and trust store, and what is asked of clients.
+    /// Key and trust store, and what is required of clients.
     pub options: ServerOptions,
     /// Upper bound of handshakes in progress.
     pub handshakes_max: usize,

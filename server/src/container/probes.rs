@@ -1,4 +1,4 @@
-//! The health checks, which run in processes of their own and ask the server with `srvr`, the word that is always
+//! The health checks, which run in processes of their own and query the server with `srvr`, the word that is always
 //! allowed.
 //!
 //! The server publishes its address in the runtime directory, so a check needs neither the variables nor the

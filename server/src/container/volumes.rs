@@ -1,7 +1,7 @@
 //! What the entry point knows of a container's mounts, and of the data on them.
 //!
 //! **Invariants**: no I/O except through [`Container`]. A server does not start empty beside a volume that has data, or
-//! on top of one, unless the operator asks for that. A directory that does not outlive the container is named in a
+//! on top of one, unless the operator requests that. A directory that does not outlive the container is named in a
 //! warning.
 //!
 //! **Not here**: choosing the directories ([`super::layouts`]); the rules for an empty start ([`policy`]).

@@ -176,7 +176,7 @@ impl Writer {
 
         // An empty log keeps its segment. Without any, a server takes the log for missing.
         if written.records > 0 {
-            // Later damage to the end of a closed segment cannot be taken for a torn write.
+            // Later corruption at the end of a closed segment cannot be taken for a torn write.
             SegmentFactory::new(&options, SmallRng::from_os_rng()).finish(&mut recovered)?;
         }
         Ok(written)

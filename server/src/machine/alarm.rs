@@ -1,6 +1,6 @@
 //! Warnings for the operator when the log runs out of disk space.
 //!
-//! The first warning comes while there is still room in the log, the next one when it is full. A warning is
+//! The first warning comes while there is still space in the log, the next one when it is full. A warning is
 //! repeated every minute until the shortage ends, and the end is logged too.
 //!
 //! **Not here**: the remedy. The log retries by itself ([`corral_engine::txnlog::allocator::SegmentAllocator`]).
@@ -20,7 +20,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 enum State {
     #[default]
     Healthy,
-    /// The next segment cannot be made, but the current ones still have room.
+    /// The next segment cannot be made, but the current ones still have space.
     Low,
     /// The log is full, and writes wait.
     Full,
@@ -103,9 +103,9 @@ fn cause(error: &StorageError, bytes: u64, dir: &Path) -> (&'static str, String)
 mod tests {
     use super::*;
 
-    /// Regression test: people were told to free room when a directory was immutable.
+    /// Regression test: people were told to free space when a directory was immutable.
     #[test]
-    fn only_a_full_disk_needs_room() {
+    fn only_a_full_disk_needs_free_space() {
         let dir = Path::new("/log");
         let cause_of = |errno: Errno| cause(&StorageError::io("create", dir)(errno.into()), 3 << 20, dir);
         for full in [Errno::NOSPC, Errno::DQUOT] {

@@ -137,7 +137,7 @@ impl Clients {
         }
     }
 
-    /// Sends the collected requests to the replica on another core, if its queue has room.
+    /// Sends the collected requests to the replica on another core, if its queue has capacity.
     pub(super) fn hand_over(&mut self) {
         self.exchange.push(&self.exchange.inbox, &mut self.request_batch);
         self.exchange.push(&self.exchange.session_inbox, &mut self.session_batch);

@@ -123,7 +123,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         PurgeOrder {
             keep,
             newest: self.maintenance.newest.unwrap_or_default(),
-            damaged: self.scrubbing.damaged_snapshots(),
+            damaged: self.scrubbing.corrupt_snapshots(),
             snapshot_bytes: self.next_snapshot_bytes(),
             lacked_space: self.disk_space.lacked_space,
             log_dir: self.options.log.dir.clone(),
@@ -208,11 +208,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Takes a snapshot of a tree whose last transactions may be uncommitted. It then counts like the snapshot of a
-    /// leader that is not established yet: if they have to be truncated, this member asks for another one.
+    /// leader that is not established yet: if they have to be truncated, this member requests another one.
     fn snapshot_without_serving(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         let tree = &self.exchange.tree;
         let options = &self.options.snapshots;
-        let damaged = self.scrubbing.damaged_snapshots();
+        let corrupt = self.scrubbing.corrupt_snapshots();
         let epochs = &mut self.peers.as_mut().expect("a standalone server always serves").epochs;
 
         let applied = tree.read().last_applied();
@@ -225,7 +225,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         tree.write().set_tentative(false);
         let _ = environment.run_blocking(&mut || {
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
-                Ok(()) => take_snapshot(options, tree, |_| true, &damaged, keep, now.wall_ms, &AtomicBool::new(false)),
+                Ok(()) => take_snapshot(options, tree, |_| true, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             if matches!(options.dir.join(snapshot::file_name(applied)).try_exists(), Ok(false)) {

@@ -1,6 +1,6 @@
 //! The log's part of a turn on `core-0`: batches go to the disk, and what the disk has finished is durable.
 //!
-//! **Invariants**: the replica hears that a transaction is durable only when the disk has said so; an error of the disk
+//! **Invariants**: the replica hears that a transaction is durable only when the disk confirms it; an error of the disk
 //! is final.
 //!
 //! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write

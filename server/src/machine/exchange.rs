@@ -3,7 +3,7 @@
 //!
 //! A core that queues something wakes the core that takes it. A core that finds a queue full keeps what it has.
 //! Before it sleeps, it sets a flag ([`CoreExchange::inbox_waits`], [`CoreExchange::apply_waits`]) and looks at the
-//! queue once more. The core that makes room later sees the flag and sends a wake-up.
+//! queue once more. The core that frees a slot later sees the flag and sends a wake-up.
 //!
 //! Requests travel in batches. With a message for each write, the threads meet in the memory allocator. Session
 //! activity and reconnects have a queue of their own, because they must get through while writes wait
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Request batches that may wait for the replica, per core. A batch that finds the queue full grows until
-/// there is room.
+/// there is capacity.
 const REQUEST_BATCHES: usize = 2;
 /// Deliveries that may wait for one core.
 const DELIVERIES: usize = 256;
@@ -62,7 +62,7 @@ pub struct CoreExchange {
     pub(super) inbox: ArrayQueue<RequestBatch>,
     /// Requests that write nothing: resumed sessions and session activity.
     pub(super) session_inbox: ArrayQueue<RequestBatch>,
-    /// Set while some core waits for room in an inbox.
+    /// Set while some core waits for capacity in an inbox.
     pub(super) inbox_waits: AtomicBool,
     /// Set while the replica waits for some core to take its deliveries.
     pub(super) apply_waits: AtomicBool,
@@ -164,8 +164,8 @@ impl CoreExchange {
         }
     }
 
-    /// Returns true if `request_batch` has requests and `inbox` has room for it. If it has none, all cores are woken
-    /// when it has.
+    /// Returns true if `request_batch` has requests and `inbox` has capacity for it. If it has none, all cores are
+    /// woken when it has.
     pub(super) fn can_push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &RequestBatch) -> bool {
         !request_batch.is_empty() && has_capacity(&self.inbox_waits, || !inbox.is_full())
     }
@@ -177,7 +177,7 @@ impl CoreExchange {
         }
     }
 
-    /// Returns true if every core but `core-0` has room for a delivery. If not, `core-0` is woken when a core
+    /// Returns true if every core but `core-0` has capacity for a delivery. If not, `core-0` is woken when a core
     /// has taken its deliveries.
     pub(super) fn has_delivery_capacity(&self) -> bool {
         has_capacity(&self.apply_waits, || self.queues[1..].iter().all(|core| !core.deliveries.is_full()))
@@ -191,7 +191,7 @@ impl CoreExchange {
     }
 }
 
-/// Asks `is_free` for room. Returns false only after it has set the flag `waits`.
+/// Checks `is_free` for capacity. Returns false only after it has set the flag `waits`.
 fn has_capacity(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
     if is_free() {
         return true;
@@ -199,7 +199,7 @@ fn has_capacity(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
     if !mutation::is_on(Mutation::NobodyAsksForRoom) {
         waits.store(true, Ordering::SeqCst);
     }
-    // Room that was made before the flag was set has caused no wake-up.
+    // A slot that was freed before the flag was set has caused no wake-up.
     is_free()
 }
 

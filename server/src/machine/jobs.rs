@@ -22,7 +22,7 @@ pub enum Job {
         dir: SnapshotDir,
         /// The wall clock in ms.
         wall_ms: i64,
-        /// Damaged snapshots that this one replaces.
+        /// Corrupt snapshots that this one replaces.
         damaged: Vec<PathBuf>,
     },
     /// Write down how far the log has reached, and its commit point. It has no result, and may fail without
@@ -53,7 +53,7 @@ pub enum JobEvent {
 pub enum ScrubEvent {
     /// A file was read: its number of bytes.
     Read(u64),
-    /// A file is damaged.
+    /// A file is corrupt.
     Damaged(Corruption),
     /// All files were checked.
     Ended,
@@ -93,7 +93,7 @@ pub trait Jobs {
     fn restore_observer(&self, _log_dir: &Path) -> RestoreObserver {
         Box::new(|_| ())
     }
-    /// Waits for room on a disk that is full, before the work that failed with `error` is tried again. Until then the
+    /// Waits for space on a disk that is full, before the work that failed with `error` is tried again. Until then the
     /// member takes part in nothing, but the server counts as alive. False: the work must not be tried again.
     fn wait_for_space(&mut self, _error: &StorageError, _pause: Duration) -> bool {
         false

@@ -476,7 +476,7 @@ mod tests {
         reads.read_exact(&mut [0; 20]).unwrap();
     }
 
-    /// Otherwise the learner would miss a handover, and the client that has asked for it would get no reply.
+    /// Otherwise the learner would miss a handover, and the client that has requested it would get no reply.
     #[test]
     fn a_learner_reads_the_last_packets_of_its_leader_after_a_failed_write() {
         let mut links = Links::new(1 << 20, QUEUE_MAX);

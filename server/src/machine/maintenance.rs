@@ -206,7 +206,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     fn begin_snapshot(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         let applied = self.exchange.tree.read().last_applied();
-        let damaged = self.scrubbing.damaged_snapshots();
+        let damaged = self.scrubbing.corrupt_snapshots();
         let dir = self.history.snapshots().clone();
         if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
             return;
@@ -301,7 +301,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// The oldest zxid after which a learner can be sent the on-disk log instead of a snapshot. `None` if
-    /// there is none, or if a part of that log is damaged or missing.
+    /// there is none, or if a part of that log is corrupt or missing.
     pub(super) fn sync_horizon(&self) -> Option<Zxid> {
         if self.scrubbing.is_repairing() {
             return None;

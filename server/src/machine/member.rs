@@ -142,7 +142,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
         let served = history.recorded_commit_point();
-        let mut member = ReplicaDriver {
+        let mut driver = ReplicaDriver {
             admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
             maintenance: Maintenance::new(Schedule::new(count, bytes, options.seed)),
@@ -162,8 +162,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             stats: Stats::default(),
         };
 
-        member.begin_maintenance().map_err(|error| error.to_string())?;
-        Ok(member)
+        driver.begin_maintenance().map_err(|error| error.to_string())?;
+        Ok(driver)
     }
 
     /// Gives a member of an ensemble its stored credentials, or new ones. `random` must differ in every process.

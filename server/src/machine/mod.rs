@@ -203,13 +203,13 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     pub fn new(
         exchange: Arc<CoreExchange>,
         options: WorkerOptions,
-        member: Option<ReplicaDriver<D, S>>,
+        driver: Option<ReplicaDriver<D, S>>,
         tick: Duration,
     ) -> CoreMachine<D, S> {
         let clients = Clients::new(exchange, options);
         CoreMachine {
             clients,
-            member,
+            member: driver,
             activity_interval: half_tick(tick),
             next_activity_report: Duration::ZERO,
             shutdown: None,
@@ -222,22 +222,22 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// to the tree.
     pub fn with_tree<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
         match &mut self.member {
-            Some(member) => self.clients.with_replica(member.direct_port(now), work),
+            Some(driver) => self.clients.with_replica(driver.direct_port(now), work),
             None => self.clients.with_queue(now, work),
         }
     }
 
     /// A link is readable or writable. `half_closed` means that the other side will send no more.
     pub fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
-        if let Some(member) = &mut self.member {
-            member.link_event(link, readable, half_closed);
+        if let Some(driver) = &mut self.member {
+            driver.link_event(link, readable, half_closed);
         }
     }
 
     /// A learner may have connected: the next turn accepts it.
     pub fn learner_waiting(&mut self) {
-        if let Some(member) = &mut self.member {
-            member.mark_accept_ready();
+        if let Some(driver) = &mut self.member {
+            driver.mark_accept_ready();
         }
     }
 
@@ -252,7 +252,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         }
 
         match &mut self.member {
-            Some(member) => Self::drive_replica(member, &mut self.clients, is_activity_due, now, environment)?,
+            Some(driver) => Self::drive_replica(driver, &mut self.clients, is_activity_due, now, environment)?,
             None => self.clients.hand_over_activity(is_activity_due),
         }
         self.serve_clients(now, environment);
@@ -262,56 +262,56 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// The part of a turn that only `core-0` runs: it admits, logs, replicates and applies writes.
     fn drive_replica(
-        member: &mut ReplicaDriver<D, S>,
+        driver: &mut ReplicaDriver<D, S>,
         clients: &mut Clients,
         is_activity_due: bool,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         // A session that was active during this turn must not expire in it, however long the previous turn took.
-        let is_due = is_activity_due || member.replica.next_expiry().is_some_and(|at| at <= now.uptime);
-        member.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
+        let is_due = is_activity_due || driver.replica.next_expiry().is_some_and(|at| at <= now.uptime);
+        driver.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
 
-        member.admit(now);
-        member.expire(now);
-        member.reap_expired_nodes(now);
-        member.receive_from_peers(now, environment)?;
+        driver.admit(now);
+        driver.expire(now);
+        driver.reap_expired_nodes(now);
+        driver.receive_from_peers(now, environment)?;
         // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
-        member.shed_forwarded_writes(now);
+        driver.shed_forwarded_writes(now);
 
         // With io_uring this only queues the write. `start_queued_writes`, or the core's next wait, makes the system
         // call.
-        member.submit(now, environment)?;
-        if member.has_actions() {
-            member.send(now, environment)?;
+        driver.submit(now, environment)?;
+        if driver.has_actions() {
+            driver.send(now, environment)?;
         }
 
         let later = environment.now();
-        member.complete(later, environment)?;
+        driver.complete(later, environment)?;
         if !mutation::is_on(Mutation::ChangesAreAppliedBeforeTheyAreActive) {
-            member.store_membership(later, environment)?;
+            driver.store_membership(later, environment)?;
         }
 
         // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
         // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
-        let local_deliveries = member.apply(clients.worker.wants_changes(), later, environment);
-        member.publish_lease();
-        clients.deliver(member.direct_port(later), &local_deliveries, later);
+        let local_deliveries = driver.apply(clients.worker.wants_changes(), later, environment);
+        driver.publish_lease();
+        clients.deliver(driver.direct_port(later), &local_deliveries, later);
 
         // A few replies leave before the learners hear of the commit. Many replies would delay the
         // learners' clients. Without replies, the system call in which this core goes to sleep also
         // submits the batch.
-        if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || member.has_blocking_log_write() {
-            member.start_queued_writes();
+        if (1..=REPLIES_BEFORE_COMMITS_MAX).contains(&clients.worker.dirty()) || driver.has_blocking_log_write() {
+            driver.start_queued_writes();
             environment.flush(&mut clients.worker, later);
         }
 
         // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk
         // may be free now.
-        member.submit(later, environment)?;
-        member.send(later, environment)?;
+        driver.submit(later, environment)?;
+        driver.send(later, environment)?;
 
-        member.maintain(later, environment);
+        driver.maintain(later, environment);
         Ok(())
     }
 
@@ -328,9 +328,9 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // work*, such as a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
         if (self.clients.worker.dirty() > 0 || has_long_work)
-            && let Some(member) = &mut self.member
+            && let Some(driver) = &mut self.member
         {
-            member.start_queued_writes();
+            driver.start_queued_writes();
         }
         environment.flush(&mut self.clients.worker, now);
 
@@ -351,22 +351,22 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// The current size and the limit of each buffer for clients and peers.
     pub fn held(&self) -> impl Iterator<Item = BudgetState> {
-        let member = self.member.iter().flat_map(|member| member.held_for_learners().chain([member.backlog()]));
-        self.clients.held().chain(member)
+        let of_driver = self.member.iter().flat_map(|driver| driver.held_for_learners().chain([driver.backlog()]));
+        self.clients.held().chain(of_driver)
     }
 
     /// Returns true if another turn would find work at once that no event announces.
     pub fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         match &self.member {
             // `local_writes` queues the writes of this core's clients that are waiting for admission.
-            Some(member) => self.clients.has_work(Some(&member.admission.local_writes)) || member.has_work(environment),
+            Some(driver) => self.clients.has_work(Some(&driver.admission.local_writes)) || driver.has_work(environment),
             None => self.clients.has_work(None),
         }
     }
 
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
-        let member = self.member.as_ref().and_then(ReplicaDriver::deadline);
-        member.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
+        let deadline = self.member.as_ref().and_then(ReplicaDriver::deadline);
+        deadline.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
     }
 }

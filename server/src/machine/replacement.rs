@@ -35,7 +35,7 @@ use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The pauses before work is tried again for which the disk had no room. Each is twice as long as the one before.
+/// The pauses before work is tried again for which the disk had no space. Each is twice as long as the one before.
 const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
@@ -71,7 +71,7 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps
-    /// everything and asks for a snapshot instead. It must not end: the leader may need it for its quorum, and would
+    /// everything and requests a snapshot instead. It must not end: the leader may need it for its quorum, and would
     /// send the same `TRUNC` after every restart.
     pub(super) fn truncate(
         &mut self,
@@ -158,7 +158,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             .map_err(TurnError::BlockingJob)
     }
 
-    /// Makes room for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is
+    /// Makes space for the snapshot of `zxid`, which follows on `link`. The history on the disk stays until it is
     /// complete.
     pub(super) fn expect_snapshot(
         &mut self,

@@ -70,7 +70,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Releases the log that neither a restart nor a learner needs, and drops learners that need too much of it.
     pub(super) fn release_log(&mut self, now: Duration) {
         let retention = &mut self.retention;
-        if retention.released >= retention.covered || !self.scrubbing.damaged_snapshots().is_empty() {
+        if retention.released >= retention.covered || !self.scrubbing.corrupt_snapshots().is_empty() {
             return;
         }
 

@@ -41,23 +41,23 @@ use std::time::Duration;
 /// checked too, and the members of an ensemble do not all read at the same time.
 const FIRST_WITHIN: Duration = Duration::from_secs(3600);
 
-/// When files are checked, and what happens to damaged ones.
+/// When files are checked, and what happens to corrupt ones.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubOptions {
     /// Time between the beginnings of two checks. `None`: files are not checked.
     pub every: Option<Duration>,
-    /// False if the operator wants to keep all files. Then damaged ones stay too.
+    /// False if the operator wants to keep all files. Then corrupt ones stay too.
     pub deletes: bool,
 }
 
 /// Progress of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Repair {
-    /// Nothing is damaged.
+    /// Nothing is corrupt.
     None,
     /// The log must continue in a new segment.
     Renewing,
-    /// A snapshot must hold everything up to this transaction. `None`: the log is not damaged, and any new
+    /// A snapshot must hold everything up to this transaction. `None`: the log is not corrupt, and any new
     /// snapshot will do.
     Covering(Option<Zxid>),
     /// The log up to this transaction must be deleted.
@@ -70,11 +70,11 @@ pub(super) struct Scrubbing {
     next: Duration,
     is_running: bool,
     repair: Repair,
-    /// The damaged and missing files that wait for the repair.
-    damaged: Vec<PathBuf>,
-    /// True if the snapshot in progress replaces all damaged files.
+    /// The corrupt and missing files that wait for the repair.
+    corrupt_files: Vec<PathBuf>,
+    /// True if the snapshot in progress replaces all corrupt files.
     is_replaced: bool,
-    /// Damaged files that are not needed, and stay because nothing is deleted.
+    /// Corrupt files that are not needed, and stay because nothing is deleted.
     left: BTreeSet<PathBuf>,
     pub(super) stats: ScrubStats,
 }
@@ -87,7 +87,7 @@ impl Scrubbing {
             next: within.mul_f64(SmallRng::seed_from_u64(seed).random()),
             is_running: false,
             repair: Repair::None,
-            damaged: Vec::new(),
+            corrupt_files: Vec::new(),
             is_replaced: false,
             left: BTreeSet::new(),
             stats: ScrubStats::default(),
@@ -127,7 +127,7 @@ impl Scrubbing {
     fn replace(&mut self, file: PathBuf) -> bool {
         let is_snapshot = snapshot::start(&file).is_some();
         self.stats.damaged += 1;
-        self.damaged.push(file);
+        self.corrupt_files.push(file);
         self.is_replaced = false;
 
         self.repair = match self.repair {
@@ -140,7 +140,7 @@ impl Scrubbing {
         self.repair == Repair::Renewing
     }
 
-    /// True while a part of the history on the disk is damaged or missing.
+    /// True while a part of the history on the disk is corrupt or missing.
     pub(super) fn is_repairing(&self) -> bool {
         self.repair != Repair::None
     }
@@ -158,9 +158,9 @@ impl Scrubbing {
         !self.is_replaced && matches!(self.repair, Repair::Covering(upto) if upto.is_none_or(|upto| upto <= applied))
     }
 
-    /// The damaged snapshots, which the next one replaces.
-    pub(super) fn damaged_snapshots(&self) -> Vec<PathBuf> {
-        self.damaged.iter().filter(|path| snapshot::start(path).is_some()).cloned().collect()
+    /// The corrupt snapshots, which the next one replaces.
+    pub(super) fn corrupt_snapshots(&self) -> Vec<PathBuf> {
+        self.corrupt_files.iter().filter(|path| snapshot::start(path).is_some()).cloned().collect()
     }
 
     /// A snapshot begins.
@@ -186,18 +186,18 @@ impl Scrubbing {
 
     fn finish_repair(&mut self) {
         Probe::CorruptFileRepaired.hit();
-        let damaged = std::mem::take(&mut self.damaged);
+        let corrupt_files = std::mem::take(&mut self.corrupt_files);
         let what = if self.options.deletes { "deleted" } else { "left in place" };
-        tracing::info!("repaired: a new snapshot replaces {} corrupt files, which are {what}", damaged.len());
+        tracing::info!("repaired: a new snapshot replaces {} corrupt files, which are {what}", corrupt_files.len());
 
-        self.stats.repaired += damaged.len() as u64;
+        self.stats.repaired += corrupt_files.len() as u64;
         self.repair = Repair::None;
         if !self.options.deletes {
-            self.left.extend(damaged.into_iter().filter(|path| snapshot::start(path).is_some()));
+            self.left.extend(corrupt_files.into_iter().filter(|path| snapshot::start(path).is_some()));
         }
     }
 
-    /// The files on the disk are about to be replaced. A check in progress is cancelled, and whatever is damaged
+    /// The files on the disk are about to be replaced. A check in progress is cancelled, and whatever is corrupt
     /// afterwards is found again.
     pub(super) fn reset(&mut self) {
         if self.is_running || self.is_repairing() {
@@ -207,13 +207,13 @@ impl Scrubbing {
         self.is_running = false;
         self.repair = Repair::None;
         self.is_replaced = false;
-        self.damaged.clear();
+        self.corrupt_files.clear();
         self.left.clear();
     }
 }
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Takes damage that was found at the start.
+    /// Takes corruption that was found at the start.
     pub fn found_damage(&mut self, corruptions: Vec<Corruption>) {
         for corruption in corruptions {
             self.scrub_event(ScrubEvent::Damaged(corruption), Duration::ZERO);
@@ -225,9 +225,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.scrubbing.stats
     }
 
-    /// Returns true if a restart does not need this damaged file, and it would stay after a repair.
+    /// Returns true if a restart does not need this corrupt file, and it would stay after a repair.
     fn is_left(&self, file: &Path) -> bool {
-        // Snapshots are checked before the log, the newest one first. If it is damaged, a repair is in progress.
+        // Snapshots are checked before the log, the newest one first. If it is corrupt, a repair is in progress.
         if self.scrubbing.options.deletes || self.scrubbing.is_repairing() {
             return false;
         }
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_segment_is_deleted_after_a_snapshot_of_everything_before_the_new_segment() {
+    fn a_corrupt_segment_is_deleted_after_a_snapshot_of_everything_before_the_new_segment() {
         let mut scrubbing = Scrubbing::new(OPTIONS, 1);
         assert!(scrubbing.found(corruption(SEGMENT), NOW));
         assert!(!scrubbing.found(corruption(SEGMENT), NOW), "the log continues in a new segment already");
@@ -374,10 +374,10 @@ mod tests {
     }
 
     #[test]
-    fn damage_that_is_found_during_a_snapshot_needs_another_one() {
+    fn corruption_that_is_found_during_a_snapshot_needs_another_one() {
         let mut scrubbing = Scrubbing::new(OPTIONS, 1);
         assert!(!scrubbing.found(corruption(SNAPSHOT), NOW));
-        assert_eq!(scrubbing.damaged_snapshots(), [PathBuf::from(SNAPSHOT)]);
+        assert_eq!(scrubbing.corrupt_snapshots(), [PathBuf::from(SNAPSHOT)]);
         scrubbing.snapshot_begins(Zxid(9));
         assert!(scrubbing.found(corruption(SEGMENT), NOW));
         scrubbing.snapshot_taken();

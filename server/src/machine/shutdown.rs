@@ -42,10 +42,10 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         self.clients.worker.begin_shutdown();
         // The next turn reports the last activity of this core's clients, which a follower passes on to its leader.
         self.next_activity_report = now.uptime;
-        if let Some(member) = &mut self.member
+        if let Some(driver) = &mut self.member
             && !mutation::is_on(Mutation::SessionsExpireDuringShutdown)
         {
-            member.no_expiry_before = Duration::MAX;
+            driver.no_expiry_before = Duration::MAX;
         }
     }
 
@@ -68,9 +68,9 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         let is_drained = are_others_done && self.is_drained();
         let Some(Shutdown { deadline, barrier }) = &mut self.shutdown else { return false };
         if is_drained {
-            let Some(member) = &self.member else { return true };
-            let barrier = *barrier.get_or_insert(member.replica.epochs().last);
-            if member.has_completed(barrier) {
+            let Some(driver) = &self.member else { return true };
+            let barrier = *barrier.get_or_insert(driver.replica.epochs().last);
+            if driver.has_completed(barrier) {
                 return true;
             }
         }

@@ -44,7 +44,7 @@ use std::time::Duration;
 /// that ends are closed one after the other, so the first attempt may come too early.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 
-/// A duplicate that keeps asking for a connection is reported again after this many connect timeouts.
+/// A duplicate that keeps requesting a connection is reported again after this many connect timeouts.
 const REPORT_TIMEOUTS: u32 = 12;
 
 /// A stream to another member, which may still be opening.
@@ -55,7 +55,7 @@ pub trait PeerStream: Read + Write {
     /// Why it cannot be opened.
     fn is_open(&self) -> io::Result<bool>;
 
-    /// Says who this member is, in one chunk. A stream on which members prove that first has said it already.
+    /// Says who this member is, in one chunk. A stream on which members prove that first has sent it already.
     ///
     /// # Errors
     /// The other side has hung up.
@@ -107,7 +107,7 @@ pub struct VoteOptions {
 enum Stage {
     /// This member is opening it.
     Dialing(ServerId, PeerPort),
-    /// The other side opened it and has not yet said who it is.
+    /// The other side opened it and has not yet identified itself.
     Called,
     Open(ServerId),
 }
@@ -467,7 +467,7 @@ impl<S: PeerStream> VoteConns<S> {
         self.dial_failed(now, stage, &format!("{remote}: {why}"));
     }
 
-    /// Closes connections that took too long to open, or whose other side has not said in time who it is.
+    /// Closes connections that took too long to open, or whose other side has not identified itself in time.
     fn close_late(&mut self, now: Duration) {
         let connect_timeout = self.options.connect_timeout;
         let is_late = |conn: &Conn<S>| !matches!(conn.stage, Stage::Open(_)) && now > conn.since + connect_timeout;
@@ -563,7 +563,7 @@ impl<S: PeerStream> VoteConns<S> {
             _ => Callbacks { last: now, report_at: now + connect_timeout, is_reported: false },
         };
 
-        // A member that has a leader asks for no connection.
+        // A member that has a leader requests no connection.
         let has_leader = sender.is_some_and(|(state, _)| state != PeerState::Looking);
         if now >= series.report_at && has_leader && (series.is_reported || since >= series.last) {
             series.report_at = now + connect_timeout * REPORT_TIMEOUTS;

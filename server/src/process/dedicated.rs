@@ -15,7 +15,7 @@ use std::path::Path;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-/// Asks the host for what is configured, and returns what it grants. The first core writes to the disk of `log_dir`.
+/// Requests the configured resources, and returns those granted. The first core writes to the disk of `log_dir`.
 pub(crate) fn claim(wanted: &HostConfig, log_dir: &Path) -> HostConfig {
     let mut granted = wanted.clone();
     let threads = wanted.core_threads;
@@ -97,7 +97,7 @@ fn siblings(pinned: &[usize], threads_of_core: impl Fn(usize) -> Vec<usize>) -> 
     })
 }
 
-/// Keeps all memory from being swapped out, also what is allocated later. Memory that is never used takes no room.
+/// Keeps all memory from being swapped out, also what is allocated later. Memory that is never used is not resident.
 ///
 /// With a limit, an allocation above it would fail and end the server. So the limit must be infinite, or must not apply
 /// because the process has `CAP_IPC_LOCK`. In the second case the kernel locks memory even under a limit of 0.

@@ -48,7 +48,7 @@ pub use crate::storage::policy::DroppedVoters;
 /// Why a server did not start, as one line for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data or log directory cannot be used, or its contents are damaged.
+    /// The data or log directory cannot be used, or its contents are corrupt.
     #[error(transparent)]
     Store(#[from] StorageError),
     /// The certificates for TLS cannot be used.

@@ -22,7 +22,7 @@ use corral_proto::jute::Decoder;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
+use corral_proto::{ErrorCode, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use std::time::Duration;

@@ -188,7 +188,7 @@ impl FollowerState {
     }
 
     /// The leader has answered the oldest `sync`, when it had committed everything up to `committed`. Returns the link
-    /// of the observer that has asked, if it was one.
+    /// of the observer that sent it, if it was one.
     pub(super) fn sync_answered(&mut self, committed: Zxid) -> Option<LinkId> {
         match self.syncs.pop_front()? {
             Requester::Observer(link) => Some(link),

@@ -207,7 +207,7 @@ struct PendingClient {
     conn: ConnId,
     xid: Xid,
     op: OpCode,
-    /// The request asks for an ephemeral node in a local session. Its transaction is an error that only holds the
+    /// The request would create an ephemeral node in a local session. Its transaction is an error that only holds the
     /// reply's place.
     is_refused: bool,
 }
@@ -348,7 +348,7 @@ impl Replica {
         if self.zab.serves() {
             self.catch_up(tree, self.committed(), now);
         }
-        // The role may have ended since the peer asked for this.
+        // The role may have ended since the peer requested this.
         if !self.zab.serves() {
             return;
         }

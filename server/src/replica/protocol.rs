@@ -50,7 +50,7 @@ impl Replica {
                 let log = log.expect("only packets and the disk make a learner append");
                 self.append_proposal(log, now, zxid, &record);
             }
-            // The caller asks for committed transactions when the tree is free ([`Replica::apply`]).
+            // The caller requests committed transactions when the tree is free ([`Replica::apply`]).
             Action::Commit(_) => {}
             Action::Deliver(link, message) => self.actions.set_delivered(link, message),
             Action::Transition(transition) => self.transition(now, transition),

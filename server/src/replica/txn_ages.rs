@@ -1,4 +1,4 @@
-//! How old transactions are at each step of their way through this member, whoever asked for them.
+//! How old transactions are at each step of their way through this member, whoever requested them.
 //!
 //! A transaction has the time of its creation, by its leader's clock. So the steps on all members can be compared, as
 //! exactly as their clocks agree. (Apache's servers do the same. They also leave out negative ages.)
@@ -22,7 +22,7 @@ const RETAINED_AFTER: usize = 1000;
 /// Upper bound for the entries. If the disk hangs for more than a minute, the oldest transactions are not counted.
 const TRACKED_MAX: usize = 1 << 16;
 
-/// Times of transactions, in µs. They count from the creation if nothing else is said.
+/// Times of transactions, in µs. They count from the creation unless stated otherwise.
 #[derive(Clone, Debug, Default)]
 pub struct TxnTimes {
     /// Until a follower had the proposal.

@@ -54,7 +54,7 @@ pub enum ConfigError {
         /// The allowed values.
         allowed: String,
     },
-    /// A setting that asks for a feature which does not exist here and which cannot be ignored safely. The
+    /// A setting that requests a feature which does not exist here and which cannot be ignored safely. The
     /// message does not repeat the value, because it may be a password.
     #[error("{origin}: {}: {reason}; allowed: {}", file::one_line(key), allowed.unwrap_or("none, remove this key"))]
     Refused {

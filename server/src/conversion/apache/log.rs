@@ -42,7 +42,7 @@ pub struct Progress {
 /// first. Reports writes that a crash has cut off to `warn`.
 ///
 /// # Errors
-/// When a log is damaged or cannot be read; those of `each`.
+/// When a log is corrupt or cannot be read; those of `each`.
 pub fn replay(
     logs: &[(Zxid, PathBuf)],
     progress: &mut Progress,

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The interval between two progress messages while a file is read.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The message for an error in Apache's files. Damage there has another remedy than in the files of a Corral
+/// The message for an error in Apache's files. Corruption there has another remedy than in the files of a Corral
 /// server.
 pub fn failure(error: StorageError) -> ConversionError {
     match error {

@@ -40,7 +40,7 @@ pub struct Image {
 /// Reads the snapshot that is named after transaction `start`. The log must complete the tree.
 ///
 /// # Errors
-/// [`StorageError::Corrupt`] when the file is damaged; [`StorageError::Io`].
+/// [`StorageError::Corrupt`] when the file is corrupt; [`StorageError::Io`].
 pub fn read(path: &Path, start: Zxid) -> Result<Image, StorageError> {
     parse(path, start, |_| start)
 }
@@ -105,7 +105,7 @@ fn parse(path: &Path, start: Zxid, last: impl Fn(Option<Zxid>) -> Zxid) -> Resul
     });
 
     parsed.map_err(|error| match error.kind() {
-        // A decompressor reports damage with one of these kinds.
+        // A decompressor reports corruption with one of these kinds.
         io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::UnexpectedEof => {
             StorageError::Corrupt { file: path.to_owned(), offset: source.offset, why: error.to_string() }
         }

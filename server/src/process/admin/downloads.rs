@@ -351,7 +351,7 @@ mod tests {
         // The header takes a block, and each batch another one.
         let offset = 7 * BlockSize::MAX.bytes() as u64;
         File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", offset + 70).unwrap();
-        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the damage is behind this");
+        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the corruption is behind this");
         let location = format!("{} is corrupt at offset {}", path.display(), offset + 64);
         let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
         assert!(why.contains(&location), "{why}");

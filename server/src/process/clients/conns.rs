@@ -293,7 +293,7 @@ impl Conns {
             }
         }
 
-        let sequences = machine.member.as_ref().is_some_and(|member| member.replica.peer().leadership().is_some());
+        let sequences = machine.member.as_ref().is_some_and(|driver| driver.replica.peer().leadership().is_some());
         let mut too_long = None;
         let fed = machine.with_tree(now, |worker, tree, port| {
             let read_at = port.mark();

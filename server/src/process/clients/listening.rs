@@ -8,7 +8,7 @@ use corral_net::listener::Listener;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// How often the system is asked for a free port.
+/// How often a free port is requested from the system.
 const PORT_TRIES: usize = 10;
 /// Threads that serve clients for each one that carries out handshakes. Clients connect rarely.
 const CORES_PER_ACCEPTOR: usize = 4;

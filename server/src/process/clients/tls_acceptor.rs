@@ -35,7 +35,7 @@ use std::time::Duration;
 const LISTENER: Token = Token(usize::MAX - 1);
 /// How often pending connections are checked for timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// When a core has no room for a new connection, it is asked again after this time.
+/// When a core has no capacity for a new connection, the handover is retried after this time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// If all slots are taken, a pending connection keeps its slot for at least this long.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ pub(crate) struct TlsAcceptor {
     pending: Slab<PendingConn>,
     /// The maximum number of pending connections.
     max_pending: usize,
-    /// Clients whose core has no room for them yet.
+    /// Clients whose core has no capacity for them yet.
     completed: Vec<Arrival>,
     /// When pending connections were last checked for timeouts.
     last_timeout_check: Duration,
@@ -80,7 +80,7 @@ struct PendingConn {
 
 #[derive(Clone, Copy)]
 enum State {
-    /// It has said nothing yet. On a port for both kinds of clients, its first bytes will tell what it is.
+    /// It has sent nothing yet. On a port for both kinds of clients, its first bytes will tell what it is.
     Silent { may_be_plain: bool },
     /// The handshake is in progress. The flag says that its first bytes were those of TLS.
     Handshaking(bool),

@@ -65,7 +65,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 pub(crate) struct StartupState {
     pub(crate) store: Store,
     pub(crate) recovered: Recovered,
-    /// Damage that the restore could do without.
+    /// Corruption that the restore could do without.
     pub(crate) corruptions: Vec<Corruption>,
     /// `None` for a standalone server.
     pub(crate) membership: Option<MemberStartup>,
@@ -143,16 +143,16 @@ impl CoreZeroIo {
         }
 
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
-        let mut member = ReplicaDriver::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
-        member.found_damage(corruptions);
+        let mut driver = ReplicaDriver::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
+        driver.found_damage(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
-        member.identify(rand::rngs::SmallRng::from_os_rng().random());
-        Ok((member, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
+        driver.identify(rand::rngs::SmallRng::from_os_rng().random());
+        Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }
 
     /// Starts the periodic work of other threads: a check of the directories, and a trim of the heap if one is due.
-    pub(crate) fn start_housekeeping(&mut self, member: &ReplicaDriver<Device, PeerSocket>, now: Now) {
-        self.directory_monitor.start_check(member.history(), member.log().segment_numbers(), now.uptime);
+    pub(crate) fn start_housekeeping(&mut self, driver: &ReplicaDriver<Device, PeerSocket>, now: Now) {
+        self.directory_monitor.start_check(driver.history(), driver.log().segment_numbers(), now.uptime);
         self.heap_trimmer.step();
     }
 
@@ -167,21 +167,21 @@ impl CoreZeroIo {
     /// The directory of the log was replaced, and the next start would not find what is written from now on.
     pub(crate) fn apply_directory_status(
         &mut self,
-        member: &mut ReplicaDriver<Device, PeerSocket>,
+        driver: &mut ReplicaDriver<Device, PeerSocket>,
         now: Now,
     ) -> Result<(), StorageError> {
         let Some(status) = self.directory_monitor.take_result() else { return Ok(()) };
-        member.found_snapshots(status.snapshots);
+        driver.found_snapshots(status.snapshots);
         let has_snapshots = status.has_snapshots?;
         // This reads the directories, too. They have answered just now, and without a change it is not necessary.
         if status.has_changed {
-            member.replace_deleted_files(now, has_snapshots);
+            driver.replace_deleted_files(now, has_snapshots);
         }
         Ok(())
     }
 
     /// Records the end of the log when the server stops, and that it was stopped unless it `has_failed`.
-    pub(crate) fn persist_log_end(&mut self, member: &ReplicaDriver<Device, PeerSocket>, has_failed: bool) {
+    pub(crate) fn persist_log_end(&mut self, driver: &ReplicaDriver<Device, PeerSocket>, has_failed: bool) {
         if let Some(dir) = self.directory_monitor.hanging() {
             tracing::warn!(
                 "{} is not responding, so the server stops without recording the end of the log",
@@ -191,11 +191,11 @@ impl CoreZeroIo {
         }
 
         self.jobs.interrupt();
-        if let Err(error) = member.persist_log_end() {
+        if let Err(error) = driver.persist_log_end() {
             tracing::warn!("{error}");
         }
         if !has_failed {
-            unclean_shutdowns::end(&member.history().layout().data_dir);
+            unclean_shutdowns::end(&driver.history().layout().data_dir);
         }
     }
 

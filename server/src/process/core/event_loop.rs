@@ -108,10 +108,10 @@ impl Core {
         let registry =
             || poll.registry().try_clone().map_err(|error| format!("cannot duplicate the epoll descriptor: {error}"));
         let conns = Conns::new(index, shared.clone(), registry()?);
-        let (member, core_zero_io) = match startup {
+        let (driver, core_zero_io) = match startup {
             Some(startup) => {
-                let (member, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
-                (Some(member), Some(core_zero_io))
+                let (driver, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
+                (Some(driver), Some(core_zero_io))
             }
             None => (None, None),
         };
@@ -120,7 +120,7 @@ impl Core {
         Ok(Core {
             index,
             // `exchange` holds the shared tree and the queues between the cores.
-            machine: CoreMachine::new(shared.exchange.clone(), options, member, tick),
+            machine: CoreMachine::new(shared.exchange.clone(), options, driver, tick),
             environment: ThreadEnvironment { shared: shared.clone(), conns, core_zero_io },
             housekeeping: half_tick(tick),
             busy_poll: BusyPoll::new(shared.config.host.busy_poll),
@@ -244,19 +244,19 @@ impl Core {
 
     /// Handles the result of the background health check of the data directories, if one has finished.
     fn apply_directory_status(&mut self, now: Now) -> Result<(), String> {
-        if let Some(member) = &mut self.machine.member
+        if let Some(driver) = &mut self.machine.member
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
-            core_zero_io.apply_directory_status(member, now).map_err(|error| error.to_string())?;
+            core_zero_io.apply_directory_status(driver, now).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
     fn persist_log_end(&mut self) {
-        if let Some(member) = &self.machine.member
+        if let Some(driver) = &self.machine.member
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
-            core_zero_io.persist_log_end(member, self.shared.has_failed.load(Ordering::SeqCst));
+            core_zero_io.persist_log_end(driver, self.shared.has_failed.load(Ordering::SeqCst));
         }
     }
 
@@ -428,27 +428,27 @@ impl Core {
         }
         if self.shared.reports.is_wanted(Extra::ResetCounters, before) {
             worker.reset_counters();
-            if let Some(member) = &mut self.machine.member {
-                member.reset_counters();
+            if let Some(driver) = &mut self.machine.member {
+                driver.reset_counters();
             }
         }
         if self.shared.reports.is_wanted(Extra::Snapshot, before)
-            && let Some(member) = &mut self.machine.member
+            && let Some(driver) = &mut self.machine.member
         {
-            member.want_snapshot();
+            driver.want_snapshot();
         }
     }
 
     fn collect_report(&mut self) -> CoreReport {
         let slowest_writes = self.environment.conns.slowest_writes();
         let clients = &self.machine.clients;
-        let member = self.machine.member.as_ref();
+        let driver = self.machine.member.as_ref();
 
         let (conn_count, mut stages) = self.environment.conns.report();
         stages.add(&clients.stages);
         // The timeline records how long writes spend in each stage from the log to the tree.
-        if let Some(member) = member {
-            stages.add(member.timeline().stages());
+        if let Some(driver) = driver {
+            stages.add(driver.timeline().stages());
         }
 
         CoreReport {
@@ -468,7 +468,7 @@ impl Core {
             dropped: self.environment.conns.dropped(),
             shed: self.environment.conns.shed(),
             sent_bytes: self.environment.conns.sent_bytes(),
-            replica: member.map(ReplicaDriver::report),
+            replica: driver.map(ReplicaDriver::report),
         }
     }
 
@@ -482,10 +482,10 @@ impl Core {
         let utilization = self.utilization.sample(now.uptime, cpu_time);
         self.shared.cores[self.index].utilization.store(utilization, Ordering::Relaxed);
 
-        if let Some(member) = &self.machine.member
+        if let Some(driver) = &self.machine.member
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
-            core_zero_io.start_housekeeping(member, now);
+            core_zero_io.start_housekeeping(driver, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);
         self.machine.clients.worker.free_spare_buffers();

@@ -1,4 +1,4 @@
-//! The thread of one core: its event loop, and the I/O that its state machine ([`crate::machine`]) asks for.
+//! The thread of one core: its event loop, and the I/O that its state machine ([`crate::machine`]) requests.
 
 mod busy_poll;
 pub(super) mod environment;

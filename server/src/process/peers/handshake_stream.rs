@@ -1,7 +1,7 @@
 //! Blocking I/O with a deadline on a connection between members during its handshake.
 //!
 //! **Invariants**: no operation outlasts its deadline, however slowly the peer sends, or continues for long after it is
-//! cancelled; the peer cannot make this side buffer more than the caller asks for.
+//! cancelled; the peer cannot make this side buffer more than the caller requests.
 //!
 //! **Not here**: the handshake protocol ([`super::handshake`], [`super::sasl`]).
 

@@ -26,7 +26,7 @@ pub(crate) struct PeerSocket {
 }
 
 impl PeerSocket {
-    /// A connection on which nothing was said yet.
+    /// A connection on which nothing was sent yet.
     pub(crate) fn plain(socket: TcpStream) -> PeerSocket {
         PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_hello_sent: false, warnings: None }
     }

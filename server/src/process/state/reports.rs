@@ -1,7 +1,7 @@
 //! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two
 //! turns. Listings take several turns and are published later.
 //!
-//! **Invariants**: one report answers all earlier requests. Listings belong to the request that asked for them, and are
+//! **Invariants**: one report answers all earlier requests. Listings belong to the request that included them, and are
 //! kept only until it has read them. Only the core that answers a request last wakes the requesters.
 //!
 //! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it
@@ -37,7 +37,7 @@ struct Published {
 
 #[derive(Default)]
 struct Requests {
-    /// For each [`Extra`], the number of the last request that asked for it.
+    /// For each [`Extra`], the number of the last request that included it.
     extras: [u64; Extra::COUNT],
     with_lists: Vec<(u64, Weak<Lists>)>,
     /// For each core, the number of the last request that it has answered.
@@ -80,7 +80,7 @@ impl Reports {
         self.wanted.load(Ordering::SeqCst)
     }
 
-    /// Returns true if a request after number `before` has asked for `extra`.
+    /// Returns true if a request after number `before` has included `extra`.
     pub(crate) fn is_wanted(&self, extra: Extra, before: u64) -> bool {
         self.requests.lock().extras[extra as usize] > before
     }
@@ -157,7 +157,7 @@ impl ServerState {
         wanted
     }
 
-    /// The same for a core, which is woken when all have answered. It must not ask for lists.
+    /// The same for a core, which is woken when all have answered. It must not request lists.
     pub(crate) fn want_reports_on(&self, core: usize, extras: &[Extra]) -> Wanted {
         let wanted = self.reports.want(extras, Some(core));
         self.exchange.wake_all();

@@ -25,7 +25,7 @@ pub(crate) struct HandshakeCounters {
     /// Handshakes in progress.
     pub(crate) in_progress: AtomicUsize,
     pub(crate) failed: AtomicU64,
-    /// Those that were broken off to make room.
+    /// Those that were broken off to free a slot.
     pub(crate) aborted: AtomicU64,
     /// Connections that were refused because there were too many.
     pub(crate) refused: AtomicU64,
