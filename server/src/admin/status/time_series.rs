@@ -134,8 +134,8 @@ mod tests {
     #[test]
     fn a_sample_has_what_happened_since_the_last_one() {
         let mut time_series = TimeSeries::default();
-        let mut core = CoreReport::default();
-        core.replica = Some(ReplicaReport { state: Some((PeerState::Leading, (0, 0))), ..ReplicaReport::default() });
+        let replica = Some(ReplicaReport { state: Some((PeerState::Leading, (0, 0))), ..ReplicaReport::default() });
+        let mut core = CoreReport { replica, ..CoreReport::default() };
         let replica = |core: &mut CoreReport, change: fn(&mut ReplicaReport)| change(core.replica.as_mut().unwrap());
         core.workers.reads.count = 100;
         time_series.add(&report(10_000, core.clone()));
