@@ -527,13 +527,15 @@ mod tests {
         let info = ServerInfo::default();
         let mut readings = Readings::default();
         let mut at = |uptime_ms, core: &crate::admin::CoreReport| {
-            let (cores, storage) = (vec![core.clone()], Default::default());
+            let cores = vec![core.clone()];
+            let storage = Default::default();
             let report = ServerReport {
                 cores,
                 uptime_ms,
                 wall_ms: 0,
                 storage,
-                descriptors: (0, 0),
+                open_descriptors: 0,
+                descriptors_max: 0,
                 downloads_failed: [0; 2],
                 tls: None,
                 peer_certificate: None,
@@ -590,7 +592,8 @@ mod tests {
                 uptime_ms: at_ms,
                 wall_ms: 0,
                 storage: Default::default(),
-                descriptors: (0, 0),
+                open_descriptors: 0,
+                descriptors_max: 0,
                 downloads_failed: [0; 2],
                 tls: None,
                 peer_certificate: None,

@@ -21,7 +21,7 @@ pub struct TlsConfig {
     pub port: Option<(Option<String>, u16)>,
     /// The client port takes them too.
     pub is_unified: bool,
-    /// Key and trust store, and what is asked of clients.
+    /// Key and trust store, and what is required of clients.
     pub options: ServerOptions,
     /// Upper bound of handshakes in progress.
     pub handshakes_max: usize,
@@ -264,7 +264,7 @@ mod tests {
         let (config, warnings) = with(&format!("{line}\nclientPort=2181")).unwrap();
         let warning = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(config.tls.is_none(), "{warnings:?}");
-        assert!(warnings.iter().any(|it| it == warning), "{warnings:?}");
+        assert!(warnings.iter().any(|reported| reported == warning), "{warnings:?}");
         refused(
             &format!("{line}\nsecureClientPort=2282"),
             "zoo.cfg:3: secureClientPort: \"2282\" differs from the TLS port in server.1; \

@@ -116,6 +116,15 @@ impl Download {
     }
 }
 
+/// Identifies a period in which the server serves clients without interruption.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ServingPeriod {
+    /// The number of elections so far.
+    elections: u64,
+    /// A read-only server may find a leader without another election, which changes only its mode.
+    mode: &'static str,
+}
+
 struct Job<'a> {
     shared: &'a ServerState,
     wanted: Weak<()>,
@@ -138,20 +147,19 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Checks that the server serves clients. Otherwise its tree may be incomplete. Returns the number of elections so
-    /// far, and the mode: a read-only server may find a leader without another election.
-    fn serves(&self) -> Result<(u64, &'static str), DownloadError> {
+    /// Checks that the server serves clients. Otherwise its tree may be incomplete.
+    fn serves(&self) -> Result<ServingPeriod, DownloadError> {
         let request = self.shared.want_reports(&[]);
         self.wait(|| self.shared.reported(&request))?;
 
         let report = self.shared.report(&request);
         let replica = report.replica();
         let mode = replica.mode().ok_or(DownloadError::NotServing)?;
-        Ok((replica.elections.count, mode))
+        Ok(ServingPeriod { elections: replica.elections.count, mode })
     }
 
-    /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has said before.
-    fn exact(&self, served: (u64, &'static str)) -> Result<FinishedSnapshot, DownloadError> {
+    /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has returned before.
+    fn exact(&self, served: ServingPeriod) -> Result<FinishedSnapshot, DownloadError> {
         let shared = self.shared;
         let dir = &shared.info().snapshot_dir;
         let mut image = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
@@ -331,7 +339,9 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         write_log(dir.path());
         let range = |upto| {
-            let (sid, have, newest) = (ServerId(2), Zxid(3), Zxid(11));
+            let sid = ServerId(2);
+            let have = Zxid(3);
+            let newest = Zxid(11);
             LogRange { sid, have, have_crc: None, upto, newest, continues: false }
         };
         let sent = |upto| read_log_range(dir.path(), range(upto), |_| Ok::<_, ()>(())).map(|walk| walk.sent());
@@ -341,7 +351,7 @@ mod tests {
         // The header takes a block, and each batch another one.
         let offset = 7 * BlockSize::MAX.bytes() as u64;
         File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", offset + 70).unwrap();
-        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the damage is behind this");
+        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the corruption is behind this");
         let location = format!("{} is corrupt at offset {}", path.display(), offset + 64);
         let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
         assert!(why.contains(&location), "{why}");
