@@ -4,8 +4,9 @@ use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
-use crate::budget::{Bounds, Budget, BudgetState, LargeRequests};
+use crate::budget::{Bounds, Budget, BudgetState};
 use crate::requests::identity::Identities;
+use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
 use corral_engine::Tree;
 use corral_net::sasl::Acceptor;
@@ -88,7 +89,7 @@ pub(super) enum PendingRequest {
 
 impl PendingRequest {
     /// The size of the request in bytes.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let (PendingRequest::Sent { bytes, .. }
         | PendingRequest::Held { bytes, .. }
         | PendingRequest::Deferred { bytes, .. }) = self;
@@ -111,33 +112,6 @@ pub struct UnsentReplies {
     pub count: u64,
     /// The slowest of these writes, if it was also the slowest one of its core in its step.
     pub slowest: Option<Box<TimedWrite>>,
-}
-
-/// The unanswered requests of all connections.
-#[derive(Debug)]
-pub(super) struct Unanswered {
-    pub(super) count: usize,
-    pub(super) large: LargeRequests,
-}
-
-impl Unanswered {
-    pub(super) fn add(&mut self, bytes: usize) {
-        self.count += 1;
-        self.large.hold(bytes);
-    }
-
-    pub(super) fn remove(&mut self, bytes: usize) {
-        self.count -= 1;
-        self.large.release(bytes);
-    }
-
-    /// The connection is gone, and with it all its requests.
-    pub(super) fn remove_all(&mut self, conn: &Conn) {
-        self.large.release(conn.receiving);
-        for request in &conn.waiting {
-            self.remove(request.bytes());
-        }
-    }
 }
 
 /// How a request can pass earlier requests of its connection that have no reply yet.
@@ -234,6 +208,7 @@ pub struct ConnCounters {
 }
 
 impl ConnCounters {
+    #[inline]
     pub(super) fn answered(&mut self, now: Duration, us: u64, op: OpCode, xid: Xid, zxid: Zxid) {
         self.sent += 1;
         self.last_at = now;
@@ -315,6 +290,41 @@ pub(super) struct Conn {
 }
 
 impl Conn {
+    pub(super) fn new(generation: u32, who: Identities, bounds: &Bounds) -> Conn {
+        Conn {
+            generation,
+            phase: Phase::New,
+            session: None,
+            identities: who,
+            login: Login::default(),
+            out: ByteQueue::default(),
+            unsent: None,
+            answers_max: bounds.replies,
+            events: Budget::new(bounds.events),
+            waits_to_be_read: false,
+            waiting: VecDeque::new(),
+            sent: 0,
+            reads_sent: 0,
+            writes_in_flight: WritesInFlight::default(),
+            audited: VecDeque::new(),
+            extended_writes: VecDeque::new(),
+            expects_keeper: false,
+            frames: ByteQueue::default(),
+            held: Budget::new(bounds.requests),
+            receiving: 0,
+            waits_for_share: false,
+            kept: 0,
+            is_active: false,
+            dirty: false,
+            counters: ConnCounters::default(),
+        }
+    }
+
+    /// The id by which the replica addresses this connection.
+    pub(super) fn id(&self, core: u16, slot: u32) -> ConnId {
+        ConnId { core, slot, generation: self.generation }
+    }
+
     /// The index and kind of the first held request for the replica. `None` if too many reads are before it.
     fn next_for_replica(&self) -> Option<(usize, RequestKind)> {
         let mut held = self.waiting.iter().enumerate().skip(self.sent).take(READS_MAX + 1);
@@ -405,6 +415,7 @@ impl Conn {
 
     /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a
     /// silence of more than half of the session's timeout.
+    #[inline]
     pub(super) fn record_activity(&mut self, now: Duration) -> bool {
         let silence = now.saturating_sub(self.counters.active_at);
         let was_active = self.is_active;
@@ -442,38 +453,15 @@ impl Conn {
         [self.held.of("requests"), self.events.of("events")]
     }
 
-    /// Returns true if the client has too many unread replies. Its requests then wait until it reads.
-    pub(super) fn has_unread_replies(&self) -> bool {
-        self.out.rest().len() >= self.answers_max
+    /// Returns true if the connection has requests that will still be answered. A handshake does not count: its client
+    /// has to connect to another server anyway.
+    pub(super) fn awaits_replies(&self) -> bool {
+        matches!(self.phase, Phase::Open(_)) && !self.waiting.is_empty()
     }
 
-    pub(super) fn new(generation: u32, who: Identities, bounds: &Bounds) -> Conn {
-        Conn {
-            generation,
-            phase: Phase::New,
-            session: None,
-            identities: who,
-            login: Login::default(),
-            out: ByteQueue::default(),
-            unsent: None,
-            answers_max: bounds.replies,
-            events: Budget::new(bounds.events),
-            waits_to_be_read: false,
-            waiting: VecDeque::new(),
-            sent: 0,
-            reads_sent: 0,
-            writes_in_flight: WritesInFlight::default(),
-            audited: VecDeque::new(),
-            extended_writes: VecDeque::new(),
-            expects_keeper: false,
-            frames: ByteQueue::default(),
-            held: Budget::new(bounds.requests),
-            receiving: 0,
-            waits_for_share: false,
-            kept: 0,
-            is_active: false,
-            dirty: false,
-            counters: ConnCounters::default(),
-        }
+    /// Returns true if the client has too many unread replies. Its requests then wait until it reads.
+    #[inline]
+    pub(super) fn has_unread_replies(&self) -> bool {
+        self.out.rest().len() >= self.answers_max
     }
 }

@@ -64,8 +64,8 @@ impl Worker {
     fn deliver_item(&mut self, now: Duration, delivery: &Delivery, item: &Item) {
         match item {
             Item::Reply { conn, xid, op, zxid, frame, last } => {
-                let Some(slot) = self.slot(*conn) else {
-                    self.stats.late_replies += 1;
+                let Some(slot) = self.conns.slot(*conn) else {
+                    self.conns.stats_mut().late_replies += 1;
                     return;
                 };
                 let frame = &delivery.bytes[frame.clone()];
@@ -73,30 +73,30 @@ impl Worker {
                 self.deliver_reply(now, delivery, slot, &reply);
             }
             Item::Watch { conn, kind, path } => {
-                if let Some(slot) = self.slot(*conn) {
+                if let Some(slot) = self.conns.slot(*conn) {
                     let path = str::from_utf8(&delivery.bytes[path.clone()]).expect("the replica has decoded it");
                     self.watches.add(*kind, path, slot);
                 }
             }
             Item::CaughtUp { conn } => {
-                if let Some(slot) = self.slot(*conn) {
+                if let Some(slot) = self.conns.slot(*conn) {
                     self.caught_up(slot);
                 }
             }
             Item::Session { conn, opened } => {
-                if let Some(slot) = self.slot(*conn) {
+                if let Some(slot) = self.conns.slot(*conn) {
                     self.finish_handshake(now, slot, *opened);
                 }
             }
             Item::Close { conn } => {
-                if let Some(slot) = self.slot(*conn) {
+                if let Some(slot) = self.conns.slot(*conn) {
                     // A connection that has lost its session gets nothing more, not even queued output.
                     // But a client that closed its own session gets that reply, whatever it sent after
                     // the request.
-                    if !matches!(self.conns[slot as usize].phase, Phase::Closing) {
-                        self.conns[slot as usize].out = ByteQueue::default();
+                    if !matches!(self.conns[slot].phase, Phase::Closing) {
+                        self.conns[slot].out = ByteQueue::default();
                     }
-                    self.hang_up(slot);
+                    self.conns.hang_up(slot);
                 }
             }
             Item::CloseAll { read_only } => {
@@ -109,12 +109,11 @@ impl Worker {
 
     /// Completes the oldest request of a connection, and queues its reply for the client.
     fn deliver_reply(&mut self, now: Duration, delivery: &Delivery, slot: u32, reply: &Reply<'_>) {
-        let conn = &mut self.conns[slot as usize];
-        let Some(PendingRequest::Sent { xid, since, bytes, kind }) = conn.waiting.pop_front() else {
+        let Some(PendingRequest::Sent { xid, since, bytes, kind }) = self.conns.pop_request(slot) else {
             panic!("a reply without a request");
         };
+        let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
         conn.on_reply(kind, bytes);
-        self.unanswered.remove(bytes);
         self.in_flight.on_reply(kind, bytes);
         let extended = if kind == RequestKind::ExtendedWrite { conn.extended_writes.pop_front() } else { None };
 
@@ -140,10 +139,10 @@ impl Worker {
             let Some(translated) = write.translate(reply.payload()) else {
                 return self.on_misplaced_reply(slot, xid, reply.xid);
             };
-            self.spare_buffers.lend(&mut conn.out, reply.frame.len());
+            spare_buffers.lend(&mut conn.out, reply.frame.len());
             conn.out.put_frame(|out| out.extend_from_slice(&translated));
         } else {
-            self.spare_buffers.lend(&mut conn.out, reply.frame.len());
+            spare_buffers.lend(&mut conn.out, reply.frame.len());
             conn.out.extend(reply.frame);
         }
 
@@ -156,9 +155,9 @@ impl Worker {
 
         // Replies to one connection come in runs, and one retry is enough for them.
         if conn.sent < conn.waiting.len() {
-            self.retries.push_ready_coalesced(slot);
+            self.conns.retries_mut().push_ready_coalesced(slot);
         }
-        self.count_answer(now, since, slot, reply.op, xid, reply.zxid);
+        self.conns.count_answer(now, since, slot, reply.op, xid, reply.zxid);
     }
 
     /// Closes a connection whose oldest request does not match the reply, and discards its output.
@@ -168,9 +167,9 @@ impl Worker {
             request_xid.0,
             reply_xid.0
         );
-        self.counters.misplaced_replies += 1;
-        self.conns[slot as usize].out = ByteQueue::default();
-        self.hang_up(slot);
+        self.conns.counters_mut().misplaced_replies += 1;
+        self.conns[slot].out = ByteQueue::default();
+        self.conns.hang_up(slot);
     }
 
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
@@ -179,11 +178,11 @@ impl Worker {
         self.long_reads.on_change(change);
 
         let notified = self.watches.fire(change);
-        self.stats.record_notified(change.kind, notified.len());
+        self.conns.stats_mut().record_notified(change.kind, notified.len());
 
         for slot in notified {
             let acl = AclList::from_encoded(&change.acl).expect("the tree has valid lists");
-            let conn = &mut self.conns[slot as usize];
+            let conn = &mut self.conns[slot];
             // The watch is used up even if the client may not read the node (CVE-2024-23944).
             let may_read = self.options.access.allows(&conn.identities, acl, perms::READ);
             if !may_read || !matches!(conn.phase, Phase::Open(_)) {
@@ -197,19 +196,20 @@ impl Worker {
                 WatcherEvent { kind: change.kind, path: &change.path }.encode(out);
             });
 
-            conn.counters.sent += 1;
-            self.counters.sent += 1;
             let bytes = out.rest().len() - before;
-            self.counters.event_bytes += bytes as u64;
-
+            conn.counters.sent += 1;
             conn.events.hold(bytes);
             if conn.events.is_exceeded() {
                 Probe::SlowWatcherClosed.hit();
-                self.counters.slow_watchers += 1;
                 conn.out = ByteQueue::default();
                 conn.phase = Phase::Closing;
+                self.conns.counters_mut().slow_watchers += 1;
             }
-            self.dirty.push(slot);
+
+            let counters = self.conns.counters_mut();
+            counters.sent += 1;
+            counters.event_bytes += bytes as u64;
+            self.conns.mark_dirty(slot);
         }
     }
 }

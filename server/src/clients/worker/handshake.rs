@@ -11,7 +11,7 @@ use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker};
 use crate::mutation::{self, Mutation};
-use crate::requests::session::{self, ConnId};
+use crate::requests::session;
 use corral_engine::Tree;
 use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
@@ -19,16 +19,16 @@ use std::time::Duration;
 impl Worker {
     /// Handles the first frame of a connection.
     pub(super) fn handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
-        let conn = &mut self.conns[slot as usize];
-        let id = ConnId { core: self.options.core, slot, generation: conn.generation };
-        let Ok(request) = ConnectRequest::decode(frame) else { return self.hang_up(slot) };
+        let conn = &mut self.conns[slot];
+        let id = conn.id(self.options.core, slot);
+        let Ok(request) = ConnectRequest::decode(frame) else { return self.conns.hang_up(slot) };
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
         // another server.
         if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
                 conn.phase = Phase::Opening { read_only: request.read_only };
-                return self.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+                return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
             }
 
             // If no server has that state, the client tries them all without end, and does not know why.
@@ -38,14 +38,14 @@ impl Worker {
                 request.last_zxid_seen,
                 tree.last_applied()
             );
-            return self.hang_up(slot);
+            return self.conns.hang_up(slot);
         }
 
         // A client that wants to write must try another server. So must one whose session belongs to the ensemble,
         // because it may go on there.
         let needs_quorum = || request.read_only != Some(true) || tree.sessions().contains_key(&request.session_id);
         if self.read_only && needs_quorum() {
-            return self.hang_up(slot);
+            return self.conns.hang_up(slot);
         }
 
         let is_renewal = request.session_id != SessionId::NONE;
@@ -53,11 +53,11 @@ impl Worker {
         if !has_capacity {
             conn.phase = Phase::Queued;
             if is_renewal {
-                self.retries.push_stalled_renewal(slot);
+                self.conns.retries_mut().push_stalled_renewal(slot);
             } else {
-                self.retries.push_stalled_write(slot);
+                self.conns.retries_mut().push_stalled_write(slot);
             }
-            return self.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+            return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
 
         let (shortest, longest) = self.options.timeouts_ms;
@@ -71,28 +71,27 @@ impl Worker {
 
     /// Offers the replica a handshake that was held. It is held again if there is still no capacity.
     pub(super) fn retry_handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
-        let conn = &mut self.conns[slot as usize];
+        let held = self.conns.pop_request(slot).expect("the handshake is held");
+        let conn = &mut self.conns[slot];
         let frames = std::mem::take(&mut conn.frames);
-        let held = conn.waiting.pop_front().expect("the handshake is held");
         let Incoming { frame, .. } = held.incoming(frames.rest());
 
         conn.held.release(frame.len());
-        self.unanswered.remove(frame.len());
         self.handshake(tree, port, now, slot, frame);
     }
 
     /// Lets a handshake continue that has waited for a transaction.
     pub(super) fn caught_up(&mut self, slot: u32) {
-        let conn = &mut self.conns[slot as usize];
+        let conn = &mut self.conns[slot];
         if matches!(conn.phase, Phase::Opening { .. }) {
             conn.phase = Phase::Queued;
-            self.retries.push_ready(slot);
+            self.conns.retries_mut().push_ready(slot);
         }
     }
 
     /// The replica has opened or resumed the session, or there is none (`None`).
     pub(super) fn finish_handshake(&mut self, now: Duration, slot: u32, opened: Option<(SessionId, i32)>) {
-        let conn = &mut self.conns[slot as usize];
+        let conn = &mut self.conns[slot];
         let Phase::Opening { read_only } = conn.phase else { return };
 
         let read_only = read_only.map(|_| self.read_only);
@@ -110,6 +109,6 @@ impl Worker {
         };
 
         conn.out.put_frame(|out| response.encode(out));
-        self.dirty.push(slot);
+        self.conns.mark_dirty(slot);
     }
 }

@@ -48,6 +48,7 @@ impl InFlight {
     }
 
     /// Returns true if a limit is reached, so that the worker must apply backpressure.
+    #[inline]
     pub(super) fn is_full(&self) -> bool {
         self.count >= self.count_max || self.bytes.is_full()
     }

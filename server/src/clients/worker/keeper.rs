@@ -71,7 +71,7 @@ fn filtered_list(request: Incoming<'_>) -> Option<Read<'_>> {
 impl Worker {
     /// The size of the largest multiRead that a connection may send, if other requests may have `request_bytes_max`.
     pub fn multi_read_bytes_max(&self, slot: u32, request_bytes_max: usize) -> usize {
-        let expects_keeper = self.conns[slot as usize].expects_keeper;
+        let expects_keeper = self.conns[slot].expects_keeper;
         if expects_keeper { request_bytes_max.max(MULTI_READ_BYTES_MAX) } else { request_bytes_max }
     }
 
@@ -95,7 +95,7 @@ impl Worker {
                 Some(ExtendedRead::Computed(Read { kind, path: read.path, watch: read.watch }))
             }
             (OpCode::GetChildren2, _) => filtered_list(request).map(ExtendedRead::FilteredList),
-            (OpCode::MultiRead, _) if standard.is_err() || self.conns[slot as usize].expects_keeper => {
+            (OpCode::MultiRead, _) if standard.is_err() || self.conns[slot].expects_keeper => {
                 Batch::decode(request.body()).ok().map(ExtendedRead::Multi)
             }
             _ => None,
@@ -119,25 +119,25 @@ impl Worker {
             ExtendedRead::Multi(reads) if reads.iter().len() > READS_MAX => {
                 self.slice.charge(request.frame.len());
                 let header = ReplyHeader { error: ErrorCode::MarshallingError.code(), ..header };
-                return self.answer(now, since, slot, OpCode::MultiRead, header, &Response::Empty);
+                return self.conns.answer(now, since, slot, OpCode::MultiRead, header, &Response::Empty);
             }
             ExtendedRead::Multi(reads) => MultiRead::new(ReplyForm::Keeper, reads.iter()),
         };
 
-        let conn = &self.conns[slot as usize];
+        let conn = &self.conns[slot];
         let Phase::Open(session) = conn.phase else { return };
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
 
         if multi.step(&view, self.slice.limits()) == Ok(Progress::Complete) {
             self.slice.charge(LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len());
             multi.set_watches(&mut self.watches, slot);
-            self.answer_query(now, since, slot, header, &Query::Multi(Box::new(multi)));
+            Query::Multi(Box::new(multi)).answer(&mut self.conns, now, since, slot, header);
         } else {
             // It gets no changes until it is the first in the queue, so its results so far cannot be kept.
             multi.restart();
             self.slice.exhaust();
             self.long_reads.push(slot, Query::Multi(Box::new(multi)));
-            self.defer(slot, request, since);
+            self.conns.defer(slot, request, since);
         }
     }
 
@@ -147,7 +147,7 @@ impl Worker {
         let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
         let body = match read.kind {
             ReadKind::GetData => {
-                self.conns[slot as usize].expects_keeper = true;
+                self.conns[slot].expects_keeper = true;
                 Response::Data(Some(data), stat)
             }
             _ => Response::Stat(stat),
@@ -157,6 +157,6 @@ impl Worker {
             self.watches.add(WatchKind::Data, read.path, slot);
         }
         self.slice.charge(LOOKUP_COST);
-        self.answer(now, since, slot, read.kind.result_op(), header, &body);
+        self.conns.answer(now, since, slot, read.kind.result_op(), header, &body);
     }
 }

@@ -10,8 +10,8 @@
 //!
 //! **Not here**: executing the reads ([`super::long_reads`]).
 
-use super::Worker;
 use super::conn::{Conn, PendingRequest};
+use super::connections::Connections;
 use crate::budget::BudgetState;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -137,12 +137,58 @@ pub(super) struct LargeReads {
 }
 
 impl LargeReads {
-    /// Asks for a share with which a reply of unknown size may be built.
+    pub(super) fn set_budgets(&mut self, budgets: ReadBudgets) {
+        self.budgets = budgets;
+    }
+
+    /// Records the progress of a frame above `jute.maxbuffer`. Its first part requests a share.
+    pub(super) fn receives_oversized(&mut self, conn: &mut Conn, slot: u32, len: usize) {
+        if conn.receiving == 0 {
+            conn.waits_for_share = true;
+            let share = Share::request(&self.budgets.requests, len);
+            self.holders.push(Holder::new(slot, share, Use::Waiting));
+        }
+
+        for holder in &mut self.holders {
+            if holder.slot == slot {
+                holder.progress = None;
+            }
+        }
+    }
+
+    /// Releases the shares that are no longer needed, and resumes the connections whose shares are granted.
+    pub(super) fn review(&mut self, conns: &mut Connections, now: Duration) {
+        self.holders.retain_mut(|holder| {
+            if holder.usage == Use::Waiting && holder.share.is_granted() {
+                holder.usage = Use::Receiving;
+                conns.mark_dirty(holder.slot);
+
+                let conn = &mut conns[holder.slot];
+                conn.waits_for_share = false;
+                // Its pings could not be read meanwhile.
+                conn.counters.active_at = now;
+            }
+            holder.review(&mut conns[holder.slot], now)
+        });
+        self.next_check = Some(now + POLL);
+    }
+
+    /// Returns true if no connection holds or awaits a share.
+    pub(super) fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    /// When the next review is due, if there are shares.
+    pub(super) fn next_check(&self) -> Option<Duration> {
+        self.next_check
+    }
+
+    /// Requests a share with which a reply of unknown size may be built.
     pub(super) fn request_reply(&self) -> Share {
         Share::request(&self.budgets.replies, BYTES_MAX)
     }
 
-    /// Asks for the right to build an oversized reply.
+    /// Requests the right to build an oversized reply.
     pub(super) fn request_oversized(&self) -> Share {
         Share::request(&self.budgets.oversized, BYTES_MAX)
     }
@@ -182,54 +228,5 @@ impl LargeReads {
         let granted = self.holders.iter().filter(|holder| holder.usage != Use::Waiting);
         let bytes = granted.map(|holder| holder.share.bytes).sum();
         BudgetState { what: "large_reads", bytes, max: 2 * BYTES_MAX }
-    }
-}
-
-impl Worker {
-    /// Uses these budgets instead of its own. Call it before the first request.
-    pub fn share_read_budgets(&mut self, budgets: ReadBudgets) {
-        self.large_reads.budgets = budgets;
-    }
-
-    /// Like [`Worker::receives`], for a frame above `jute.maxbuffer`. Its connection is not read until it has a share.
-    pub fn receives_oversized(&mut self, slot: u32, len: usize) {
-        let conn = &mut self.conns[slot as usize];
-        if conn.receiving == 0 {
-            conn.waits_for_share = true;
-            let share = Share::request(&self.large_reads.budgets.requests, len);
-            self.large_reads.holders.push(Holder::new(slot, share, Use::Waiting));
-        }
-
-        for holder in &mut self.large_reads.holders {
-            if holder.slot == slot {
-                holder.progress = None;
-            }
-        }
-        self.receives(slot, len);
-    }
-
-    /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in
-    /// every turn.
-    pub fn review_large_reads(&mut self, now: Duration) {
-        self.large_reads.holders.retain_mut(|holder| {
-            let conn = &mut self.conns[holder.slot as usize];
-            if holder.usage == Use::Waiting && holder.share.is_granted() {
-                holder.usage = Use::Receiving;
-                conn.waits_for_share = false;
-                self.dirty.push(holder.slot);
-                // Its pings could not be read meanwhile.
-                conn.counters.active_at = now;
-            }
-            holder.review(conn, now)
-        });
-        self.large_reads.next_check = Some(now + POLL);
-    }
-
-    /// When [`Worker::review_large_reads`] must be called, even without an event.
-    pub fn deadline(&self) -> Option<Duration> {
-        if self.large_reads.holders.is_empty() && !self.long_reads.has_share() {
-            return None;
-        }
-        self.large_reads.next_check
     }
 }

@@ -8,8 +8,9 @@
 //!
 //! **Not here**: tokens ([`corral_net::sasl`]), credentials and what an identity may do ([`crate::requests::acl`]).
 
-use super::Worker;
+use super::WorkerOptions;
 use super::conn::{Login, Phase};
+use super::connections::Connections;
 use super::incoming::Incoming;
 use crate::options::Scheme;
 use crate::requests::identity::Identities;
@@ -63,6 +64,14 @@ impl Logins {
         let nonce = options.nonce(core, self.count);
         Box::new(options.acceptors.begin(nonce))
     }
+
+    pub(super) fn has_steps(&self) -> bool {
+        !self.steps.is_empty()
+    }
+
+    pub(super) fn take_steps(&mut self) -> Vec<LoginStep> {
+        std::mem::take(&mut self.steps)
+    }
 }
 
 /// A step of a login that reads files.
@@ -79,6 +88,13 @@ pub struct LoginStepDone {
     conn: ConnId,
     acceptor: Box<Acceptor>,
     outcome: Result<Step, Refused>,
+}
+
+impl LoginStepDone {
+    /// The connection that waits for this result.
+    pub(super) fn conn(&self) -> ConnId {
+        self.conn
+    }
 }
 
 impl LoginStep {
@@ -105,141 +121,125 @@ pub(super) fn describe(who: &Identities) -> String {
     }
 }
 
-impl Worker {
+/// One request that authenticates its client or is refused for lack of authentication, and the state that it affects.
+pub(super) struct AuthExchange<'a> {
+    pub(super) options: &'a WorkerOptions,
+    pub(super) conns: &'a mut Connections,
+    pub(super) logins: &'a mut Logins,
+    pub(super) slot: u32,
+    pub(super) xid: Xid,
+    /// When the request was read.
+    pub(super) since: Duration,
+    pub(super) now: Duration,
+}
+
+impl AuthExchange<'_> {
     /// Handles an `auth` request.
-    pub(super) fn authenticate(&mut self, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
+    pub(super) fn authenticate(&mut self, request: Incoming<'_>) {
         let Ok(Request::Auth { scheme, auth }) = Request::decode(OpCode::Auth, request.body()) else {
-            return self.hang_up(slot);
+            return self.conns.hang_up(self.slot);
         };
         let scheme = scheme.unwrap_or_default();
 
-        let conn = &mut self.conns[slot as usize];
+        let conn = &mut self.conns[self.slot];
         let Some(identities) = self.options.access.authenticate(&conn.identities, scheme, auth) else {
             let client = describe(&conn.identities);
             tracing::warn!("a client at {client} is refused: it cannot authenticate with the scheme \"{scheme:.40}\"");
-            return self.reject_unauthenticated(now, since, slot, OpCode::Auth, request.xid, ErrorCode::AuthFailed);
+            return self.reject(OpCode::Auth, ErrorCode::AuthFailed);
         };
         conn.identities = identities;
 
-        let header = ReplyHeader { xid: request.xid, zxid: Zxid::ZERO, error: 0 };
-        self.answer(now, since, slot, OpCode::Auth, header, &Response::Empty);
+        let header = ReplyHeader { xid: self.xid, zxid: Zxid::ZERO, error: 0 };
+        self.conns.answer(self.now, self.since, self.slot, OpCode::Auth, header, &Response::Empty);
     }
 
     /// Handles a request with a token.
-    pub(super) fn log_in(&mut self, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
-        let Ok(Request::Sasl(token)) = Request::decode(OpCode::Sasl, request.body()) else { return self.hang_up(slot) };
-        let xid = request.xid;
+    pub(super) fn log_in(&mut self, request: Incoming<'_>) {
+        let Ok(Request::Sasl(token)) = Request::decode(OpCode::Sasl, request.body()) else {
+            return self.conns.hang_up(self.slot);
+        };
         let Some(options) = &self.options.login else {
             // Without a token there is no next step. Apache's servers without SASL reply the same, and clients go on
             // without SASL.
-            return self.answer_login(now, since, slot, xid, None);
+            return self.answer_login(None);
         };
-        let Some(token) = token else { return self.hang_up(slot) };
+        let Some(token) = token else { return self.conns.hang_up(self.slot) };
 
-        let conn = &mut self.conns[slot as usize];
+        let conn = &mut self.conns[self.slot];
         let mut acceptor = match std::mem::take(&mut conn.login) {
             Login::None => self.logins.begin(options, self.options.core),
             Login::Begun(Some(acceptor)) => acceptor,
             Login::Begun(None) | Login::Over => {
-                return self.refuse_login(now, since, slot, xid, "it has already logged in");
+                return self.refuse_login("it has already logged in");
             }
         };
 
         if !options.may_block {
             let outcome = acceptor.step(token);
-            return self.end_step(now, since, slot, xid, acceptor, outcome);
+            return self.end_step(acceptor, outcome);
         }
 
-        let id = ConnId { core: self.options.core, slot, generation: conn.generation };
+        let id = conn.id(self.options.core, self.slot);
         self.logins.steps.push(LoginStep { conn: id, acceptor, token: token.to_vec() });
         conn.login = Login::Begun(None);
-        self.defer(slot, request, since);
+        self.conns.defer(self.slot, request, self.since);
     }
 
-    /// The steps that another thread has to do.
-    pub fn take_login_steps(&mut self) -> Vec<LoginStep> {
-        std::mem::take(&mut self.logins.steps)
+    /// Answers the request whose step another thread has executed.
+    pub(super) fn resume_login(&mut self, done: LoginStepDone) {
+        self.end_step(done.acceptor, done.outcome);
     }
 
-    /// Returns true if there are such steps.
-    pub fn has_login_steps(&self) -> bool {
-        !self.logins.steps.is_empty()
-    }
-
-    /// Another thread has done a step. Requests that waited for it continue with the next [`Worker::retry`].
-    pub fn login_step_done(&mut self, now: Duration, done: LoginStepDone) {
-        let Some(slot) = self.slot(done.conn) else { return };
-        if let Some((xid, since)) = self.end_deferral(slot) {
-            self.end_step(now, since, slot, xid, done.acceptor, done.outcome);
-        }
-    }
-
-    fn end_step(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        slot: u32,
-        xid: Xid,
-        acceptor: Box<Acceptor>,
-        outcome: Result<Step, Refused>,
-    ) {
-        let conn = &mut self.conns[slot as usize];
+    fn end_step(&mut self, acceptor: Box<Acceptor>, outcome: Result<Step, Refused>) {
+        let conn = &mut self.conns[self.slot];
         match outcome {
             Ok(Step::Continue(token)) => {
                 conn.login = Login::Begun(Some(acceptor));
-                self.answer_login(now, since, slot, xid, Some(&token));
+                self.answer_login(Some(&token));
             }
             Ok(Step::Done { reply, name }) => {
                 let options = self.options.login.as_ref().expect("there are logins only with options");
                 let user = options.rules.name(&name, options.acceptors.default_realm());
                 let Some(who) = self.options.access.log_in(&conn.identities, &user) else {
-                    return self.refuse_login(now, since, slot, xid, "it has too many identities");
+                    return self.refuse_login("it has too many identities");
                 };
 
                 conn.identities = who;
                 conn.login = Login::Over;
-                self.answer_login(now, since, slot, xid, reply.as_deref());
+                self.answer_login(reply.as_deref());
             }
-            Err(why) => self.refuse_login(now, since, slot, xid, &why.to_string()),
+            Err(why) => self.refuse_login(&why.to_string()),
         }
     }
 
-    fn answer_login(&mut self, now: Duration, since: Duration, slot: u32, xid: Xid, token: Option<&[u8]>) {
-        let header = ReplyHeader { xid, zxid: Zxid::ZERO, error: 0 };
-        self.answer(now, since, slot, OpCode::Sasl, header, &Response::Sasl(token));
+    fn answer_login(&mut self, token: Option<&[u8]>) {
+        let header = ReplyHeader { xid: self.xid, zxid: Zxid::ZERO, error: 0 };
+        self.conns.answer(self.now, self.since, self.slot, OpCode::Sasl, header, &Response::Sasl(token));
     }
 
-    fn refuse_login(&mut self, now: Duration, since: Duration, slot: u32, xid: Xid, why: &str) {
-        let conn = &mut self.conns[slot as usize];
+    fn refuse_login(&mut self, why: &str) {
+        let conn = &mut self.conns[self.slot];
         tracing::warn!("a client at {} cannot log in: {why:.300}", describe(&conn.identities));
         conn.login = Login::None;
 
         let is_enforced = self.options.access.enforced.contains(&Scheme::Sasl);
         if self.options.login.as_ref().is_some_and(|options| options.tolerates_failures) && !is_enforced {
-            self.counters.auth_failures += 1;
-            return self.answer_login(now, since, slot, xid, None);
+            self.conns.counters_mut().auth_failures += 1;
+            return self.answer_login(None);
         }
 
         let error = if is_enforced { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
-        self.reject_unauthenticated(now, since, slot, OpCode::Sasl, xid, error);
+        self.reject(OpCode::Sasl, error);
     }
 
     /// Refuses a request because of missing or failed authentication. The connection is closed after the
     /// reply; the session lives on.
-    pub(super) fn reject_unauthenticated(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        slot: u32,
-        op: OpCode,
-        xid: Xid,
-        error: ErrorCode,
-    ) {
-        self.counters.auth_failures += 1;
-        let header = ReplyHeader { xid, zxid: Zxid::ZERO, error: error.code() };
+    pub(super) fn reject(&mut self, op: OpCode, error: ErrorCode) {
+        self.conns.counters_mut().auth_failures += 1;
+        let header = ReplyHeader { xid: self.xid, zxid: Zxid::ZERO, error: error.code() };
         // The Java client reads the token before it looks at the error.
         let body = if op == OpCode::Sasl { Response::Sasl(None) } else { Response::Empty };
-        self.answer(now, since, slot, op, header, &body);
-        self.conns[slot as usize].phase = Phase::Closing;
+        self.conns.answer(self.now, self.since, self.slot, op, header, &body);
+        self.conns[self.slot].phase = Phase::Closing;
     }
 }

@@ -11,11 +11,13 @@
 //! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists
 //! ([`super::reads`]), and those in a multiRead ([`super::multi_read`]).
 
-use super::Worker;
 use super::conn::Phase;
+use super::connections::Connections;
 use super::queue::ByteQueue;
 use super::reads::View;
-use crate::clients::watch::WatchKind;
+use super::slices::SliceLimits;
+use crate::clients::watch::{WatchKind, Watches};
+use crate::options::AccessOptions;
 use corral_engine::Tree;
 use corral_engine::tree::Change;
 use corral_engine::tree::child_list::{ChildList, Progress};
@@ -64,6 +66,25 @@ impl Listing {
     /// The path of the watch that the request has set, unless the connection already had it.
     fn new_watch(&self) -> Option<&str> {
         self.has_new_watch.then_some(&self.request.path)
+    }
+
+    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had
+    /// set.
+    fn release_events(&self, conns: &mut Connections, watches: &Watches) {
+        let slot = self.slot;
+        let conn = &mut conns[slot];
+        if !matches!(conn.phase, Phase::Open(_)) {
+            return;
+        }
+
+        let watched = self.new_watch().filter(|path| !watches.has(slot, path, WatcherType::Persistent));
+        let suppressed = watched.map(|path| WatcherEvent { kind: EventType::NodeChildrenChanged, path }.to_vec());
+        for event in split_frames(self.events.rest()) {
+            if suppressed.as_deref() != Some(&event[ReplyHeader::LEN..]) {
+                conn.out.put_frame(|out| out.extend_from_slice(event));
+            }
+        }
+        conns.mark_dirty(slot);
     }
 }
 
@@ -153,22 +174,29 @@ impl LongLists {
     pub(super) fn events_of(&mut self, slot: u32) -> Option<&mut ByteQueue> {
         self.listing.as_mut().filter(|listing| listing.slot == slot).map(|listing| &mut listing.events)
     }
-}
 
-impl Worker {
     /// Takes one step of a long list, if there is one.
-    pub(super) fn continue_listing(&mut self, tree: &Tree, now: Duration) {
-        let Some(mut listing) = self.long_lists.listing.take().or_else(|| self.begin_listing(tree, now)) else {
+    pub(super) fn step(
+        &mut self,
+        tree: &Tree,
+        access: &AccessOptions,
+        limits: SliceLimits,
+        conns: &mut Connections,
+        watches: &mut Watches,
+        now: Duration,
+    ) {
+        let Some(mut listing) = self.listing.take().or_else(|| self.begin_listing(tree, access, conns, watches, now))
+        else {
             return;
         };
-        let progress = listing.children.step(tree, self.slice.limits().children, &mut listing.frame);
+        let progress = listing.children.step(tree, limits.children, &mut listing.frame);
 
         let bytes = listing.frame.len() - listing.headroom;
-        let is_oversized = bytes > self.long_lists.size_limits.oversized;
-        let is_too_long = bytes > self.long_lists.size_limits.frame_max;
-        let is_blocked = is_oversized && self.long_lists.oversized.is_some();
+        let is_oversized = bytes > self.size_limits.oversized;
+        let is_too_long = bytes > self.size_limits.frame_max;
+        let is_blocked = is_oversized && self.oversized.is_some();
         if progress == Progress::Partial && !is_too_long && !is_blocked {
-            self.long_lists.listing = Some(listing);
+            self.listing = Some(listing);
             return;
         }
 
@@ -176,23 +204,23 @@ impl Worker {
         if (is_too_long || is_blocked)
             && let Some(path) = listing.new_watch()
         {
-            self.watches.remove(slot, path, WatcherType::Children);
+            watches.remove(slot, path, WatcherType::Children);
         }
         if is_blocked {
             // The other lists of this worker must not wait for the slow reader.
-            self.release_events(&listing);
-            self.long_lists.blocked.insert(slot, ListRequest { is_oversized, ..listing.request });
+            listing.release_events(conns, watches);
+            self.blocked.insert(slot, ListRequest { is_oversized, ..listing.request });
             return;
         }
 
-        let Some((xid, since)) = self.end_deferral(slot) else { return };
+        let Some((xid, since)) = conns.end_deferral(slot) else { return };
         if progress == Progress::Lost {
-            return self.hang_up(slot);
+            return conns.hang_up(slot);
         }
         if is_too_long {
             let header = ReplyHeader { xid, zxid: listing.zxid, error: ErrorCode::MarshallingError.code() };
-            self.answer(now, since, slot, listing.request.op, header, &Response::Empty);
-            return self.release_events(&listing);
+            conns.answer(now, since, slot, listing.request.op, header, &Response::Empty);
+            return listing.release_events(conns, watches);
         }
 
         let Listing { request, zxid, stat, mut frame, headroom, events, .. } = listing;
@@ -202,62 +230,50 @@ impl Worker {
         end_frame(&mut frame[headroom..]);
 
         if is_oversized {
-            self.long_lists.oversized = Some(slot);
+            self.oversized = Some(slot);
         }
-        self.conns[slot as usize].out.append(frame, headroom);
-        self.count_answer(now, since, slot, request.op, xid, zxid);
-        self.conns[slot as usize].out.extend(events.rest());
-    }
-
-    /// Sends the events that waited behind an abandoned list, except for that of the child watch which the list had
-    /// set.
-    fn release_events(&mut self, listing: &Listing) {
-        let slot = listing.slot;
-        let conn = &mut self.conns[slot as usize];
-        if !matches!(conn.phase, Phase::Open(_)) {
-            return;
-        }
-
-        let watched = listing.new_watch().filter(|path| !self.watches.has(slot, path, WatcherType::Persistent));
-        let suppressed = watched.map(|path| WatcherEvent { kind: EventType::NodeChildrenChanged, path }.to_vec());
-        for event in split_frames(listing.events.rest()) {
-            if suppressed.as_deref() != Some(&event[ReplyHeader::LEN..]) {
-                conn.out.put_frame(|out| out.extend_from_slice(event));
-            }
-        }
-        self.dirty.push(slot);
+        conns[slot].out.append(frame, headroom);
+        conns.count_answer(now, since, slot, request.op, xid, zxid);
+        conns[slot].out.extend(events.rest());
     }
 
     /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any
     /// more.
-    fn begin_listing(&mut self, tree: &Tree, now: Duration) -> Option<Listing> {
-        let (slot, request) = self.long_lists.pop()?;
-        if request.is_oversized && self.long_lists.oversized.is_some() {
-            self.long_lists.blocked.insert(slot, request);
+    fn begin_listing(
+        &mut self,
+        tree: &Tree,
+        access: &AccessOptions,
+        conns: &mut Connections,
+        watches: &mut Watches,
+        now: Duration,
+    ) -> Option<Listing> {
+        let (slot, request) = self.pop()?;
+        if request.is_oversized && self.oversized.is_some() {
+            self.blocked.insert(slot, request);
             return None;
         }
 
         let ListRequest { xid, op, ref path, watch, .. } = request;
         let zxid = tree.last_applied();
-        let conn = &self.conns[slot as usize];
+        let conn = &conns[slot];
         let Phase::Open(session) = conn.phase else {
-            self.end_deferral(slot);
+            conns.end_deferral(slot);
             return None;
         };
 
-        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+        let view = View { tree, access, who: &conn.identities, session };
         let id = match view.readable(path, perms::READ) {
             Ok(id) => id,
             Err(error) => {
-                let (_, since) = self.end_deferral(slot)?;
-                self.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
+                let (_, since) = conns.end_deferral(slot)?;
+                conns.answer(now, since, slot, op, ReplyHeader { xid, zxid, error: error.code() }, &Response::Empty);
                 return None;
             }
         };
 
-        let has_new_watch = watch && !self.watches.has(slot, path, WatcherType::Children);
+        let has_new_watch = watch && !watches.has(slot, path, WatcherType::Children);
         if has_new_watch {
-            self.watches.add(WatchKind::Child, path, slot);
+            watches.add(WatchKind::Child, path, slot);
         }
 
         let stat = tree.stat(id);

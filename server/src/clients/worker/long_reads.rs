@@ -8,13 +8,15 @@
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
 
-use super::Worker;
 use super::conn::Phase;
+use super::connections::Connections;
 use super::ephemerals::EphemeralScan;
-use super::large_reads::{LARGE, Share};
+use super::large_reads::{LARGE, LargeReads, Share};
 use super::multi_read::MultiRead;
 use super::reads::View;
 use super::slices::SliceLimits;
+use crate::clients::watch::Watches;
+use crate::options::AccessOptions;
 use corral_engine::Tree;
 use corral_engine::tree::Change;
 use corral_engine::tree::child_list::Progress;
@@ -23,7 +25,7 @@ use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Zxid};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// What a long read asks for, and its result so far.
+/// The request of a long read, and its result so far.
 pub(super) enum Query {
     Multi(Box<MultiRead>),
     Ephemerals(EphemeralScan),
@@ -52,6 +54,33 @@ impl Query {
             Query::Ephemerals(_) => OpCode::GetEphemerals,
         }
     }
+
+    /// Encodes the reply to a complete query.
+    pub(super) fn answer(
+        &self,
+        conns: &mut Connections,
+        now: Duration,
+        since: Duration,
+        slot: u32,
+        header: ReplyHeader,
+    ) {
+        let (bytes, error) = match self {
+            Query::Multi(multi) => (multi.encoded_len(), multi.error()),
+            Query::Ephemerals(scan) => (scan.encoded_len(), None),
+        };
+
+        let (conn, spare_buffers) = conns.with_spare_buffers(slot);
+        spare_buffers.lend(&mut conn.out, bytes);
+        conn.out.put_frame(|out| {
+            ReplyHeader { error: error.map_or(0, ErrorCode::code), ..header }.encode(out);
+            out.reserve(bytes);
+            match self {
+                Query::Multi(multi) => multi.encode(out),
+                Query::Ephemerals(scan) => scan.encode(out),
+            }
+        });
+        conns.count_answer(now, since, slot, self.op(), header.xid, header.zxid);
+    }
 }
 
 struct LongRead {
@@ -77,7 +106,7 @@ impl LongRead {
     }
 }
 
-/// The long reads of one worker. Only the first one has begun, and those directly behind it that have asked for a
+/// The long reads of one worker. Only the first one has begun, and those directly behind it that have requested a
 /// share.
 #[derive(Default)]
 pub(super) struct LongReads {
@@ -137,17 +166,23 @@ impl LongReads {
             }
         }
     }
-}
 
-impl Worker {
     /// Executes one slice of the first long read, if there is one.
-    pub(super) fn continue_long_read(&mut self, tree: &Tree) {
-        let Some(read) = self.long_reads.schedule_next() else { return };
-        let conn = &self.conns[read.slot as usize];
+    pub(super) fn step(
+        &mut self,
+        tree: &Tree,
+        access: &AccessOptions,
+        limits: SliceLimits,
+        conns: &Connections,
+        watches: &mut Watches,
+        large_reads: &mut LargeReads,
+    ) {
+        let Some(read) = self.schedule_next() else { return };
+        let conn = &conns[read.slot];
         let progress = match conn.phase {
             Phase::Open(session) => {
-                let view = View { tree, access: &self.options.access, who: &conn.identities, session };
-                read.query.step(&view, self.slice.limits())
+                let view = View { tree, access, who: &conn.identities, session };
+                read.query.step(&view, limits)
             }
             _ => Ok(Progress::Lost),
         };
@@ -155,7 +190,7 @@ impl Worker {
         if progress == Ok(Progress::Complete)
             && let Query::Multi(multi) = &read.query
         {
-            multi.set_watches(&mut self.watches, read.slot);
+            multi.set_watches(watches, read.slot);
         }
 
         if progress.is_err()
@@ -163,13 +198,13 @@ impl Worker {
             && read.oversized.is_none()
             && multi.allow_oversized(tree.bytes())
         {
-            let share = read.oversized.insert(self.large_reads.request_oversized());
+            let share = read.oversized.insert(large_reads.request_oversized());
             if !share.is_granted() {
                 // It may wait for a slow client, so it keeps no memory from the others.
                 multi.restart();
                 read.share = None;
                 read.has_released_request = true;
-                self.large_reads.answered(read.slot);
+                large_reads.answered(read.slot);
             }
             return;
         }
@@ -177,14 +212,13 @@ impl Worker {
         let is_finished = progress != Ok(Progress::Partial);
         read.outcome = is_finished.then(|| (progress, tree.last_applied()));
         if !is_finished && read.query.bytes() > LARGE && read.share.is_none() {
-            read.share = Some(self.large_reads.request_reply());
+            read.share = Some(large_reads.request_reply());
         }
     }
 
-    /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the
-    /// tree's lock, and before the next [`Worker::deliver`].
-    pub fn finish_long_read(&mut self, now: Duration) {
-        let finished = self.long_reads.queue.pop_front_if(|read| read.outcome.is_some());
+    /// Answers the read that [`LongReads::step`] has completed, if any.
+    pub(super) fn finish(&mut self, conns: &mut Connections, large_reads: &mut LargeReads, now: Duration) {
+        let finished = self.queue.pop_front_if(|read| read.outcome.is_some());
         let Some(LongRead { slot, query, share, oversized, has_released_request, outcome: Some((progress, zxid)) }) =
             finished
         else {
@@ -192,48 +226,21 @@ impl Worker {
         };
 
         if !has_released_request {
-            self.large_reads.answered(slot);
+            large_reads.answered(slot);
         }
         if let Some(share) = oversized.or(share) {
-            self.large_reads.sends(slot, share, query.bytes());
+            large_reads.sends(slot, share, query.bytes());
         }
 
-        let Some((xid, since)) = self.end_deferral(slot) else { return };
+        let Some((xid, since)) = conns.end_deferral(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };
         match progress {
-            Ok(Progress::Complete) => self.answer_query(now, since, slot, header, &query),
-            Ok(_) => self.hang_up(slot),
+            Ok(Progress::Complete) => query.answer(conns, now, since, slot, header),
+            Ok(_) => conns.hang_up(slot),
             Err(error) => {
                 let header = ReplyHeader { error: error.code(), ..header };
-                self.answer(now, since, slot, query.op(), header, &Response::Empty);
+                conns.answer(now, since, slot, query.op(), header, &Response::Empty);
             }
         }
-    }
-
-    /// Encodes the reply to a complete query.
-    pub(super) fn answer_query(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        slot: u32,
-        header: ReplyHeader,
-        query: &Query,
-    ) {
-        let (bytes, error) = match query {
-            Query::Multi(multi) => (multi.encoded_len(), multi.error()),
-            Query::Ephemerals(scan) => (scan.encoded_len(), None),
-        };
-
-        let out = &mut self.conns[slot as usize].out;
-        self.spare_buffers.lend(out, bytes);
-        out.put_frame(|out| {
-            ReplyHeader { error: error.map_or(0, ErrorCode::code), ..header }.encode(out);
-            out.reserve(bytes);
-            match query {
-                Query::Multi(multi) => multi.encode(out),
-                Query::Ephemerals(scan) => scan.encode(out),
-            }
-        });
-        self.count_answer(now, since, slot, query.op(), header.xid, header.zxid);
     }
 }

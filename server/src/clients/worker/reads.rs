@@ -1,7 +1,7 @@
 //! Requests that are answered from the tree, without the replica: reads, pings, and requests for watches.
 //!
 //! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is
-//! only recognized here, and executed as long work ([`super::long_work`]).
+//! only recognized here, and executed as long work ([`super::long_lists`], [`super::long_reads`]).
 
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};

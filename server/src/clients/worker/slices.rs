@@ -3,7 +3,7 @@
 //!
 //! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a
 //! pipeline of reads asks its [`Port`] after each quantum of work whether it should yield. A single read that exceeds a
-//! slice becomes long work ([`super::long_work`]).
+//! slice becomes long work ([`super::long_lists`], [`super::long_reads`]).
 //!
 //! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot
 //! starve it.
@@ -65,6 +65,7 @@ impl ReadSlice {
     }
 
     /// Returns true if the caller must release the tree's lock before it answers another read.
+    #[inline]
     pub(super) fn should_yield(&mut self, port: &impl Port) -> bool {
         if self.work <= self.limits.bytes / QUANTA {
             return false;

@@ -2,8 +2,7 @@
 //!
 //! **Not here**: how that is shown ([`crate::admin`]).
 
-use super::conn::Conn;
-use super::{Latencies, Worker};
+use super::conn::{Conn, Latencies};
 use crate::stages::distribution::{Distribution, Tally};
 use corral_proto::EventType;
 
@@ -106,6 +105,7 @@ impl WorkerStats {
     }
 
     /// Records the latency of a request.
+    #[inline]
     pub(super) fn record_latency(&mut self, is_write: bool, us: u64) {
         if is_write {
             self.writes.record(us);
@@ -121,35 +121,12 @@ impl WorkerStats {
     }
 }
 
-impl Worker {
-    /// The statistics for operators.
-    pub fn stats(&self) -> &WorkerStats {
-        &self.stats
-    }
-
-    /// The counters over all connections.
-    pub fn counters(&self) -> WorkerCounters {
-        let latencies = |all: Tally| Latencies { count: all.count, sum_us: all.sum, min_us: all.min, max_us: all.max };
-        let reads = latencies(self.stats.reads.all());
-        let writes = latencies(self.stats.writes.all());
-        WorkerCounters { reads, writes, ..self.counters }
-    }
-
-    /// Resets the counters of requests (`srst`).
-    pub fn reset_counters(&mut self) {
-        self.counters.received = 0;
-        self.counters.sent = 0;
-        self.stats.reads = Distribution::default();
-        self.stats.writes = Distribution::default();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_figures_of_two_workers_are_added() {
+    fn the_statistics_of_two_workers_are_added() {
         let (mut one, mut other) = (WorkerStats::default(), WorkerStats::default());
         one.record_notified(EventType::NodeDeleted, 3);
         one.record_notified(EventType::NodeDeleted, 0);

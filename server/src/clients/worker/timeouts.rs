@@ -2,14 +2,66 @@
 //!
 //! **Invariants**: no timeout runs against a client while the server does not read its connection for reasons of its
 //! own, or while the client makes progress with a long reply; a connection whose client has closed its side times out
-//! even if its requests never complete.
+//! even if its requests never complete; the activity of a session is in the next report to the replica, even if its
+//! connection is closed before then.
 //!
 //! **Not here**: closing sockets ([`crate::process`]), the expiry of sessions ([`crate::replica`]).
 
 use super::Worker;
-use super::conn::Phase;
+use super::conn::{Conn, Phase};
+use super::connections::Connections;
 use corral_proto::SessionId;
 use std::time::Duration;
+
+/// The unreported activity, in addition to that which each open connection records itself.
+#[derive(Default)]
+pub(super) struct SessionActivity {
+    /// Active sessions whose connection closed before they were reported.
+    disconnected: Vec<SessionId>,
+    /// Sessions that became active again after a long silence.
+    returned: Vec<SessionId>,
+}
+
+impl SessionActivity {
+    /// Records that the client of a connection is alive.
+    #[inline]
+    pub(super) fn record(&mut self, conn: &mut Conn, now: Duration) {
+        let has_returned = conn.record_activity(now);
+        if has_returned && let Some((session, _)) = conn.session {
+            self.returned.push(session);
+        }
+    }
+
+    /// Keeps the unreported activity of a connection that is gone.
+    pub(super) fn on_close(&mut self, conn: &Conn) {
+        if conn.is_active
+            && let Some((session, _)) = conn.session
+        {
+            self.disconnected.push(session);
+        }
+    }
+
+    /// Takes all sessions that were active since the last call.
+    fn take_active(&mut self, conns: &mut Connections) -> Vec<SessionId> {
+        self.returned.clear();
+
+        let mut sessions = std::mem::take(&mut self.disconnected);
+        for (_, conn) in conns.iter_mut() {
+            if conn.is_active
+                && let Some((session, _)) = conn.session
+            {
+                conn.is_active = false;
+                sessions.push(session);
+            }
+        }
+        sessions
+    }
+
+    /// Takes the sessions that became active again after a long silence.
+    fn take_returned(&mut self) -> Vec<SessionId> {
+        std::mem::take(&mut self.returned)
+    }
+}
 
 impl Worker {
     /// The sessions with requests since the last call, also if their connections are closing or closed by now, and
@@ -29,16 +81,16 @@ impl Worker {
     }
 
     /// The connections with a session that are not read although their clients read their replies.
-    fn paused_slots(&self) -> Vec<usize> {
+    fn paused_slots(&self) -> Vec<u32> {
         let open = self.conns.iter().filter(|(_, conn)| matches!(conn.phase, Phase::Open(_)));
-        let paused = open.filter(|(slot, conn)| !self.wants_more(*slot as u32) && !conn.has_unread_replies());
+        let paused = open.filter(|(slot, conn)| !self.wants_more(*slot) && !conn.has_unread_replies());
         paused.map(|(slot, _)| slot).collect()
     }
 
     /// The socket has taken output. If so much remains that the connection is not read, this stands for the client's
     /// pings.
     pub fn client_reads(&mut self, slot: u32, now: Duration) {
-        let conn = &mut self.conns[slot as usize];
+        let conn = &mut self.conns[slot];
         if conn.has_unread_replies() {
             self.activity.record(conn, now);
         }
@@ -55,7 +107,7 @@ impl Worker {
         is_half_closed: bool,
         handshake_timeout: Duration,
     ) -> Option<Duration> {
-        let conn = &self.conns[slot as usize];
+        let conn = &self.conns[slot];
         let Some((_, timeout_ms)) = conn.session else {
             return (is_half_closed || !self.has_session(slot)).then_some(connected_at + handshake_timeout);
         };

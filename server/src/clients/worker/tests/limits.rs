@@ -332,7 +332,7 @@ fn a_client_that_reads_its_events_late_stays_connected() {
 fn a_large_request_without_room_closes_its_connection() {
     let mut rig = Rig::new();
     let large = LargeRequests::new(100, 1000);
-    rig.worker.unanswered.large = large.clone();
+    rig.worker.conns = Connections::new(large.clone(), Bounds::PRODUCTION.spare_buffers);
     let data = vec![b'x'; 400];
     let write = Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 });
     let (a, b, c) = (rig.connect(), rig.connect(), rig.connect());
@@ -357,7 +357,7 @@ fn a_large_request_without_room_closes_its_connection() {
 fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
     let mut rig = Rig::new();
     let large = LargeRequests::new(100, 1000);
-    rig.worker.unanswered.large = large.clone();
+    rig.worker.conns = Connections::new(large.clone(), Bounds::PRODUCTION.spare_buffers);
     let a = rig.connect();
     for _ in 0..2 {
         rig.worker.receives(a, 700);
@@ -377,11 +377,11 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
 fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    let count = 3 * closing::STEP;
+    let count = 3 * connections::CLOSE_STEP;
     (0..count).for_each(|number| _ = rig.ask(a, number as i32, exists(&format!("/n{number}"))));
     rig.ask(a, count as i32, create("/late"));
     rig.close(a);
-    assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (2 * closing::STEP, 0));
+    assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (2 * connections::CLOSE_STEP, 0));
     let b = rig.connect();
     rig.elsewhere(create("/n0"));
     rig.settle();
@@ -394,7 +394,7 @@ fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
 #[test]
 fn connections_share_their_large_buffers_up_to_a_bound() {
     let mut rig = Rig::new();
-    rig.worker.spare_buffers = queue::SpareBuffers::new(250_000);
+    rig.worker.conns = Connections::new(LargeRequests::none(), 250_000);
     rig.elsewhere(create("/a"));
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&[b'x'; 100_000]), version: -1 }));
     let spare = |rig: &Rig| rig.worker.held().find(|held| held.what == "spare_buffers").unwrap().bytes;
@@ -423,7 +423,8 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     rig.worker.free_spare_buffers();
     assert_eq!(spare(&rig), 0);
 
-    rig.worker.spare_buffers = queue::SpareBuffers::new(usize::MAX);
+    let (_, spare_buffers) = rig.worker.conns.with_spare_buffers(a);
+    *spare_buffers = queue::SpareBuffers::new(usize::MAX);
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&vec![b'x'; 5 << 20]), version: -1 }));
     rig.ask(a, 2, get("/a"));
     assert!(rig.bytes(a).len() > 5 << 20, "nobody else gets a buffer that large");

@@ -26,8 +26,8 @@ use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest, SetWatchesRequest};
 use corral_proto::response::Response;
 use corral_proto::{
-    Acl, AclList, ConnectRequest, ConnectResponse, Decoder, EventType, Jute, MultiOp, MultiRequest, MultiResult,
-    TxnEntry, TxnHeader, WatcherEvent,
+    Acl, AclList, ConnectRequest, ConnectResponse, Decoder, ErrorCode, EventType, Jute, MultiOp, MultiRequest,
+    MultiResult, OpCode, ReplyHeader, Request, TxnEntry, TxnHeader, WatcherEvent,
 };
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};

@@ -1,0 +1,451 @@
+//! Decides for each request whether it is answered now, sent to the replica, or held, and retries the held ones.
+//!
+//! Two kinds of requests are rejected before they are ordered: large requests when their memory budget is exhausted,
+//! and writes that fail the early ACL check. The reply to such a write is still sent in request order.
+//!
+//! **Invariant**: a request is executed only if no earlier request of its connection is unanswered. Until then it is
+//! held, or sent to the replica behind the earlier ones.
+//!
+//! **Not here**: the content of replies ([`super::reads`]), the replica's results ([`super::deliver`]).
+
+use super::conn::{Conn, PendingRequest, Phase, RequestKind};
+use super::ephemerals::EphemeralScan;
+use super::extended_writes::{ExtendedWrite, is_extended_write};
+use super::incoming::Incoming;
+use super::long_reads::Query;
+use super::multi_read::MultiRead;
+use super::reads::{self, View};
+use super::slices::LOOKUP_COST;
+use super::{HELD_MAX, Port, Worker, keeper, login, piggyback};
+use crate::mutation::{self, Mutation};
+use crate::requests::audit::{AuditedRequest, is_audited};
+use crate::requests::early_check::early_refusal;
+use crate::requests::{WriteRequest, goes_to_replica};
+use corral_engine::Tree;
+use corral_proto::keeper::Features;
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, Xid, Zxid};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// A request that is about to be sent to the replica.
+struct Outgoing<'a> {
+    /// Its index in [`Conn::waiting`].
+    index: usize,
+    kind: RequestKind,
+    /// When it was read.
+    since: Duration,
+    /// The request itself, or `None` if it is held at `index`.
+    request: Option<Incoming<'a>>,
+}
+
+impl Worker {
+    /// Returns true if the socket should be read. It is not read while the session is being opened, nor while
+    /// too many requests wait, nor during a shutdown.
+    #[inline]
+    pub fn wants_more(&self, slot: u32) -> bool {
+        let conn = &self.conns[slot];
+        let accepts_frames = matches!(conn.phase, Phase::New | Phase::Open(_));
+        let is_full =
+            conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies() || conn.waits_for_share;
+        accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
+    }
+
+    /// Returns true if the connection must wait, because the replica has too many requests.
+    #[inline]
+    fn is_backpressured(&self, conn: &Conn) -> bool {
+        self.in_flight.is_full() && !conn.waiting.is_empty()
+    }
+
+    /// A part of a frame of this length has arrived. The connection is closed if it is a large request and there is no
+    /// capacity for another one.
+    pub fn receives(&mut self, slot: u32, len: usize) {
+        self.conns.begin_frame(slot, len);
+    }
+
+    /// Like [`Worker::receives`], for a frame above `jute.maxbuffer`. Its connection is not read until it has a share.
+    pub fn receives_oversized(&mut self, slot: u32, len: usize) {
+        self.large_reads.receives_oversized(&mut self.conns[slot], slot, len);
+        self.receives(slot, len);
+    }
+
+    /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now, or if it
+    /// yields. In the second case [`Worker::wants_more`] stays true, and the caller continues after it has released the
+    /// tree's lock.
+    pub fn frame(
+        &mut self,
+        tree: &Tree,
+        port: &mut impl Port,
+        now: Duration,
+        slot: u32,
+        frame: &[u8],
+    ) -> ControlFlow<()> {
+        if self.conns.end_frame(slot) {
+            self.large_reads.received(slot);
+        }
+        self.conns.counters_mut().received_bytes += 4 + frame.len() as u64;
+
+        match self.conns[slot].phase {
+            Phase::New => {
+                self.conns.counters_mut().handshakes += 1;
+                self.handshake(tree, port, now, slot, frame);
+            }
+            Phase::Open(_) => self.on_request(tree, port, now, slot, frame),
+            Phase::Queued | Phase::Opening { .. } | Phase::Closing => {}
+        }
+
+        if self.is_backpressured(&self.conns[slot]) {
+            self.conns.stats_mut().waits += 1;
+        }
+        if self.wants_more(slot) && !self.slice.should_yield(port) {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+
+    /// Executes a new request, sends it to the replica behind the earlier ones, or holds it.
+    fn on_request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
+        if !self.conns.admit(slot, frame.len()) {
+            return;
+        }
+
+        self.conns.counters_mut().received += 1;
+        let conn = &mut self.conns[slot];
+        conn.counters.received += 1;
+
+        let request = match Incoming::read(frame) {
+            Some(request) if request.keeper_op().is_some() && !keeper::is_offered(self.features, request) => {
+                Incoming { op: None, ..request }
+            }
+            Some(request) => request,
+            None if conn.waiting.is_empty() => return self.conns.hang_up(slot),
+            None => return self.conns.hold(slot, RequestKind::Unreadable, Incoming::without_header(frame), now),
+        };
+
+        // As with Apache, `sasl` does not keep the session alive: if a client sends nothing else, its session expires.
+        if request.op != Some(OpCode::Sasl) {
+            self.activity.record(conn, now);
+        }
+
+        if conn.waiting.is_empty()
+            || (mutation::is_on(Mutation::ReadsOvertakeWrites) && !classify(self.features, request).is_for_replica())
+        {
+            return self.execute(tree, port, now, now, slot, request);
+        }
+
+        let mut kind = classify(self.features, request);
+        if kind == RequestKind::Write && self.early_refusal(tree, slot, request).is_some() {
+            kind = RequestKind::Doubtful;
+        }
+
+        let conn = &self.conns[slot];
+        let index = conn.waiting.len();
+        if conn.sent > 0 && conn.may_pass(tree, index, kind) && port.has_capacity() {
+            self.send(tree, port, slot, Outgoing { index, kind, since: now, request: Some(request) });
+        } else {
+            self.conns.hold(slot, kind, request, now);
+        }
+    }
+
+    /// Handles a request that has no unanswered request before it.
+    fn execute(
+        &mut self,
+        tree: &Tree,
+        port: &mut impl Port,
+        now: Duration,
+        since: Duration,
+        slot: u32,
+        request: Incoming<'_>,
+    ) {
+        let Incoming { xid, op, .. } = request;
+        let identities = &self.conns[slot].identities;
+        let is_auth_request = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
+        if !is_auth_request && !self.options.access.is_authenticated(identities) {
+            tracing::warn!(
+                "a client at {} is refused: it has not authenticated as this server requires",
+                login::describe(identities)
+            );
+            let error = ErrorCode::SessionClosedRequireSaslAuth;
+            return self.auth_exchange(now, since, slot, xid).reject(op.unwrap_or(OpCode::Error), error);
+        }
+
+        let is_exempt = is_auth_request || matches!(op, None | Some(OpCode::Ping | OpCode::CloseSession));
+        let is_late = self.options.throttled_after.is_some_and(|limit| now.saturating_sub(since) > limit);
+        if is_late && !is_exempt {
+            self.conns.counters_mut().throttled += 1;
+            return self.reject(now, since, slot, request, tree.last_applied(), ErrorCode::ThrottledOp);
+        }
+
+        if let Some(error) = self.early_refusal(tree, slot, request) {
+            return self.reject(now, since, slot, request, Zxid::ZERO, error);
+        }
+
+        if let Some(kind) = kind_for_replica(self.features, request) {
+            if port.has_capacity() {
+                self.send(tree, port, slot, Outgoing { index: 0, kind, since, request: Some(request) });
+            } else {
+                self.conns.hold(slot, kind, request, since);
+                self.conns.retries_mut().push_stalled_write(slot);
+            }
+            return;
+        }
+
+        match op {
+            // Apache closes the connection without a reply if it cannot read the body of `sasl` or `auth`.
+            // For other operations it replies with an error.
+            Some(OpCode::Sasl) => self.auth_exchange(now, since, slot, xid).log_in(request),
+            Some(OpCode::Auth) => self.auth_exchange(now, since, slot, xid).authenticate(request),
+            None | Some(OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error) => {
+                let error = ErrorCode::Unimplemented.code();
+                let header = ReplyHeader { xid, zxid: Zxid(-1), error };
+                self.conns.answer(now, since, slot, OpCode::Error, header, &Response::Empty);
+                self.conns[slot].phase = Phase::Closing;
+            }
+            Some(op) => self.read(tree, now, since, slot, op, request),
+        }
+    }
+
+    /// The error with which this server refuses a write without forwarding it to the leader.
+    #[inline]
+    fn early_refusal(&self, tree: &Tree, slot: u32, request: Incoming<'_>) -> Option<ErrorCode> {
+        let access = &self.options.access;
+        if !access.checks_early {
+            return None;
+        }
+        early_refusal(access, &self.conns[slot].identities, tree, request.op?, request.body())
+    }
+
+    /// Answers a request with an error instead of executing it, and records the failure in the audit log.
+    fn reject(
+        &mut self,
+        now: Duration,
+        since: Duration,
+        slot: u32,
+        request: Incoming<'_>,
+        zxid: Zxid,
+        error: ErrorCode,
+    ) {
+        let op = request.op.unwrap_or(OpCode::Error);
+        let conn = &self.conns[slot];
+        if let Some((session, _)) = conn.session
+            && self.options.access.audited_by.is_some()
+            && is_audited(op)
+        {
+            let audited = AuditedRequest { session, who: &conn.identities, op, body: request.body() };
+            audited.log(&self.options.access, None);
+        }
+
+        let header = ReplyHeader { xid: request.xid, zxid, error: error.code() };
+        self.conns.answer(now, since, slot, op, header, &Response::Empty);
+    }
+
+    /// Answers a request from the tree, or defers it if it exceeds one slice.
+    #[inline]
+    fn read(&mut self, tree: &Tree, now: Duration, since: Duration, slot: u32, op: OpCode, request: Incoming<'_>) {
+        let body = request.body();
+        let decoded = Request::decode(op, body).map_err(|_| ErrorCode::MarshallingError);
+        if let Some(read) = self.extended_read(tree, slot, request, &decoded) {
+            return self.answer_extended_read(tree, now, since, slot, request, read);
+        }
+
+        let zxid = tree.last_applied();
+        let xid = if op == OpCode::Ping { Xid::PING } else { request.xid };
+        let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
+        let Phase::Open(session) = conn.phase else { return };
+        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+
+        let unsent_before = conn.out.rest().len();
+        let reply = reads::ReplyTarget { xid, zxid, out: &mut conn.out, spare_buffers };
+        let is_answered = reads::answer(&view, self.slice.limits(), &mut self.watches, slot, decoded, reply);
+
+        if !is_answered && let Ok(read) = decoded {
+            self.slice.exhaust();
+            self.defer_read(slot, xid, read);
+            self.conns.defer(slot, request, since);
+        } else {
+            let reply_bytes = conn.out.rest().len() - unsent_before;
+            self.slice.charge(LOOKUP_COST + body.len() + reply_bytes);
+            self.conns.count_answer(now, since, slot, op, xid, zxid);
+        }
+    }
+
+    /// Queues a read that exceeds one slice.
+    fn defer_read(&mut self, slot: u32, xid: Xid, read: Request<'_>) {
+        match read {
+            Request::GetChildren(list) | Request::GetChildren2(list) => {
+                self.long_lists.push(slot, xid, read.op(), list)
+            }
+            Request::MultiRead(multi) => {
+                self.long_reads.push(slot, Query::Multi(Box::new(MultiRead::standard(&multi))))
+            }
+            Request::GetEphemerals(prefix) => self.long_reads.push(slot, Query::Ephemerals(EphemeralScan::new(prefix))),
+            _ => unreachable!("{:?} always fits into a slice", read.op()),
+        }
+    }
+
+    /// Sends a request to the replica, together with the held reads before it. The caller has checked for capacity.
+    fn send(&mut self, tree: &Tree, port: &mut impl Port, slot: u32, outgoing: Outgoing<'_>) {
+        let Outgoing { index, kind, since, request } = outgoing;
+        let conn = &mut self.conns[slot];
+        let Phase::Open(session) = conn.phase else { return };
+
+        let read_count = index - conn.sent;
+        let read_bytes = conn.piggyback_reads(index);
+        let framed_read_bytes = read_bytes + 4 * read_count;
+        let watching_reads = conn.watching_reads(conn.sent..index);
+        let (reads, held) = conn.frames.rest().split_at(framed_read_bytes);
+
+        let is_new = request.is_some();
+        let request = request.unwrap_or_else(|| conn.waiting[index].incoming(held));
+        let extended = (kind == RequestKind::ExtendedWrite).then(|| ExtendedWrite::new(request));
+        let body = extended.as_ref().map_or(request.body(), |write| &write.multi);
+        let xid = request.xid;
+        let bytes = request.frame.len();
+        let op = request.op.expect("the replica gets only operations that exist");
+
+        if self.options.access.audited_by.is_some() && is_audited(op) {
+            conn.audited.push_back((conn.identities.clone(), body.into()));
+        }
+
+        let id = conn.id(self.options.core, slot);
+        port.write(
+            tree,
+            &WriteRequest { conn: id, session, identities: &conn.identities, xid, op, body, received_at: since, reads },
+        );
+        if let Some(write) = extended {
+            conn.extended_writes.push_back(write);
+        }
+
+        conn.writes_in_flight.add(bytes);
+        conn.sent += read_count + 1;
+        let sent = PendingRequest::Sent { xid, since, bytes, kind };
+        if is_new {
+            conn.frames.advance_and_shrink(framed_read_bytes);
+            conn.held.release(read_bytes);
+            self.conns.insert_request(slot, index, sent);
+        } else {
+            conn.waiting[index] = sent;
+            conn.frames.advance_and_shrink(framed_read_bytes + 4 + bytes);
+            conn.held.release(read_bytes + bytes);
+        }
+
+        self.in_flight.on_send(read_count + 1, read_bytes + bytes, watching_reads);
+    }
+
+    /// Continues with held requests as far as possible. Breaks if the worker yields.
+    fn advance(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) -> ControlFlow<()> {
+        if matches!(self.conns[slot].phase, Phase::Queued) {
+            self.retry_handshake(tree, port, now, slot);
+            return ControlFlow::Continue(());
+        }
+
+        loop {
+            let conn = &mut self.conns[slot];
+            conn.waits_to_be_read = conn.has_unread_replies();
+            let Some(index) = conn.next_runnable(tree) else { return ControlFlow::Continue(()) };
+            let PendingRequest::Held { since, bytes, kind, .. } = conn.waiting[index] else {
+                unreachable!("sent requests are in front")
+            };
+
+            if kind.needs_capacity() && !port.has_capacity() {
+                self.conns.retries_mut().push_stalled_write(slot);
+                return ControlFlow::Continue(());
+            }
+            if conn.sent > 0 {
+                self.send(tree, port, slot, Outgoing { index, kind, since, request: None });
+                continue;
+            }
+            if kind == RequestKind::Unreadable {
+                self.conns.hang_up(slot);
+                return ControlFlow::Continue(());
+            }
+
+            let mut frames = std::mem::take(&mut conn.frames);
+            conn.held.release(bytes);
+            let held = self.conns.pop_request(slot).expect("it was looked at above");
+            self.execute(tree, port, now, since, slot, held.incoming(frames.rest()));
+
+            frames.advance_and_shrink(4 + bytes);
+            let newly_held = std::mem::replace(&mut self.conns[slot].frames, frames);
+            assert!(newly_held.rest().is_empty(), "a held request that continues is not held again");
+
+            if self.slice.should_yield(port) {
+                return ControlFlow::Break(());
+            }
+        }
+    }
+
+    /// Continues with held requests: those for which the replica had no capacity, and those that waited for a
+    /// reply or for the client to read. If the worker yields, [`Worker::has_ready`] stays true.
+    pub fn retry(&mut self, tree: &Tree, port: &mut impl Port, now: Duration) {
+        let slots = self.conns.retries_mut().take_all();
+        for (index, &slot) in slots.iter().enumerate() {
+            if !self.conns.contains(slot) {
+                continue;
+            }
+
+            let flow = self.advance(tree, port, now, slot);
+            self.conns.mark_dirty(slot);
+            if flow.is_break() {
+                self.conns.retries_mut().requeue(&slots[index + 1..], slot);
+                return;
+            }
+        }
+    }
+
+    /// Returns true if [`Worker::retry`] has work that needs no capacity at the replica.
+    pub fn has_ready(&self) -> bool {
+        self.conns.retries().has_ready()
+    }
+
+    /// Returns true if [`Worker::retry`] has any work.
+    pub fn is_stalled(&self) -> bool {
+        self.waits_to_write() || self.waits_to_renew() || self.has_ready()
+    }
+
+    /// Returns true if a request waits for [`Port::has_capacity`].
+    pub fn waits_to_write(&self) -> bool {
+        self.conns.retries().has_stalled_writes()
+    }
+
+    /// Returns true if a handshake waits for [`Port::has_capacity_to_renew`].
+    pub fn waits_to_renew(&self) -> bool {
+        self.conns.retries().has_stalled_renewals()
+    }
+}
+
+/// Returns true if the replica must answer the request. A request with an unreadable body is refused here
+/// when its turn comes, like a read. (An Apache leader would leave it without a reply.) Exception: a create
+/// or delete without a path becomes a transaction, as with Apache.
+fn is_for_replica(op: OpCode, body: &[u8]) -> bool {
+    if !goes_to_replica(op) {
+        return false;
+    }
+
+    match Request::decode(op, body) {
+        Ok(_) => true,
+        Err(JuteError::Null(_)) => matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Delete),
+        Err(_) => false,
+    }
+}
+
+/// The kind of a request that the replica must answer. `None` for all others.
+fn kind_for_replica(offered: Features, request: Incoming<'_>) -> Option<RequestKind> {
+    let op = request.op?;
+    if is_for_replica(op, request.body()) && request.keeper_op().is_none() {
+        return Some(if op == OpCode::Sync { RequestKind::Sync } else { RequestKind::Write });
+    }
+    is_extended_write(offered, request).then_some(RequestKind::ExtendedWrite)
+}
+
+fn classify(offered: Features, request: Incoming<'_>) -> RequestKind {
+    if let Some(kind) = kind_for_replica(offered, request) {
+        return kind;
+    }
+
+    match request.op.and_then(|op| piggyback::watch_flag(op, request.body())) {
+        Some(sets_watch) if !keeper::may_be_extended_read(request) => RequestKind::Read { sets_watch },
+        _ => RequestKind::Other,
+    }
+}
