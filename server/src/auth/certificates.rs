@@ -318,11 +318,13 @@ mod tests {
     #[test]
     fn changed_files_are_taken_together_or_not_at_all() {
         let dir = tempfile::tempdir().unwrap();
-        let (own, trust) = (dir.path().join("own.pem"), dir.path().join("trust.pem"));
+        let own = dir.path().join("own.pem");
+        let trust = dir.path().join("trust.pem");
         copy("bob.pem", &own);
         copy("ca.pem", &trust);
         let certificates = load(dir.path());
-        let (mut watch, first) = (Watch::new(&certificates), certificates.config());
+        let mut watch = Watch::new(&certificates);
+        let first = certificates.config();
         watch.poll(&certificates, NOW);
         assert!(Arc::ptr_eq(&first, &certificates.config()), "nothing has changed");
         // Half of a file, and then a file that does not fit.

@@ -92,7 +92,7 @@ const PREALLOCATED_ITEMS_MAX: usize = 1024;
 const PREALLOCATED_BYTES_MAX: usize = 128 << 10;
 
 impl Delivery {
-    /// Takes everything out, and leaves room for as much. The next step is probably like this one, and growing means
+    /// Takes everything out, and keeps as much capacity. The next step is probably like this one, and growing means
     /// copying.
     pub(crate) fn take(&mut self) -> Delivery {
         let items = Vec::with_capacity(self.items.len().next_power_of_two().min(PREALLOCATED_ITEMS_MAX));

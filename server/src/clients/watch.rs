@@ -595,13 +595,21 @@ mod tests {
         const CLIENTS: u32 = 100_000;
         let mut watches = Watches::new(1);
         for _ in 0..2 {
-            (0..CLIENTS).for_each(|slot| watches.add(WatchKind::Data, "/a", slot));
-            (0..CLIENTS).for_each(|slot| watches.add(WatchKind::Child, "/a", slot));
+            for slot in 0..CLIENTS {
+                watches.add(WatchKind::Data, "/a", slot);
+            }
+            for slot in 0..CLIENTS {
+                watches.add(WatchKind::Child, "/a", slot);
+            }
             assert_eq!(watches.fire(&change(EventType::NodeDeleted, "/a")).len(), CLIENTS as usize);
         }
-        (0..CLIENTS).for_each(|slot| watches.add_recursive("/a", slot));
+        for slot in 0..CLIENTS {
+            watches.add_recursive("/a", slot);
+        }
         assert_eq!(watches.fire(&change(EventType::NodeCreated, "/a/b")).len(), CLIENTS as usize);
-        (0..CLIENTS).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
+        for slot in 0..CLIENTS {
+            assert!(watches.close(slot, usize::MAX));
+        }
         assert!(watches.is_empty());
         assert!(watches.watchers.is_empty());
     }
@@ -636,10 +644,14 @@ mod tests {
         }
         for path in &paths {
             assert_eq!(watches.fire(&change(EventType::NodeDataChanged, path)).len(), MANY as usize);
-            (0..MANY).for_each(|slot| watches.add(WatchKind::Data, path, slot));
+            for slot in 0..MANY {
+                watches.add(WatchKind::Data, path, slot);
+            }
         }
         assert_eq!(watches.len(), (MANY * MANY) as usize);
-        (0..MANY).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
+        for slot in 0..MANY {
+            assert!(watches.close(slot, usize::MAX));
+        }
         assert!(watches.is_empty());
         assert!(watches.watchers.is_empty());
         assert!(watches.by_key.is_empty());
@@ -650,9 +662,11 @@ mod tests {
     fn any_calls_leave_what_a_plain_list_has() {
         const PATHS: [&str; 3] = ["/a", "/b", "/c"];
         let mut random = SmallRng::seed_from_u64(1);
-        let (mut watches, mut list) = (Watches::new(1), Vec::<(u32, &str, WatchKind)>::new());
+        let mut watches = Watches::new(1);
+        let mut list = Vec::<(u32, &str, WatchKind)>::new();
         for _ in 0..20_000 {
-            let (slot, path) = (random.random_range(0..5), PATHS[random.random_range(0..3)]);
+            let slot = random.random_range(0..5);
+            let path = PATHS[random.random_range(0..3)];
             let kind = if random.random() { WatchKind::Data } else { WatchKind::Child };
             match random.random_range(0..8) {
                 0 => {
@@ -660,19 +674,22 @@ mod tests {
                         WatchKind::Data => (EventType::NodeDataChanged, kind),
                         WatchKind::Child => (EventType::NodeChildrenChanged, kind),
                     };
-                    let expected: Vec<u32> =
-                        list.iter().filter(|it| (it.1, it.2) == (path, gone)).map(|(slot, ..)| *slot).collect();
+                    let expected: Vec<u32> = list
+                        .iter()
+                        .filter(|watch| (watch.1, watch.2) == (path, gone))
+                        .map(|(slot, ..)| *slot)
+                        .collect();
                     assert_eq!(watches.fire(&change(event, path)).as_slice(), expected);
-                    list.retain(|it| (it.1, it.2) != (path, gone));
+                    list.retain(|watch| (watch.1, watch.2) != (path, gone));
                 }
                 1 => {
                     assert!(watches.close(slot, usize::MAX));
-                    list.retain(|it| it.0 != slot);
+                    list.retain(|watch| watch.0 != slot);
                 }
                 2 => {
-                    let had = list.iter().any(|it| (it.0, it.1) == (slot, path));
+                    let had = list.iter().any(|watch| (watch.0, watch.1) == (slot, path));
                     assert_eq!(watches.remove(slot, path, WatcherType::Any), had);
-                    list.retain(|it| (it.0, it.1) != (slot, path));
+                    list.retain(|watch| (watch.0, watch.1) != (slot, path));
                 }
                 _ => {
                     watches.add(kind, path, slot);

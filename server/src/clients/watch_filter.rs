@@ -227,7 +227,8 @@ mod tests {
             let mut all = [0, cores / 2, cores - 1].map(|core| (core, watches_of(&filter, core)));
             for _ in 0..10_000 {
                 let (core, watches) = &mut all[random.random_range(0..3)];
-                let (path, slot) = (*paths.choose(&mut random).unwrap(), random.random_range(0..2));
+                let path = *paths.choose(&mut random).unwrap();
+                let slot = random.random_range(0..2);
                 match random.random_range(0..16) {
                     0 => watches.add(WatchKind::Data, path, slot),
                     1 => watches.add(WatchKind::Child, path, slot),
@@ -244,7 +245,9 @@ mod tests {
                 }
             }
             for (_, watches) in &mut all {
-                (0..2).for_each(|slot| assert!(watches.close(slot, usize::MAX)));
+                for slot in 0..2 {
+                    assert!(watches.close(slot, usize::MAX));
+                }
             }
             assert!(is_clear(&filter));
         }
@@ -254,7 +257,9 @@ mod tests {
     fn unrelated_changes_rarely_match() {
         let filter = Arc::new(WatchFilter::new(4, BUCKETS));
         let mut watches = watches_of(&filter, 2);
-        (0..10_000).for_each(|number| watches.add(WatchKind::Data, &format!("/watched/{number}"), 1));
+        for number in 0..10_000 {
+            watches.add(WatchKind::Data, &format!("/watched/{number}"), 1);
+        }
         watches.add_recursive("/watched", 1);
         let matches = |core: usize| {
             let changes = (0..10_000).map(|number| change(EventType::NodeDataChanged, &format!("/other/{number}")));
@@ -269,7 +274,9 @@ mod tests {
     fn a_counter_that_has_overflowed_returns_to_zero() {
         let filter = Arc::new(WatchFilter::new(2, 1));
         let mut entries = FilterEntries::new(filter.clone(), 1);
-        (0..1000).for_each(|_| entries.insert(Scope::Data, "/a"));
+        for _ in 0..1000 {
+            entries.insert(Scope::Data, "/a");
+        }
         for _ in 0..1000 {
             assert!(filter.matching_cores(&change(EventType::NodeCreated, "/a")).contains(1));
             entries.remove(Scope::Data, "/a");

@@ -55,7 +55,8 @@ mod tests {
     #[test]
     fn no_run_of_new_entries_moves_many_old_ones() {
         let hasher = FixedState::with_seed(1);
-        let (mut index, hashed) = (WatchIndex::new(), std::cell::Cell::new(0));
+        let mut index = WatchIndex::new();
+        let hashed = std::cell::Cell::new(0);
         for run in 0..500 {
             for number in run * 1000..(run + 1) * 1000 {
                 index.insert(number, |number| {

@@ -243,11 +243,12 @@ mod tests {
     }
 
     #[test]
-    fn auth_entries_may_take_as_many_bytes_as_there_is_room() {
+    fn auth_entries_may_grow_an_acl_up_to_the_limit() {
         let known = client(&[("digest", "a:1"), ("digest", "b:2")]);
         let bytes = list(&[acl(1, "auth", ""), acl(2, "auth", "")]);
-        let grows =
-            |room| AccessOptions::default().normalize_acl(&known, AclList::from_encoded(&bytes).unwrap(), room).is_ok();
+        let grows = |growth_max| {
+            AccessOptions::default().normalize_acl(&known, AclList::from_encoded(&bytes).unwrap(), growth_max).is_ok()
+        };
         let entry = acl(1, "digest", "a:1").encoded_len();
         assert!(grows(4 * entry));
         assert!(!grows(4 * entry - 1));

@@ -89,7 +89,7 @@ fn unmarked(id: SessionId) -> SessionId {
     if id.ttl_ms().is_some() { SessionId(id.0 | 1 << 40) } else { id }
 }
 
-/// The first session id of server `me` among these `members`, in the order of their ids. Session ids have room for only
+/// The first session id of server `me` among these `members`, in the order of their ids. Session ids have bits for only
 /// one byte of a server id. Members that share it have different numbers in the highest bits of the clock, as many bits
 /// as they need. So two members never assign the same id, unless the clock of one of them is wrong by years.
 pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>, wall_ms: i64) -> SessionId {
@@ -330,7 +330,8 @@ mod tests {
     /// The locks of a client that reconnects with a short timeout and dies must not be held for the long one.
     #[test]
     fn a_shorter_timeout_counts_from_the_reconnect() {
-        let (mut sessions, new) = (Sessions::new(TICK), Owner::Learner(LinkId(1)));
+        let mut sessions = Sessions::new(TICK);
+        let new = Owner::Learner(LinkId(1));
         sessions.open(SessionId(1), secs(40), None, secs(1));
         assert_eq!(sessions.move_to(SessionId(1), secs(4), new, secs(2)), Some(None));
         assert!(sessions.expired(secs(7), 9).is_empty());
@@ -358,7 +359,8 @@ mod tests {
 
     #[test]
     fn the_first_learner_that_sends_a_request_owns_a_session_until_its_client_moves() {
-        let (one, two) = (LinkId(1), LinkId(2));
+        let one = LinkId(1);
+        let two = LinkId(2);
         let mut sessions = Sessions::new(TICK);
         assert_eq!(sessions.check_learner(one, SessionId(1)), Err(ErrorCode::SessionExpired));
         sessions.open(SessionId(1), secs(4), None, secs(0));

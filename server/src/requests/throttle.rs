@@ -126,7 +126,13 @@ mod tests {
 
     /// How many of `count` new sessions are admitted at the same time.
     fn admitted(throttle: &mut Throttle, count: usize, now: Duration) -> usize {
-        (0..count).filter(|_| throttle.admits(false, now)).count()
+        let mut admitted = 0;
+        for _ in 0..count {
+            if throttle.admits(false, now) {
+                admitted += 1;
+            }
+        }
+        admitted
     }
 
     #[test]
@@ -161,7 +167,9 @@ mod tests {
         assert!(share < 1.0, "{share} {early} {late}");
         assert!(early > 100, "{share} {early} {late}");
         assert!(late > 100, "{share} {early} {late}");
-        (20..1020).for_each(|second| _ = throttle.admits(false, ms(second * 1000)));
+        for second in 20..1020 {
+            throttle.admits(false, ms(second * 1000));
+        }
         assert_eq!(throttle.state().random_share, 0.0);
     }
 
@@ -175,14 +183,21 @@ mod tests {
             is_random: bool,
             handshakes in prop::collection::vec((0..200u64, any::<bool>()), 1..300),
         ) {
-            let (new_session, resumed_session) = (weights.0.min(tokens), weights.1.min(tokens));
+            let new_session = weights.0.min(tokens);
+            let resumed_session = weights.1.min(tokens);
             let random = is_random.then_some(RANDOM);
             let options = ThrottleOptions { tokens, refill, refill_every_ms, new_session, resumed_session, random };
             let mut throttle = Throttle::new(options, 7, ms(0));
-            let (mut now, mut taken, mut refused) = (0, 0, 0);
+            let mut now = 0;
+            let mut taken = 0;
+            let mut refused = 0;
             for (pause, is_resumed) in handshakes {
                 now += pause;
-                if throttle.admits(is_resumed, ms(now)) { taken += u64::from(if is_resumed { resumed_session } else { new_session }) } else { refused += 1 }
+                if throttle.admits(is_resumed, ms(now)) {
+                    taken += u64::from(if is_resumed { resumed_session } else { new_session });
+                } else {
+                    refused += 1;
+                }
                 let refilled = now / u64::from(refill_every_ms) * u64::from(refill);
                 prop_assert!(taken <= u64::from(tokens) + refilled);
                 prop_assert_eq!(throttle.state().refused, refused);

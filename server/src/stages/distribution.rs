@@ -130,7 +130,9 @@ mod tests {
     fn percentiles_are_close_and_those_of_a_period_are_its_own() {
         let mut all = Distribution::default();
         assert_eq!((all.quantile(0.99), all.all()), (0, Tally::default()));
-        (1..=1000).for_each(|value| all.record(value));
+        for value in 1..=1000 {
+            all.record(value);
+        }
         assert_eq!([0.0, 0.5, 0.99, 1.0].map(|quantile| all.quantile(quantile)), [1, 496, 960, 992]);
         assert_eq!(all.all(), Tally { count: 1000, sum: 500_500, min: 1, max: 1000 });
         let earlier = all.clone();
@@ -142,7 +144,8 @@ mod tests {
 
     #[test]
     fn distributions_are_added_and_large_values_do_no_harm() {
-        let (mut one, mut other) = (Distribution::default(), Distribution::default());
+        let mut one = Distribution::default();
+        let mut other = Distribution::default();
         one.time(Duration::from_millis(2));
         other.record_n(u64::MAX, 2);
         other.record_n(5, 0);

@@ -299,7 +299,8 @@ mod tests {
         let received = until - queue - sequence;
         let mut times = [Duration::ZERO; 7];
         (times[Stage::Queue as usize], times[Stage::Sequence as usize]) = (queue, sequence);
-        let (op, batch) = (OpCode::SetData, LoggedBatch::default());
+        let op = OpCode::SetData;
+        let batch = LoggedBatch::default();
         TimedWrite { zxid, op, bytes: 100, core: 0, batch, times, received, until, beside: SideWorks::default() }
     }
 
@@ -361,7 +362,9 @@ mod tests {
     #[test]
     fn a_write_may_be_applied_before_its_commit_is_reported() {
         let mut timeline = Timeline::default();
-        (1..=3).for_each(|zxid| timeline.sequenced(write(Zxid(zxid), us(0), us(1), us(10))));
+        for zxid in 1..=3 {
+            timeline.sequenced(write(Zxid(zxid), us(0), us(1), us(10)));
+        }
         timeline.committed(Zxid(1), us(20));
         timeline.applied(Zxid(2), us(30));
         assert_eq!([Stage::Log, Stage::Quorum, Stage::Apply].map(|stage| timeline.stages().of(stage).count()), [2; 3]);
@@ -375,7 +378,9 @@ mod tests {
     #[test]
     fn writes_that_finish_a_stage_together_are_counted_individually() {
         let mut timeline = Timeline::default();
-        (1..=100).for_each(|zxid| timeline.sequenced(write(Zxid(zxid), us(0), us(1), us(zxid as u64))));
+        for zxid in 1..=100 {
+            timeline.sequenced(write(Zxid(zxid), us(0), us(1), us(zxid as u64)));
+        }
         timeline.committed(Zxid(60), us(500));
         timeline.applied(Zxid(60), us(600));
         timeline.committed(Zxid(100), us(700));

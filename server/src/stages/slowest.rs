@@ -1,6 +1,6 @@
 //! Remembers the slowest writes of the last hour, with their time in each stage.
 //!
-//! A reader may ask for any period: the last hour, or the ten seconds of a measurement. So a write stays while it
+//! A reader may request any period: the last hour, or the ten seconds of a measurement. So a write stays while it
 //! is one of the [`COUNT`] slowest since its own time. After an hour these are about 200. Of two readings, what
 //! only the second one has are the slowest writes between them.
 //!
@@ -126,13 +126,15 @@ mod tests {
             .map(|n| write(n, ms(20_000 + n as u64 * 10), latency(n as u64) + ms(if n < 500 { 100 } else { 0 })))
             .collect();
         for (from, to) in [(0, 730), (730, 1_755), (1_755, 9_999)] {
-            let before: Vec<Zxid> = slowest.read(all[from].until).iter().map(|it| it.zxid).collect();
-            all[from..to].iter().for_each(|write| slowest.add(write));
+            let before: Vec<Zxid> = slowest.read(all[from].until).iter().map(|write| write.zxid).collect();
+            for write in &all[from..to] {
+                slowest.add(write);
+            }
             let mut between = slowest.read(all[to].until).to_vec();
-            between.retain(|it| !before.contains(&it.zxid));
-            between.sort_by_key(|it| Reverse(it.total()));
+            between.retain(|write| !before.contains(&write.zxid));
+            between.sort_by_key(|write| Reverse(write.total()));
             let mut expected = all[from..to].to_vec();
-            expected.sort_by_key(|it| Reverse(it.total()));
+            expected.sort_by_key(|write| Reverse(write.total()));
             assert_eq!(between[..COUNT], expected[..COUNT], "{from} to {to}");
         }
         let kept = slowest.read(all[9_999].until).len();
@@ -157,7 +159,9 @@ mod tests {
     fn old_writes_are_forgotten_and_memory_is_bounded() {
         let mut slowest = SlowestWrites::default();
         // Each write is faster than all before it, so all of them would stay.
-        (1..=3_000).for_each(|n| slowest.add(&write(n, ms(n as u64 * 100), ms(10_000 - n as u64))));
+        for n in 1..=3_000 {
+            slowest.add(&write(n, ms(n as u64 * 100), ms(10_000 - n as u64)));
+        }
         let kept = slowest.read(ms(300_000));
         assert_eq!((kept.len(), kept[0].zxid), (KEPT_MAX, Zxid(3_000)));
         assert!(slowest.read(ms(300_000) + KEPT_FOR).is_empty());

@@ -17,7 +17,7 @@ use corral_proto::jute::{put_string, string_len};
 use corral_proto::{ErrorCode, EventType};
 use std::collections::BTreeSet;
 
-/// Upper bound in bytes for the paths in the reply. A client with more can ask for them by prefix.
+/// Upper bound in bytes for the paths in the reply. A client with more can request them by prefix.
 const BYTES_MAX: usize = 64 << 20;
 
 /// A getEphemerals request in progress.

@@ -6,7 +6,7 @@
 //!
 //! Backpressure is only possible until the write is sent, because the reads must then be answered before it is applied.
 //! So a read stays with the worker if its reply is large, or if the connection's own writes in flight can make it
-//! large. Other clients' writes cannot be foreseen, and [`READS_WITH_WRITE_BYTES_MAX`] leaves room for their effect.
+//! large. Other clients' writes cannot be foreseen, and [`READS_WITH_WRITE_BYTES_MAX`] allows for their effect.
 //!
 //! **Invariant** (R3): while such a read is in flight, the worker gets all changes, because the watch filter lacks its
 //! watch.
@@ -57,7 +57,7 @@ impl WritesInFlight {
     }
 }
 
-/// For a request that reads a single node, whether it asks for a watch. `None` for all other requests.
+/// For a request that reads a single node, whether it requests a watch. `None` for all other requests.
 pub(super) fn watch_flag(op: OpCode, body: &[u8]) -> Option<bool> {
     if !matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2) {
         return None;

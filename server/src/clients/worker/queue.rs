@@ -120,7 +120,7 @@ impl SpareBuffers {
         }
     }
 
-    /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if there is no room.
+    /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if the budget is exhausted.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
         let free_space = SHARED_MAX.min(self.held.max() - self.held.held() - self.kept);
         if let Some(bytes) = queue.take_large_buffer()

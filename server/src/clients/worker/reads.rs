@@ -250,7 +250,7 @@ fn list_ephemerals<'a>(
     Ok(StrList::from_encoded(count, scratch))
 }
 
-/// The prefix of the paths that a getEphemerals request asks for.
+/// The prefix of the paths that a getEphemerals request selects.
 pub(super) fn ephemerals_prefix(requested: Option<&str>) -> &str {
     // Java's `trim` removes all characters up to the space.
     requested.filter(|prefix| !matches!(prefix.trim_matches(|c| c <= ' '), "" | "/")).unwrap_or_default()

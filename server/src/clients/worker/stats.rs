@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn the_statistics_of_two_workers_are_added() {
-        let (mut one, mut other) = (WorkerStats::default(), WorkerStats::default());
+        let mut one = WorkerStats::default();
+        let mut other = WorkerStats::default();
         one.record_notified(EventType::NodeDeleted, 3);
         one.record_notified(EventType::NodeDeleted, 0);
         other.record_notified(EventType::NodeDeleted, 5);

@@ -7,7 +7,9 @@ use super::*;
 /// that is checked first.
 #[test]
 fn create_is_checked_in_the_order_of_the_reference() {
-    let (bad, open, read) = (acl(BAD), AclList::OPEN, AclList::READ_ONLY);
+    let bad = acl(BAD);
+    let open = AclList::OPEN;
+    let read = AclList::READ_ONLY;
     let rows = [
         // The flags are checked before the path, the ACL and the parent.
         ("/missing/x", bad, 7, "BadArguments"),
@@ -55,8 +57,8 @@ fn create_is_checked_in_the_order_of_the_reference() {
     both_ways(|rig| {
         for (path, acl, flags, expected) in rows {
             let request = creation(path, acl, flags);
-            assert_eq!(rig.ask(Request::Create(request)), expected, "{path:?} {flags}");
-            assert_eq!(rig.ask(Request::Create2(request)), expected, "{path:?} {flags}");
+            assert_eq!(rig.request(Request::Create(request)), expected, "{path:?} {flags}");
+            assert_eq!(rig.request(Request::Create2(request)), expected, "{path:?} {flags}");
             // In a multi, an unknown flag makes the whole request undecodable.
             let unknown = CreateMode::from_flags(flags).is_none();
             let expected = if unknown { "MarshallingError".to_owned() } else { format!("[{expected}]") };
@@ -69,7 +71,7 @@ fn create_is_checked_in_the_order_of_the_reference() {
 /// Section 3.2 of the protocol reference. Section 11 says that flags, operation and TTL must match.
 #[test]
 fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
-    let asked = |op, flags, ttl_ms| {
+    let create_request = |op, flags, ttl_ms| {
         let request = creation("/missing/x", acl(BAD), flags);
         match op {
             OpCode::Create => Request::Create(request),
@@ -101,8 +103,8 @@ fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
     ];
     both_ways(|rig| {
         for (op, flags, ttl_ms, expected) in rows {
-            let request = asked(op, flags, ttl_ms);
-            assert_eq!(rig.ask(request), expected, "{op:?} {flags} {ttl_ms}");
+            let request = create_request(op, flags, ttl_ms);
+            assert_eq!(rig.request(request), expected, "{op:?} {flags} {ttl_ms}");
             assert_eq!(rig.multi(&[part(request)]), format!("[{expected}]"), "{op:?} {flags} {ttl_ms} in a multi");
         }
     });
@@ -110,18 +112,18 @@ fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
     let mut rig =
         Rig { sequencer: Sequencer::new(1, AccessOptions::default(), SequencerOptions::default()), ..Rig::new() };
     for (op, flags) in [(CreateTtl, 5), (CreateTtl, 6), (Create, 5), (Create2, 6)] {
-        assert_eq!(rig.ask(asked(op, flags, 0)), "Unimplemented", "{op:?} {flags}");
+        assert_eq!(rig.request(create_request(op, flags, 0)), "Unimplemented", "{op:?} {flags}");
     }
-    assert_eq!(rig.ask(asked(CreateContainer, 4, -1)), "InvalidAcl");
+    assert_eq!(rig.request(create_request(CreateContainer, 4, -1)), "InvalidAcl");
 }
 
 #[test]
 fn containers_and_ttl_nodes_are_created_alone_and_in_a_multi() {
     let mut rig = Rig::new();
     let [container, ttl] = [creation("/c", AclList::OPEN, 4), creation("/t-", AclList::OPEN, 6)];
-    assert_eq!(rig.ask(Request::CreateContainer(container)), "container /c #1");
-    assert_eq!(rig.ask(Request::CreateTtl(ttl, 7)), "ttl /t-0000000001 #2 7 ms");
-    assert_eq!(rig.ask(create("/c/kid", 1)), "create /c/kid #1 ephemeral");
+    assert_eq!(rig.request(Request::CreateContainer(container)), "container /c #1");
+    assert_eq!(rig.request(Request::CreateTtl(ttl, 7)), "ttl /t-0000000001 #2 7 ms");
+    assert_eq!(rig.request(create("/c/kid", 1)), "create /c/kid #1 ephemeral");
     let parts = [
         MultiOp::CreateContainer(creation("/c/c", AclList::OPEN, 4)),
         MultiOp::CreateTtl(creation("/c/c/t", AclList::OPEN, 5), 9),
@@ -138,20 +140,20 @@ fn containers_and_ttl_nodes_are_created_alone_and_in_a_multi() {
 #[test]
 fn a_node_with_outstanding_changes_is_not_reaped() {
     let mut rig = Rig::new();
-    rig.ask(Request::CreateContainer(creation("/c", AclList::OPEN, 4)));
+    rig.request(Request::CreateContainer(creation("/c", AclList::OPEN, 4)));
     assert!(!rig.sequencer.is_settled("/c"), "its own create is outstanding");
     rig.apply();
     assert!(rig.sequencer.is_settled("/c"));
-    rig.ask(create("/c/kid", 0));
+    rig.request(create("/c/kid", 0));
     assert!(!rig.sequencer.is_settled("/c"));
     rig.apply();
-    rig.ask(delete("/c/kid", -1));
+    rig.request(delete("/c/kid", -1));
     assert!(!rig.sequencer.is_settled("/c"));
     rig.apply();
     assert!(rig.sequencer.is_settled("/c"));
     let reaped = rig.sequencer.delete_container(&rig.tree, Zxid(99), "/c");
     assert_eq!(line(&reaped), "reap /c");
-    assert_eq!(rig.ask(create("/c/late", 0)), "NoNode", "the container is already deleted");
+    assert_eq!(rig.request(create("/c/late", 0)), "NoNode", "the container is already deleted");
 }
 
 #[test]
@@ -168,8 +170,8 @@ fn acls_with_unknown_identities_are_invalid() {
     ];
     both_ways(|rig| {
         for list in &lists {
-            assert_eq!(rig.ask(create_with("/open/x", acl(list), 0)), "InvalidAcl", "{list:02x?}");
-            assert_eq!(rig.ask(set_acl("/open", acl(list), -1)), "InvalidAcl", "{list:02x?}");
+            assert_eq!(rig.request(create_with("/open/x", acl(list), 0)), "InvalidAcl", "{list:02x?}");
+            assert_eq!(rig.request(set_acl("/open", acl(list), -1)), "InvalidAcl", "{list:02x?}");
         }
     });
 }
@@ -215,7 +217,7 @@ fn delete_is_checked_in_the_order_of_the_reference() {
     ];
     both_ways(|rig| {
         for (path, version, expected) in rows {
-            assert_eq!(rig.ask(delete(path, version)), expected, "{path:?} {version}");
+            assert_eq!(rig.request(delete(path, version)), expected, "{path:?} {version}");
             assert_eq!(rig.multi(&[part(delete(path, version))]), format!("[{expected}]"), "{path:?} in a multi");
         }
     });
@@ -241,7 +243,7 @@ fn set_data_is_checked_in_the_order_of_the_reference() {
     ];
     both_ways(|rig| {
         for (path, version, expected) in rows {
-            assert_eq!(rig.ask(set(path, version)), expected, "{path:?} {version}");
+            assert_eq!(rig.request(set(path, version)), expected, "{path:?} {version}");
             assert_eq!(rig.multi(&[part(set(path, version))]), format!("[{expected}]"), "{path:?} in a multi");
         }
     });
@@ -250,7 +252,8 @@ fn set_data_is_checked_in_the_order_of_the_reference() {
 /// Section 3.7 of the protocol reference. The version is that of the ACL.
 #[test]
 fn set_acl_is_checked_in_the_order_of_the_reference() {
-    let (bad, open) = (acl(BAD), AclList::OPEN);
+    let bad = acl(BAD);
+    let open = AclList::OPEN;
     let rows = [
         ("", bad, 9, "BadArguments"),
         ("open", bad, 9, "BadArguments"),
@@ -266,7 +269,7 @@ fn set_acl_is_checked_in_the_order_of_the_reference() {
     ];
     both_ways(|rig| {
         for (path, acl, version, expected) in rows {
-            assert_eq!(rig.ask(set_acl(path, acl, version)), expected, "{path:?} {version}");
+            assert_eq!(rig.request(set_acl(path, acl, version)), expected, "{path:?} {version}");
         }
     });
 }
@@ -299,21 +302,21 @@ fn valid_requests_succeed() {
         if applied {
             rig.apply();
         }
-        assert_eq!(rig.ask(create("/open/..x", 0)), "create /open/..x #2");
-        assert_eq!(rig.ask(create("/open/", 2)), "create /open/0000000002 #3");
-        assert_eq!(rig.ask(create("/open/.", 3)), "create /open/.0000000003 #4 ephemeral");
-        assert_eq!(rig.ask(create("/", 2)), "create /0000000006 #7");
-        assert_eq!(rig.ask(create("/zookeeper/mine", 0)), "create /zookeeper/mine #1");
+        assert_eq!(rig.request(create("/open/..x", 0)), "create /open/..x #2");
+        assert_eq!(rig.request(create("/open/", 2)), "create /open/0000000002 #3");
+        assert_eq!(rig.request(create("/open/.", 3)), "create /open/.0000000003 #4 ephemeral");
+        assert_eq!(rig.request(create("/", 2)), "create /0000000006 #7");
+        assert_eq!(rig.request(create("/zookeeper/mine", 0)), "create /zookeeper/mine #1");
         let second = creation("/open/two", AclList::OPEN, 1);
         assert_eq!(rig.by(THEM, Request::Create2(second)), "create2 /open/two #5 ephemeral");
-        assert_eq!(rig.ask(delete("/mine", 0)), "delete /mine");
+        assert_eq!(rig.request(delete("/mine", 0)), "delete /mine");
         assert_eq!(rig.by(THEM, delete("/old", 3)), "delete /old");
         assert_eq!(rig.by(THEM, delete("/shut", -1)), "delete /shut", "only the parent's ACL matters");
-        assert_eq!(rig.ask(set("/", -1)), "set / v1");
-        assert_eq!(rig.ask(set("/zookeeper", 0)), "set /zookeeper v1");
-        assert_eq!(rig.ask(set("/blind", 0)), "set /blind v1");
-        assert_eq!(rig.ask(set_acl("/open", AclList::READ_ONLY, 0)), "acl /open v1");
-        assert_eq!(rig.ask(create("/open/late", 0)), "NoAuth", "the new ACL applies at once");
+        assert_eq!(rig.request(set("/", -1)), "set / v1");
+        assert_eq!(rig.request(set("/zookeeper", 0)), "set /zookeeper v1");
+        assert_eq!(rig.request(set("/blind", 0)), "set /blind v1");
+        assert_eq!(rig.request(set_acl("/open", AclList::READ_ONLY, 0)), "acl /open v1");
+        assert_eq!(rig.request(create("/open/late", 0)), "NoAuth", "the new ACL applies at once");
         rig.apply();
     }
 }
@@ -351,7 +354,7 @@ fn only_clients_that_an_acl_names_may_use_a_node() {
             (&somebody, delete("/own", -1), "delete /own"),
         ] {
             rig.who = who.clone();
-            assert_eq!(rig.ask(request), expected, "{request:?}");
+            assert_eq!(rig.request(request), expected, "{request:?}");
             if at_once {
                 rig.apply();
             }
@@ -373,7 +376,7 @@ fn the_acls_of_one_request_grow_only_up_to_a_bound() {
     let refused = rig.multi(&ops[100..]);
     assert!(refused.contains("InvalidAcl"), "{refused}");
     assert!(!refused.contains("create"), "{refused}");
-    assert!(rig.multi(&ops[900..]).starts_with("[create /900"), "the next request has the full room again");
+    assert!(rig.multi(&ops[900..]).starts_with("[create /900"), "the next request has the full budget again");
 }
 
 /// Section 5.7 of the protocol reference: the quota is checked after the existence of the node and before its
@@ -381,13 +384,16 @@ fn the_acls_of_one_request_grow_only_up_to_a_bound() {
 #[test]
 fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
     let quota = |rig: &mut Rig| {
-        rig.ask(create("/q", 0));
+        rig.request(create("/q", 0));
         for (path, data) in [
             ("/zookeeper/quota/q", ""),
             ("/zookeeper/quota/q/zookeeper_limits", "count=1,bytes=-1=;byteHardLimit=10;countHardLimit=3"),
             ("/zookeeper/quota/q/zookeeper_stats", ""),
         ] {
-            rig.ask(Request::Create(CreateRequest { data: Some(data.as_bytes()), ..creation(path, AclList::OPEN, 0) }));
+            rig.request(Request::Create(CreateRequest {
+                data: Some(data.as_bytes()),
+                ..creation(path, AclList::OPEN, 0)
+            }));
             rig.apply();
         }
     };
@@ -410,13 +416,13 @@ fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
         (create("/q/c", 0), "create /q/c #3"),
         (create("/elsewhere", 0), "create /elsewhere #2"),
     ] {
-        assert_eq!(rig.ask(request), expected, "{request:?}");
+        assert_eq!(rig.request(request), expected, "{request:?}");
         rig.apply();
         if expected == "QuotaExceeded" {
             assert_eq!(rig.multi(&[part(create("/fine", 0)), part(request)]), "[Ok, QuotaExceeded]");
-            assert_ne!(lenient.ask(request), expected);
+            assert_ne!(lenient.request(request), expected);
         } else {
-            lenient.ask(request);
+            lenient.request(request);
         }
         lenient.apply();
     }
@@ -426,14 +432,15 @@ fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
 /// applied it.
 #[test]
 fn a_deletion_below_a_pzxid_from_the_future_has_the_predicted_digest() {
-    let (mut rig, mut builder) = (Rig::new(), corral_engine::tree::image::Builder::new(1));
+    let mut rig = Rig::new();
+    let mut builder = corral_engine::tree::image::Builder::new(1);
     let stat = corral_proto::StatPersisted::new(Zxid(1000), 0, SessionId::NONE);
     let image = corral_engine::tree::image::NodeImage { data: None, acl: AclList::OPEN, stat };
     for path in ["/p", "/p/c"].into_iter() {
         builder.node(path, &image).unwrap();
     }
     rig.tree = builder.finish(Zxid::ZERO, Zxid::ZERO, None);
-    assert_eq!(rig.ask(delete("/p/c", -1)), "delete /p/c");
+    assert_eq!(rig.request(delete("/p/c", -1)), "delete /p/c");
     rig.apply();
     assert_eq!((rig.stat("/p").pzxid, rig.tree.difference()), (Zxid(1000), None));
 }

@@ -70,11 +70,11 @@ fn operations_that_fail_or_change_nothing() {
 fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
     let mut rig = Rig::new();
     for path in ["/a", "/a/applied", "/a/deleted", "/a/again", "/ab"] {
-        rig.ask(create(path, 0));
+        rig.request(create(path, 0));
     }
     rig.apply();
     for request in [delete("/a/deleted", -1), delete("/a/again", -1), create("/a/again", 0), create("/a/again/e", 1)] {
-        rig.ask(request);
+        rig.request(request);
     }
     assert_eq!(rig.extended(&[ensure("/a/undone", 0), remove("/a", 4)]), "[Ok, NotEmpty]");
     assert_eq!(
@@ -83,7 +83,7 @@ fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
          check /, create /a #3, check /]"
     );
     assert_eq!(rig.extended(&[remove("/a", 1)]), "[delete /a, check /]");
-    assert_eq!(rig.ask(Request::CloseSession), "close", "the ephemeral node is not deleted twice");
+    assert_eq!(rig.request(Request::CloseSession), "close", "the ephemeral node is not deleted twice");
     rig.apply();
     assert!(rig.tree.find("/a").is_none());
     assert!(rig.tree.find("/ab").is_some());
@@ -93,8 +93,10 @@ fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
 fn with_children(removal_bytes_max: usize, children: usize) -> Rig {
     let options = SequencerOptions { removal_bytes_max, ..TTL };
     let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), options), ..Rig::new() };
-    rig.ask(create("/a", 0));
-    (0..children).for_each(|_| drop(rig.ask(create("/a/", 2))));
+    rig.request(create("/a", 0));
+    for _ in 0..children {
+        rig.request(create("/a/", 2));
+    }
     rig.apply();
     rig
 }
@@ -131,7 +133,7 @@ fn checking_an_acl_counts_as_work() {
     let ids: Vec<String> = (0..1024).map(|number| format!("{number:01000}:digest")).collect();
     let entries = ids.iter().map(|id| corral_proto::Acl { perms: 1, scheme: Some("digest"), id: Some(id) });
     let acl = corral_proto::acl::encode_acls(entries.chain(AclList::OPEN.iter()).collect::<Vec<_>>().into_iter());
-    rig.ask(create_with("/large", AclList::from_encoded(&acl).unwrap(), 0));
+    rig.request(create_with("/large", AclList::from_encoded(&acl).unwrap(), 0));
     assert!(!rig.extended(&[remove("/large/missing", 1); 10]).contains("NotEmpty"));
     assert!(rig.sequencer.take_search_work() > 10 * acl.len());
     assert!(rig.extended(&[remove("/large/missing", 1); 20]).contains("NotEmpty"));
@@ -149,7 +151,7 @@ fn quotas_limit_only_real_creations_and_count_removals() {
         ("/zookeeper/quota/q/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=3"),
         ("/zookeeper/quota/q/zookeeper_stats", ""),
     ] {
-        rig.ask(Request::Create(CreateRequest { data: Some(data.as_bytes()), ..creation(path, AclList::OPEN, 0) }));
+        rig.request(Request::Create(CreateRequest { data: Some(data.as_bytes()), ..creation(path, AclList::OPEN, 0) }));
         rig.apply();
     }
     assert_eq!(rig.extended(&[ensure("/q/a", 0)]), "[check /]");

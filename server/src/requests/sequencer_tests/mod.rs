@@ -44,7 +44,7 @@ struct Rig {
     /// The identities of the client that sends the requests.
     who: Identities,
     decided: i64,
-    on_its_way: VecDeque<Vec<u8>>,
+    outstanding: VecDeque<Vec<u8>>,
 }
 
 impl Rig {
@@ -54,7 +54,7 @@ impl Rig {
             sequencer: Sequencer::new(1, AccessOptions::default(), TTL),
             who: Identities::NOBODY,
             decided: 0,
-            on_its_way: VecDeque::new(),
+            outstanding: VecDeque::new(),
         }
     }
 
@@ -64,10 +64,11 @@ impl Rig {
         let zxid = Zxid(self.decided);
         let header = TxnHeader { session, cxid: Xid(1), zxid, time_ms: 1000 + self.decided };
         let context = TxnContext { zxid, time_ms: header.time_ms, session, identities: &self.who };
+
         let entry = self
             .sequencer
             .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
-        self.on_its_way.push_back(entry.clone());
+        self.outstanding.push_back(entry.clone());
         entry
     }
 
@@ -82,7 +83,7 @@ impl Rig {
     }
 
     /// Sequences a request of our own session [`US`].
-    fn ask(&mut self, request: Request<'_>) -> String {
+    fn request(&mut self, request: Request<'_>) -> String {
         self.by(US, request)
     }
 
@@ -92,16 +93,18 @@ impl Rig {
 
     /// Applies the oldest outstanding txn. Returns the error code and the reply body for its client.
     fn apply_one(&mut self) -> Option<(i32, Vec<u8>)> {
-        let bytes = self.on_its_way.pop_front()?;
+        let bytes = self.outstanding.pop_front()?;
         let entry = TxnEntry::decode(&bytes).unwrap();
         let applied = self.tree.apply(&entry, None);
         self.sequencer.applied(entry.header.zxid);
+
         assert_eq!(
             entry.digest.is_none(),
             matches!(entry.txn, Txn::Error(_)),
             "every txn that changes the tree has a digest"
         );
         assert!(entry.digest.is_none_or(|digest| digest == self.tree.digest()), "the sequencer knew the digest");
+
         // Panics if the result of the tree does not fit the txn.
         let (error, body) = build_reply(&entry.txn, &applied);
         Some((error, body.to_vec()))
@@ -121,16 +124,18 @@ impl Rig {
     fn furnished() -> Rig {
         let mut rig = Rig::new();
         for path in ["/open", "/open/kid", "/locked", "/locked/kid", "/blind", "/old"] {
-            assert!(rig.ask(create(path, 0)).starts_with("create "), "{path}");
+            assert!(rig.request(create(path, 0)).starts_with("create "), "{path}");
         }
         for version in 1..=3 {
-            assert_eq!(rig.ask(set("/old", -1)), format!("set /old v{version}"));
+            assert_eq!(rig.request(set("/old", -1)), format!("set /old v{version}"));
         }
-        assert_eq!(rig.ask(set_acl("/locked", AclList::READ_ONLY, 0)), "acl /locked v1");
+
+        assert_eq!(rig.request(set_acl("/locked", AclList::READ_ONLY, 0)), "acl /locked v1");
         let blind = world(&[perms::WRITE]);
-        assert_eq!(rig.ask(set_acl("/blind", AclList::from_encoded(&blind).unwrap(), 0)), "acl /blind v1");
-        assert_eq!(rig.ask(create("/mine", 1)), "create /mine #5 ephemeral");
-        assert_eq!(rig.ask(create_with("/shut", AclList::READ_ONLY, 1)), "create /shut #6 ephemeral");
+        assert_eq!(rig.request(set_acl("/blind", AclList::from_encoded(&blind).unwrap(), 0)), "acl /blind v1");
+
+        assert_eq!(rig.request(create("/mine", 1)), "create /mine #5 ephemeral");
+        assert_eq!(rig.request(create_with("/shut", AclList::READ_ONLY, 1)), "create /shut #6 ephemeral");
         rig
     }
 }
@@ -142,6 +147,7 @@ fn both_ways(row: impl Fn(&mut Rig)) {
     row(&mut rig);
     rig.apply();
     row(&mut rig);
+
     let expected = {
         let mut fresh = Rig::furnished();
         fresh.apply();

@@ -7,15 +7,15 @@ use super::*;
 #[test]
 fn sequential_names_count_outstanding_creates() {
     let mut rig = Rig::new();
-    rig.ask(create("/q", 0));
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000000 #1");
+    rig.request(create("/q", 0));
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000000 #1");
     assert_eq!(rig.by(THEM, create("/q/n-", 3)), "create /q/n-0000000001 #2 ephemeral");
-    assert_eq!(rig.ask(create("/q/other-", 2)), "create /q/other-0000000002 #3");
+    assert_eq!(rig.request(create("/q/other-", 2)), "create /q/other-0000000002 #3");
     rig.apply_one();
     rig.apply_one();
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000003 #4");
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000003 #4");
     rig.apply();
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000004 #5");
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000004 #5");
 }
 
 /// The counter counts all creates, sequential or not. Deletions and refused requests do not change it
@@ -24,20 +24,20 @@ fn sequential_names_count_outstanding_creates() {
 fn sequential_names_count_only_successful_creates() {
     for applied in [false, true] {
         let mut rig = Rig::new();
-        rig.ask(create("/q", 0));
+        rig.request(create("/q", 0));
         for n in 0..11 {
-            rig.ask(create(&format!("/q/{n}"), 0));
+            rig.request(create(&format!("/q/{n}"), 0));
         }
-        assert_eq!(rig.ask(delete("/q/3", -1)), "delete /q/3");
+        assert_eq!(rig.request(delete("/q/3", -1)), "delete /q/3");
         if applied {
             rig.apply();
         }
-        assert_eq!(rig.ask(create("/q/4", 0)), "NodeExists");
-        assert_eq!(rig.ask(create_with("/q/n-", acl(BAD), 2)), "InvalidAcl");
-        assert_eq!(rig.ask(create("/q/\u{1}", 2)), "BadArguments");
+        assert_eq!(rig.request(create("/q/4", 0)), "NodeExists");
+        assert_eq!(rig.request(create_with("/q/n-", acl(BAD), 2)), "InvalidAcl");
+        assert_eq!(rig.request(create("/q/\u{1}", 2)), "BadArguments");
         let failing = [part(create("/q/n-", 2)), part(create("/q/n-", 2)), part(delete("/missing", -1))];
         assert_eq!(rig.multi(&failing), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000011 #12");
+        assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000011 #12");
         let passing = [part(create("/q/n-", 2)), part(delete("/q/n-0000000012", 0)), part(create("/q/n-", 2))];
         assert_eq!(
             rig.multi(&passing),
@@ -51,15 +51,15 @@ fn sequential_names_count_only_successful_creates() {
 #[test]
 fn a_parent_that_is_created_again_counts_from_zero() {
     let mut rig = Rig::new();
-    rig.ask(create("/q", 0));
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000000 #1");
-    assert_eq!(rig.ask(delete("/q/n-0000000000", -1)), "delete /q/n-0000000000");
-    assert_eq!(rig.ask(delete("/q", -1)), "delete /q");
-    assert_eq!(rig.ask(create("/q/n-", 2)), "NoNode");
-    assert_eq!(rig.ask(create("/q", 0)), "create /q #2");
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000000 #1");
+    rig.request(create("/q", 0));
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000000 #1");
+    assert_eq!(rig.request(delete("/q/n-0000000000", -1)), "delete /q/n-0000000000");
+    assert_eq!(rig.request(delete("/q", -1)), "delete /q");
+    assert_eq!(rig.request(create("/q/n-", 2)), "NoNode");
+    assert_eq!(rig.request(create("/q", 0)), "create /q #2");
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000000 #1");
     rig.apply();
-    assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-0000000001 #2");
+    assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-0000000001 #2");
 }
 
 /// It takes 2^31 creates to reach the last number, so the test writes a high counter into a txn. No name is
@@ -69,7 +69,7 @@ fn a_parent_that_is_created_again_counts_from_zero() {
 fn sequential_creates_fail_after_the_last_number() {
     for applied in [false, true] {
         let mut rig = Rig::new();
-        rig.ask(create("/q", 0));
+        rig.request(create("/q", 0));
         rig.apply();
         let many = CreateTxn {
             path: "/q/old",
@@ -81,18 +81,18 @@ fn sequential_creates_fail_after_the_last_number() {
         rig.decided += 1;
         let header = TxnHeader { session: US, cxid: Xid(1), zxid: Zxid(rig.decided), time_ms: 0 };
         rig.tree.apply(&TxnEntry { header, txn: Txn::Create(many), digest: None }, None);
-        assert_eq!(rig.ask(create("/q/n-", 2)), "create /q/n-2147483646 #2147483647");
+        assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-2147483646 #2147483647");
         if applied {
             rig.apply();
         }
         for _ in 0..2 {
-            assert_eq!(rig.ask(create("/q/n-", 2)), "BadArguments");
-            assert_eq!(rig.ask(create("/q/other-", 3)), "BadArguments");
+            assert_eq!(rig.request(create("/q/n-", 2)), "BadArguments");
+            assert_eq!(rig.request(create("/q/other-", 3)), "BadArguments");
             assert_eq!(rig.multi(&[part(create("/q/n-", 2))]), "[BadArguments]");
         }
-        assert_eq!(rig.ask(create("/q/plain", 0)), "create /q/plain #2147483647");
-        assert_eq!(rig.ask(delete("/q/plain", -1)), "delete /q/plain");
-        assert_eq!(rig.ask(create("/q/plain", 0)), "create /q/plain #2147483647");
+        assert_eq!(rig.request(create("/q/plain", 0)), "create /q/plain #2147483647");
+        assert_eq!(rig.request(delete("/q/plain", -1)), "delete /q/plain");
+        assert_eq!(rig.request(create("/q/plain", 0)), "create /q/plain #2147483647");
         rig.apply();
         assert_eq!((rig.stat("/q").pzxid, rig.stat("/q").num_children), (Zxid(rig.decided), 3));
     }
@@ -101,26 +101,26 @@ fn sequential_creates_fail_after_the_last_number() {
 #[test]
 fn a_path_can_be_created_and_deleted_many_times_while_all_txns_are_outstanding() {
     let mut rig = Rig::new();
-    assert_eq!(rig.ask(create("/a", 0)), "create /a #1");
-    assert_eq!(rig.ask(create("/a", 0)), "NodeExists");
-    assert_eq!(rig.ask(set("/a", 0)), "set /a v1");
-    assert_eq!(rig.ask(set_acl("/a", AclList::OPEN, 0)), "acl /a v1");
-    assert_eq!(rig.ask(delete("/a", 0)), "BadVersion");
-    assert_eq!(rig.ask(delete("/a", 1)), "delete /a");
-    assert_eq!(rig.ask(delete("/a", -1)), "NoNode");
-    assert_eq!(rig.ask(set("/a", -1)), "NoNode");
+    assert_eq!(rig.request(create("/a", 0)), "create /a #1");
+    assert_eq!(rig.request(create("/a", 0)), "NodeExists");
+    assert_eq!(rig.request(set("/a", 0)), "set /a v1");
+    assert_eq!(rig.request(set_acl("/a", AclList::OPEN, 0)), "acl /a v1");
+    assert_eq!(rig.request(delete("/a", 0)), "BadVersion");
+    assert_eq!(rig.request(delete("/a", 1)), "delete /a");
+    assert_eq!(rig.request(delete("/a", -1)), "NoNode");
+    assert_eq!(rig.request(set("/a", -1)), "NoNode");
     // The second node with this name inherits nothing from the first: no versions, children or owner.
     assert_eq!(rig.by(THEM, create("/a", 1)), "create /a #2 ephemeral");
-    assert_eq!(rig.ask(create("/a/b", 0)), "NoChildrenForEphemerals");
-    assert_eq!(rig.ask(set("/a", 0)), "set /a v1");
-    assert_eq!(rig.ask(delete("/a", -1)), "delete /a");
-    assert_eq!(rig.ask(create("/a", 0)), "create /a #3");
-    assert_eq!(rig.ask(create("/a/b", 0)), "create /a/b #1");
-    assert_eq!(rig.ask(delete("/a", -1)), "NotEmpty");
-    assert_eq!(rig.ask(delete("/a/b", -1)), "delete /a/b");
-    assert_eq!(rig.ask(delete("/a", -1)), "delete /a");
-    assert_eq!(rig.ask(create("/a/b", 0)), "NoNode");
-    assert_eq!(rig.ask(create("/a", 0)), "create /a #4");
+    assert_eq!(rig.request(create("/a/b", 0)), "NoChildrenForEphemerals");
+    assert_eq!(rig.request(set("/a", 0)), "set /a v1");
+    assert_eq!(rig.request(delete("/a", -1)), "delete /a");
+    assert_eq!(rig.request(create("/a", 0)), "create /a #3");
+    assert_eq!(rig.request(create("/a/b", 0)), "create /a/b #1");
+    assert_eq!(rig.request(delete("/a", -1)), "NotEmpty");
+    assert_eq!(rig.request(delete("/a/b", -1)), "delete /a/b");
+    assert_eq!(rig.request(delete("/a", -1)), "delete /a");
+    assert_eq!(rig.request(create("/a/b", 0)), "NoNode");
+    assert_eq!(rig.request(create("/a", 0)), "create /a #4");
     rig.apply();
     let stat = rig.stat("/a");
     assert_eq!((stat.version, stat.aversion, stat.num_children, stat.ephemeral_owner), (0, 0, 0, SessionId::NONE));
@@ -138,24 +138,24 @@ fn closing_a_session_deletes_its_ephemeral_nodes_including_outstanding_ones() {
         rig.by(session, create(path, flags));
     }
     rig.apply();
-    rig.ask(create("/p/coming", 1));
-    rig.ask(create("/p/stays", 0));
-    rig.ask(delete("/p/leaving", -1));
-    rig.ask(set("/p/set", -1));
-    rig.ask(create("/p/brief", 1));
+    rig.request(create("/p/coming", 1));
+    rig.request(create("/p/stays", 0));
+    rig.request(delete("/p/leaving", -1));
+    rig.request(set("/p/set", -1));
+    rig.request(create("/p/brief", 1));
     rig.by(THEM, delete("/p/brief", -1));
     // Deleted and created again by the other session, so it is not ours any more. Then the same the other way
     // round.
-    rig.ask(create("/p/swapped", 1));
-    rig.ask(delete("/p/swapped", -1));
+    rig.request(create("/p/swapped", 1));
+    rig.request(delete("/p/swapped", -1));
     rig.by(THEM, create("/p/swapped", 1));
-    rig.ask(delete("/p/theirs", -1));
-    rig.ask(create("/p/theirs", 1));
+    rig.request(delete("/p/theirs", -1));
+    rig.request(create("/p/theirs", 1));
     rig.multi(&[part(create("/p/in-a-multi", 1)), part(create("/p/n-", 3))]);
     rig.multi(&[part(create("/p/failed", 1)), check("/missing", -1)]);
     let close = "close /p/coming /p/in-a-multi /p/n-0000000011 /p/set /p/theirs /p/there";
-    assert_eq!(rig.ask(Request::CloseSession), close);
-    assert_eq!(rig.ask(Request::CloseSession), "close", "the first close deletes all nodes");
+    assert_eq!(rig.request(Request::CloseSession), close);
+    assert_eq!(rig.request(Request::CloseSession), "close", "the first close deletes all nodes");
     assert_eq!(rig.by(THEM, delete("/p/there", -1)), "NoNode");
     assert_eq!(rig.by(THEM, create("/p/there", 0)), "create /p/there #13");
     assert_eq!(rig.by(THEM, delete("/p", -1)), "NotEmpty");
@@ -170,7 +170,7 @@ fn closing_a_session_deletes_its_ephemeral_nodes_including_outstanding_ones() {
 #[test]
 fn a_session_without_ephemeral_nodes_can_be_closed() {
     let mut rig = Rig::new();
-    rig.ask(create("/stays", 0));
+    rig.request(create("/stays", 0));
     assert_eq!(rig.by(THEM, Request::CloseSession), "close");
     rig.apply();
     assert!(rig.tree.find("/stays").is_some());
@@ -240,20 +240,20 @@ fn zookeeper_2052_a_failed_multi_changes_nothing() {
         }
         let fails = check("/missing", -1);
         assert_eq!(rig.multi(&[part(delete("/open/kid", -1)), part(delete("/open", -1)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(delete("/open", -1)), "NotEmpty");
+        assert_eq!(rig.request(delete("/open", -1)), "NotEmpty");
         assert_eq!(rig.multi(&[part(create("/x", 0)), part(create("/x/y", 0)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(create("/x/y", 0)), "NoNode");
+        assert_eq!(rig.request(create("/x/y", 0)), "NoNode");
         assert_eq!(rig.multi(&[part(set("/old", 3)), part(set("/old", 4)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(set("/old", 3)), "set /old v4");
+        assert_eq!(rig.request(set("/old", 3)), "set /old v4");
         assert_eq!(rig.multi(&[part(create("/open/n-", 2)), part(create("/open/n-", 3)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(create("/open/n-", 2)), "create /open/n-0000000001 #2");
+        assert_eq!(rig.request(create("/open/n-", 2)), "create /open/n-0000000001 #2");
         assert_eq!(rig.multi(&[part(delete("/mine", -1)), part(create("/mine", 0)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(create("/mine/x", 0)), "NoChildrenForEphemerals");
+        assert_eq!(rig.request(create("/mine/x", 0)), "NoChildrenForEphemerals");
         assert_eq!(rig.multi(&[part(create("/brief", 1)), part(delete("/shut", -1)), fails]), "[Ok, Ok, NoNode]");
-        assert_eq!(rig.ask(Request::CloseSession), "close /mine /shut");
-        assert_eq!(rig.ask(delete("/open/n-0000000001", -1)), "delete /open/n-0000000001");
-        assert_eq!(rig.ask(delete("/open/kid", -1)), "delete /open/kid");
-        assert_eq!(rig.ask(delete("/open", -1)), "delete /open");
+        assert_eq!(rig.request(Request::CloseSession), "close /mine /shut");
+        assert_eq!(rig.request(delete("/open/n-0000000001", -1)), "delete /open/n-0000000001");
+        assert_eq!(rig.request(delete("/open/kid", -1)), "delete /open/kid");
+        assert_eq!(rig.request(delete("/open", -1)), "delete /open");
         rig.apply();
         assert_eq!((rig.tree.find("/x"), rig.tree.find("/brief")), (None, None));
     }
@@ -264,7 +264,7 @@ fn zookeeper_2052_a_failed_multi_changes_nothing() {
 #[test]
 fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
     let mut rig = Rig::new();
-    rig.ask(create("/q", 0));
+    rig.request(create("/q", 0));
     rig.apply();
     let mut imported = corral_engine::tree::image::Builder::new(1);
     rig.tree.walk(0, usize::MAX, |path, mut image| {
@@ -275,7 +275,7 @@ fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
     });
     rig.tree = imported.finish_fuzzy(rig.tree.last_applied());
     rig.tree.set_fuzzy(false);
-    rig.ask(create("/q/new", 0));
+    rig.request(create("/q/new", 0));
     rig.apply();
     assert_eq!(rig.stat("/q").pzxid, Zxid(1000));
 }
@@ -286,7 +286,7 @@ fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
 fn versions_wrap_and_minus_one_means_any_version() {
     for applied in [false, true] {
         let mut rig = Rig::new();
-        rig.ask(create("/a", 0));
+        rig.request(create("/a", 0));
         rig.apply();
         for (version, next) in [(i32::MAX, i32::MIN), (-2, -1), (-1, 0)] {
             rig.decided += 1;
@@ -297,16 +297,16 @@ fn versions_wrap_and_minus_one_means_any_version() {
             let header = TxnHeader { zxid: Zxid(rig.decided), ..header };
             let txn = Txn::SetAcl { path: "/a", acl: AclList::OPEN, version };
             rig.tree.apply(&TxnEntry { header, txn, digest: None }, None);
-            assert_eq!(rig.ask(set("/a", version.wrapping_sub(1))), "BadVersion");
-            assert_eq!(rig.ask(set_acl("/a", AclList::OPEN, version.wrapping_sub(1))), "BadVersion");
-            assert_eq!(rig.ask(set("/a", version)), format!("set /a v{next}"));
-            assert_eq!(rig.ask(set_acl("/a", AclList::OPEN, version)), format!("acl /a v{next}"));
+            assert_eq!(rig.request(set("/a", version.wrapping_sub(1))), "BadVersion");
+            assert_eq!(rig.request(set_acl("/a", AclList::OPEN, version.wrapping_sub(1))), "BadVersion");
+            assert_eq!(rig.request(set("/a", version)), format!("set /a v{next}"));
+            assert_eq!(rig.request(set_acl("/a", AclList::OPEN, version)), format!("acl /a v{next}"));
             if applied {
                 rig.apply();
             }
             let after = next.wrapping_add(1);
             assert_eq!(rig.multi(&[check("/a", next), part(set("/a", -1))]), format!("[check /a, set /a v{after}]"));
-            assert_eq!(rig.ask(set_acl("/a", AclList::OPEN, -1)), format!("acl /a v{after}"));
+            assert_eq!(rig.request(set_acl("/a", AclList::OPEN, -1)), format!("acl /a v{after}"));
             rig.apply();
             assert_eq!((rig.stat("/a").version, rig.stat("/a").aversion), (after, after));
         }

@@ -5,7 +5,7 @@ use corral_proto::keeper::{CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, REMOVE_RECURS
 
 /// A random request. Its path is chosen among all paths that were ever created, so most requests find a node.
 #[derive(Clone, Debug)]
-enum Ask {
+enum Operation {
     Create {
         parent: usize,
         name: usize,
@@ -31,52 +31,57 @@ enum Ask {
         version: i32,
     },
     /// An extension of ClickHouse Keeper inside a multi: its operation number, and a request with the same body.
-    Extended(i32, Box<Ask>),
-    Multi(Vec<Ask>),
+    Extended(i32, Box<Operation>),
+    Multi(Vec<Operation>),
     Close,
 }
 
-fn simple() -> impl Strategy<Value = Ask> {
+fn simple() -> impl Strategy<Value = Operation> {
     let version = || prop_oneof![4 => Just(-1), 3 => 0..3i32];
     let rarely = || prop::bool::weighted(0.05);
     prop_oneof![
         6 => (any::<usize>(), 0..5usize, 0..4i32, any::<bool>(), rarely()).prop_map(
-            |(parent, name, flags, second, locked)| Ask::Create { parent, name, flags, second, locked }
+            |(parent, name, flags, second, locked)| Operation::Create { parent, name, flags, second, locked }
         ),
-        4 => (any::<usize>(), version()).prop_map(|(at, version)| Ask::Delete { at, version }),
-        2 => (any::<usize>(), version()).prop_map(|(at, version)| Ask::Set { at, version }),
+        4 => (any::<usize>(), version()).prop_map(|(at, version)| Operation::Delete { at, version }),
+        2 => (any::<usize>(), version()).prop_map(|(at, version)| Operation::Set { at, version }),
     ]
 }
 
-fn ask() -> impl Strategy<Value = Ask> {
+fn operation() -> impl Strategy<Value = Operation> {
     let version = || prop_oneof![4 => Just(-1), 3 => 0..3i32];
     let locked = prop::bool::weighted(0.2);
-    let checked = (any::<usize>(), version()).prop_map(|(at, version)| Ask::Check { at, version });
-    let extended = (simple(), 0..20i32).prop_map(|(ask, limit)| match ask {
-        Ask::Delete { at, .. } => Ask::Extended(REMOVE_RECURSIVE, Box::new(Ask::Delete { at, version: limit })),
-        Ask::Set { at, version } => Ask::Extended(CHECK_NOT_EXISTS, Box::new(Ask::Check { at, version })),
-        create => Ask::Extended(CREATE_IF_NOT_EXISTS, Box::new(create)),
+    let checked = (any::<usize>(), version()).prop_map(|(at, version)| Operation::Check { at, version });
+    let extended = (simple(), 0..20i32).prop_map(|(operation, limit)| match operation {
+        Operation::Delete { at, .. } => {
+            Operation::Extended(REMOVE_RECURSIVE, Box::new(Operation::Delete { at, version: limit }))
+        }
+        Operation::Set { at, version } => {
+            Operation::Extended(CHECK_NOT_EXISTS, Box::new(Operation::Check { at, version }))
+        }
+        create => Operation::Extended(CREATE_IF_NOT_EXISTS, Box::new(create)),
     });
     let parts = prop::collection::vec(prop_oneof![8 => simple(), 1 => checked, 6 => extended], 0..5);
     prop_oneof![
         12 => simple(),
-        1 => (any::<usize>(), version(), locked).prop_map(|(at, version, locked)| Ask::SetAcl { at, version, locked }),
-        4 => parts.prop_map(Ask::Multi),
-        1 => Just(Ask::Close),
+        1 => (any::<usize>(), version(), locked)
+            .prop_map(|(at, version, locked)| Operation::SetAcl { at, version, locked }),
+        4 => parts.prop_map(Operation::Multi),
+        1 => Just(Operation::Close),
     ]
 }
 
-impl Ask {
+impl Operation {
     fn op(&self) -> OpCode {
         match self {
-            Ask::Create { second: false, .. } => OpCode::Create,
-            Ask::Create { second: true, .. } => OpCode::Create2,
-            Ask::Delete { .. } => OpCode::Delete,
-            Ask::Set { .. } => OpCode::SetData,
-            Ask::SetAcl { .. } => OpCode::SetAcl,
-            Ask::Check { .. } => OpCode::Check,
-            Ask::Multi(_) | Ask::Extended(..) => OpCode::Multi,
-            Ask::Close => OpCode::CloseSession,
+            Operation::Create { second: false, .. } => OpCode::Create,
+            Operation::Create { second: true, .. } => OpCode::Create2,
+            Operation::Delete { .. } => OpCode::Delete,
+            Operation::Set { .. } => OpCode::SetData,
+            Operation::SetAcl { .. } => OpCode::SetAcl,
+            Operation::Check { .. } => OpCode::Check,
+            Operation::Multi(_) | Operation::Extended(..) => OpCode::Multi,
+            Operation::Close => OpCode::CloseSession,
         }
     }
 
@@ -84,21 +89,21 @@ impl Ask {
         let list = |locked: &bool| if *locked { AclList::READ_ONLY } else { AclList::OPEN };
         let path = |at: &usize| known[*at % known.len()].as_str();
         match self {
-            Ask::Create { parent, name, flags, locked, .. } => {
+            Operation::Create { parent, name, flags, locked, .. } => {
                 let parent = path(parent);
                 let base = if parent == "/" { "" } else { parent };
                 let path = format!("{base}/{}", ["a", "b", "c", "n-", "n-"][*name]);
                 creation(&path, list(locked), *flags).to_vec()
             }
-            Ask::Delete { at, version } => delete(path(at), *version).to_vec(),
-            Ask::Set { at, version } => set(path(at), *version).to_vec(),
-            Ask::SetAcl { at, version, locked } => set_acl(path(at), list(locked), *version).to_vec(),
-            Ask::Check { at, version } => PathVersion { path: path(at), version: *version }.to_vec(),
-            Ask::Extended(_, ask) => ask.body(known),
-            Ask::Multi(parts) => {
+            Operation::Delete { at, version } => delete(path(at), *version).to_vec(),
+            Operation::Set { at, version } => set(path(at), *version).to_vec(),
+            Operation::SetAcl { at, version, locked } => set_acl(path(at), list(locked), *version).to_vec(),
+            Operation::Check { at, version } => PathVersion { path: path(at), version: *version }.to_vec(),
+            Operation::Extended(_, operation) => operation.body(known),
+            Operation::Multi(parts) => {
                 let mut body = Vec::new();
                 for part in parts {
-                    let op = if let Ask::Extended(op, _) = part { *op } else { part.op().code() };
+                    let op = if let Operation::Extended(op, _) = part { *op } else { part.op().code() };
                     body.extend(op.to_be_bytes());
                     body.extend([0, 0xff, 0xff, 0xff, 0xff]);
                     body.extend(part.body(known));
@@ -106,7 +111,7 @@ impl Ask {
                 body.extend([0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
                 body
             }
-            Ask::Close => Vec::new(),
+            Operation::Close => Vec::new(),
         }
     }
 }
@@ -115,7 +120,11 @@ impl Ask {
 fn created(txn: &Txn<'_>, known: &mut Vec<String>) {
     match txn {
         Txn::Create(create) | Txn::Create2(create) => known.push(create.path.to_owned()),
-        Txn::Multi(parts) => parts.iter().for_each(|part| created(&part, known)),
+        Txn::Multi(parts) => {
+            for part in parts.iter() {
+                created(&part, known);
+            }
+        }
         _ => {}
     }
 }
@@ -129,28 +138,31 @@ proptest! {
     /// This allows the server to sequence a batch while the previous batch is still being written.
     #[test]
     fn results_do_not_depend_on_the_number_of_outstanding_txns(
-        asks in prop::collection::vec((0..3i64, ask()), 1..80),
+        operations in prop::collection::vec((0..3i64, operation()), 1..80),
         lags in prop::collection::vec(prop_oneof![3 => Just(0usize), 2 => 1..3usize, 1 => Just(9usize)], 1..80),
     ) {
         let mut at_once = Rig::new();
         let mut known = vec!["/".to_owned()];
         let mut lives = [0, 16, 32];
-        let (mut stream, mut entries, mut answers) = (Vec::new(), Vec::new(), Vec::new());
-        for (who, ask) in &asks {
+        let mut stream = Vec::new();
+        let mut entries = Vec::new();
+        let mut answers = Vec::new();
+        for (who, operation) in &operations {
             let who = *who as usize;
             let session = SessionId(0x100 + lives[who]);
-            if matches!(ask, Ask::Close) {
+            if matches!(operation, Operation::Close) {
                 lives[who] += 1;
             }
-            let body = ask.body(&known);
-            let entry = at_once.entry(session, ask.op(), &body);
+            let body = operation.body(&known);
+            let entry = at_once.entry(session, operation.op(), &body);
             created(&TxnEntry::decode(&entry).unwrap().txn, &mut known);
             answers.push(at_once.apply_one().unwrap());
             entries.push(entry);
-            stream.push((session, ask.op(), body));
+            stream.push((session, operation.op(), body));
         }
         let mut late = Rig::new();
-        let (mut late_entries, mut late_answers) = (Vec::new(), Vec::new());
+        let mut late_entries = Vec::new();
+        let mut late_answers = Vec::new();
         for ((session, op, body), lag) in stream.iter().zip(lags.iter().cycle()) {
             late_entries.push(late.entry(*session, *op, body));
             late_answers.extend((0..*lag).map_while(|_| late.apply_one()));

@@ -23,8 +23,9 @@ fn secret<'a>(path: &'a str, acl: &'a [u8]) -> Request<'a> {
 
 /// Two connections: one has authenticated as `u:p`, the other has not.
 fn known_and_not(rig: &mut Rig) -> (u32, u32) {
-    let (known, other) = (rig.connect(), rig.connect());
-    rig.ask(known, -4, auth("u:p"));
+    let known = rig.connect();
+    let other = rig.connect();
+    rig.request(known, -4, auth("u:p"));
     assert_eq!(rig.received(known), ["-4: ok @0"]);
     (known, other)
 }
@@ -34,12 +35,12 @@ fn known_and_not(rig: &mut Rig) -> (u32, u32) {
 fn auth_applies_to_the_requests_after_it() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, -4, auth("u:p"));
-    rig.ask(a, 2, create("/b"));
-    rig.ask(a, 3, Request::WhoAmI);
-    rig.ask(a, 5, Request::Auth { scheme: Some("ip"), auth: None });
-    rig.ask(a, 6, Request::WhoAmI);
+    rig.request(a, 1, create("/a"));
+    rig.request(a, -4, auth("u:p"));
+    rig.request(a, 2, create("/b"));
+    rig.request(a, 3, Request::WhoAmI);
+    rig.request(a, 5, Request::Auth { scheme: Some("ip"), auth: None });
+    rig.request(a, 6, Request::WhoAmI);
     assert_eq!((rig.sent(), rig.received(a)), (vec![1], vec![]));
     let who = |rig: &Rig| rig.port.writes[0].who.clone();
     let begins = Identities::from_address(REMOTE);
@@ -70,7 +71,7 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
     ] {
         let mut rig = Rig::new();
         let a = rig.connect();
-        assert!(!rig.ask(a, -4, Request::Auth { scheme, auth: sent.map(str::as_bytes) }));
+        assert!(!rig.request(a, -4, Request::Auth { scheme, auth: sent.map(str::as_bytes) }));
         assert_eq!(rig.received(a), ["-4: AuthFailed @0"], "{scheme:?}");
         assert!(rig.is_closing(a));
         assert!(rig.worker.counters().auth_failures == 1);
@@ -82,8 +83,8 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
 fn sasl_is_answered_as_by_an_apache_server_without_sasl() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, Request::Sasl(Some(b"")));
-    rig.ask(a, 2, Request::WhoAmI);
+    rig.request(a, 1, Request::Sasl(Some(b"")));
+    rig.request(a, 2, Request::WhoAmI);
     assert_eq!(rig.received(a), ["1: ok @0", "2: ok ip:10.1.2.3 @0"]);
 }
 
@@ -103,7 +104,7 @@ fn enforced_auth_refuses_every_request_before_it() {
     }
     let mut rig = Rig::with(1000, access);
     let (known, _) = known_and_not(&mut rig);
-    rig.ask(known, 1, create("/a"));
+    rig.request(known, 1, create("/a"));
     rig.settle();
     assert_eq!(rig.received(known), ["1: ok /a @1"]);
 }
@@ -113,7 +114,7 @@ fn reads_depend_on_the_clients_identities() {
     let mut rig = Rig::new();
     let (known, other) = known_and_not(&mut rig);
     let acl = list_of_u(0);
-    rig.ask(known, 1, secret("/secret", &acl));
+    rig.request(known, 1, secret("/secret", &acl));
     rig.settle();
     assert_eq!(rig.received(known), ["1: ok /secret @1"]);
     let no_watch = PathWatch { path: "/secret", watch: false };
@@ -123,16 +124,16 @@ fn reads_depend_on_the_clients_identities() {
         (Request::GetChildren(no_watch), "ok []"),
         (Request::GetAcl("/secret"), "ok digest:u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=:31 world:anyone:0"),
     ] {
-        rig.ask(known, 2, request);
-        rig.ask(other, 2, request);
+        rig.request(known, 2, request);
+        rig.request(other, 2, request);
         assert_eq!(rig.received(known), [format!("2: {answer} @1")], "{request:?}");
         assert_eq!(rig.received(other), ["2: NoAuth @1"], "{request:?}");
     }
     let mut reads = Vec::new();
     ReadOp::GetData("/secret").encode_into(&mut reads);
     let reads = MultiReadRequest::from_encoded(1, &reads);
-    rig.ask(known, 3, Request::MultiRead(reads));
-    rig.ask(other, 3, Request::MultiRead(reads));
+    rig.request(known, 3, Request::MultiRead(reads));
+    rig.request(other, 3, Request::MultiRead(reads));
     assert_eq!(
         (rig.received(known), rig.received(other)),
         (vec!["3: ok secret v0 @1".into()], vec!["3: ok NoAuth @1".to_owned()])
@@ -140,7 +141,7 @@ fn reads_depend_on_the_clients_identities() {
     // A new connection must authenticate again.
     rig.close(known);
     let again = rig.connect();
-    rig.ask(again, 1, get("/secret"));
+    rig.request(again, 1, get("/secret"));
     assert_eq!(rig.received(again), ["1: NoAuth @1"]);
 }
 
@@ -149,8 +150,8 @@ fn get_acl_shows_hashes_only_to_clients_with_admin_permission() {
     let mut rig = Rig::new();
     let (known, other) = known_and_not(&mut rig);
     rig.elsewhere(secret("/a", &list_of_u(perms::READ)));
-    rig.ask(known, 1, Request::GetAcl("/a"));
-    rig.ask(other, 1, Request::GetAcl("/a"));
+    rig.request(known, 1, Request::GetAcl("/a"));
+    rig.request(other, 1, Request::GetAcl("/a"));
     assert_eq!(rig.received(known), [format!("1: ok digest:{U}:31 world:anyone:1 @1")]);
     assert_eq!(rig.received(other), ["1: ok digest:u:x:31 world:anyone:1 @1"]);
 }
@@ -161,7 +162,7 @@ fn events_are_sent_only_to_clients_that_may_read_the_node() {
     let mut rig = Rig::new();
     let (known, other) = known_and_not(&mut rig);
     for client in [known, other] {
-        rig.ask(client, 1, exists("/secret"));
+        rig.request(client, 1, exists("/secret"));
         rig.received(client);
     }
     rig.elsewhere(secret("/secret", &list_of_u(0)));
@@ -175,7 +176,7 @@ fn events_are_sent_only_to_clients_that_may_read_the_node() {
     let relative_zxid = Zxid::ZERO;
     let again = SetWatchesRequest { relative_zxid, data: none, exist, child: none, persistent: none, recursive: none };
     for (client, expected) in [(known, &["NodeCreated /secret @-1", "2: ok @1"][..]), (other, &["2: ok @1"])] {
-        rig.ask(client, 2, Request::SetWatches(again));
+        rig.request(client, 2, Request::SetWatches(again));
         assert_eq!(rig.received(client), expected);
     }
 }
@@ -190,7 +191,8 @@ fn with_early_checks() -> Rig {
 fn writes_without_access_do_not_reach_the_replica_if_configured() {
     let mut rig = with_early_checks();
     let other = rig.connect();
-    let (acl, invalid) = (list_of_u(perms::READ), encode_acls([].into_iter()));
+    let acl = list_of_u(perms::READ);
+    let invalid = encode_acls([].into_iter());
     let invalid = AclList::from_encoded(&invalid).unwrap();
     rig.elsewhere(secret("/a", &acl));
     let set_acl = |path, acl| Request::SetAcl(SetAclRequest { path, acl, version: 7 });
@@ -204,7 +206,7 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
         (set_acl("/a", AclList::OPEN), "NoAuth"),
         (set_acl("/missing", invalid), "InvalidAcl"),
     ] {
-        rig.ask(other, 1, request);
+        rig.request(other, 1, request);
         assert_eq!((rig.received(other), rig.sent()), (vec![format!("1: {error} @0")], vec![]), "{request:?}");
     }
     for request in [
@@ -213,7 +215,7 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
         Request::Create(CreateRequest { path: "/zookeeper", acl: invalid, ..creation }),
         Request::CreateContainer(CreateRequest { flags: 4, ..creation }),
     ] {
-        rig.ask(other, 1, request);
+        rig.request(other, 1, request);
         assert_eq!(rig.sent(), [1], "{request:?}");
         rig.settle();
         assert!(!rig.received(other)[0].ends_with("@0"), "{request:?}");
@@ -225,10 +227,10 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
 fn an_early_check_limits_what_stands_for_auth() {
     let mut rig = with_early_checks();
     let a = rig.connect();
-    rig.ask(a, -4, auth(&"u".repeat(4000)));
+    rig.request(a, -4, auth(&"u".repeat(4000)));
     assert_eq!(rig.received(a), ["-4: ok @0"]);
     let entry = |perms| Acl { perms, scheme: Some("auth"), id: Some("") };
-    rig.ask(a, 1, secret("/a", &encode_acls((0..300).map(entry))));
+    rig.request(a, 1, secret("/a", &encode_acls((0..300).map(entry))));
     assert_eq!((rig.received(a), rig.sent()), (vec!["1: InvalidAcl @0".to_owned()], vec![]));
 }
 
@@ -243,18 +245,18 @@ fn an_early_check_sees_the_earlier_writes_of_its_connection() {
     let set_acl = |acl| {
         Request::SetAcl(SetAclRequest { path: "/a", acl: AclList::from_encoded(acl).expect("a list"), version: -1 })
     };
-    rig.ask(known, 1, set_acl(&open));
-    rig.ask(known, 2, set("/a"));
-    rig.ask(known, 3, set("/a"));
+    rig.request(known, 1, set_acl(&open));
+    rig.request(known, 2, set("/a"));
+    rig.request(known, 3, set("/a"));
     assert_eq!(rig.sent(), [1], "the others would be refused now, so they wait");
-    rig.port.room = 1;
+    rig.port.capacity = 1;
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.sent(), [2]);
     rig.settle();
     assert_eq!(rig.received(known), ["1: ok v0 @2", "2: ok v1 @3", "3: ok v2 @4"]);
-    rig.ask(known, 4, set_acl(&closed));
-    rig.ask(known, 5, set("/a"));
+    rig.request(known, 4, set_acl(&closed));
+    rig.request(known, 5, set("/a"));
     assert_eq!(rig.sent(), [4, 5], "now it passes here, and the leader refuses it");
     rig.settle();
     assert_eq!(rig.received(known)[1], "5: NoAuth @6");

@@ -1,4 +1,4 @@
-//! The bounds for one connection, and requests that find no room at the replica.
+//! The bounds for one connection, and requests that find no capacity at the replica.
 
 use super::*;
 use corral_proto::request::AddWatchMode;
@@ -7,20 +7,21 @@ use corral_proto::request::AddWatchMode;
 fn requests_wait_in_order_while_the_replica_is_full() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
-    let (a, b) = (rig.connect(), rig.connect());
-    rig.port.room = 0;
-    rig.ask(a, 1, set("/a"));
-    rig.ask(a, 2, get("/a"));
-    rig.ask(a, 3, set("/a"));
-    rig.ask(b, 1, set("/a"));
+    let a = rig.connect();
+    let b = rig.connect();
+    rig.port.capacity = 0;
+    rig.request(a, 1, set("/a"));
+    rig.request(a, 2, get("/a"));
+    rig.request(a, 3, set("/a"));
+    rig.request(b, 1, set("/a"));
     assert!(rig.worker.is_stalled());
-    rig.ask(b, 2, set("/a"));
+    rig.request(b, 2, set("/a"));
     assert_eq!((rig.sent(), rig.worker.outstanding()), (vec![], 5));
     rig.dirty();
     rig.retry();
-    assert!(rig.worker.is_stalled(), "there is no room yet");
+    assert!(rig.worker.is_stalled(), "there is no capacity yet");
     rig.dirty();
-    rig.port.room = 1;
+    rig.port.capacity = 1;
     rig.retry();
     assert_eq!(rig.sent(), [1]);
     assert!(rig.dirty().contains(&a), "fewer requests are held, so its socket may be read again");
@@ -33,21 +34,21 @@ fn requests_wait_in_order_while_the_replica_is_full() {
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
-/// No wake-up announces new room for these writes. They continue after the reply to the write that was sent.
+/// No wake-up announces new capacity for these writes. They continue after the reply to the write that was sent.
 #[test]
-fn a_write_without_room_is_sent_after_the_reply_to_an_earlier_one() {
+fn a_write_without_capacity_is_sent_after_the_reply_to_an_earlier_one() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
     let a = rig.connect();
-    rig.port.room = 2;
+    rig.port.capacity = 2;
     for xid in 1..=5 {
-        rig.ask(a, xid, set("/a"));
+        rig.request(a, xid, set("/a"));
     }
     assert_eq!(rig.sent(), [1, 2]);
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.sent(), [2, 3]);
-    rig.port.room = 1;
+    rig.port.capacity = 1;
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.sent(), [3]);
@@ -60,7 +61,7 @@ fn a_write_without_room_is_sent_after_the_reply_to_an_earlier_one() {
 #[test]
 fn a_handshake_waits_while_the_replica_is_full() {
     let mut rig = Rig::new();
-    rig.port.room = 0;
+    rig.port.capacity = 0;
     let [new, known, gone] = [SessionId::NONE, SessionId(5), SessionId::NONE].map(|session| {
         let slot = rig.accept();
         assert!(!rig.raw(slot, &hello(session).to_vec()), "nothing is read before the reply");
@@ -72,7 +73,7 @@ fn a_handshake_waits_while_the_replica_is_full() {
     assert!(rig.worker.owes_replies(new));
     assert_eq!(rig.worker.outstanding(), 3);
     rig.close(gone);
-    rig.port.room = 1;
+    rig.port.capacity = 1;
     rig.dirty();
     rig.retry();
     assert!(!rig.worker.is_stalled());
@@ -82,7 +83,7 @@ fn a_handshake_waits_while_the_replica_is_full() {
     assert_eq!((rig.worker.outstanding(), rig.worker.counters().handshakes), (0, 3));
     rig.welcome(new, Some((SessionId(0x77), TIMEOUT_MS)));
     assert_eq!(rig.bytes(new).len(), 4 + 36);
-    rig.ask(new, 1, Request::Ping);
+    rig.request(new, 1, Request::Ping);
     assert_eq!(rig.received(new), ["-2: ok @0"]);
 }
 
@@ -90,12 +91,12 @@ fn a_handshake_waits_while_the_replica_is_full() {
 #[test]
 fn a_handshake_that_waited_is_checked_again() {
     let mut rig = Rig::new();
-    rig.port.room = 0;
+    rig.port.capacity = 0;
     let a = rig.accept();
     rig.raw(a, &hello(SessionId::NONE).to_vec());
     rig.open.items.push(Item::CloseAll { read_only: true });
     rig.hand_over();
-    rig.port.room = 1;
+    rig.port.capacity = 1;
     rig.retry();
     assert!(rig.is_closing(a));
     assert!(rig.bytes(a).is_empty());
@@ -106,9 +107,9 @@ fn a_handshake_that_waited_is_checked_again() {
 fn a_connection_with_too_many_requests_is_not_read_until_they_are_answered() {
     let mut rig = Rig::with_outstanding_max(usize::MAX);
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
+    rig.request(a, 1, create("/a"));
     for held in 1..HELD_MAX {
-        let flow = rig.ask(a, 2, Request::Ping);
+        let flow = rig.request(a, 2, Request::Ping);
         assert_eq!(flow, held + 1 < HELD_MAX, "{held} requests are held");
     }
     rig.dirty();
@@ -126,11 +127,11 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
     rig.elsewhere(create("/a"));
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 }));
     let a = rig.connect();
-    rig.ask(a, 1, set("/missing"));
+    rig.request(a, 1, set("/missing"));
     for xid in 2..=7 {
-        assert!(rig.ask(a, xid, get("/a")), "the held requests are small");
+        assert!(rig.request(a, xid, get("/a")), "the held requests are small");
     }
-    rig.ask(a, 8, set("/a"));
+    rig.request(a, 8, set("/a"));
     rig.apply();
     rig.hand_over();
     assert!(!rig.worker.wants_more(a));
@@ -156,13 +157,13 @@ fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
     let a = rig.connect();
     let data = vec![b'x'; Bounds::PRODUCTION.requests / 2];
     let large = Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 });
-    rig.ask(a, 1, create("/a"));
+    rig.request(a, 1, create("/a"));
     // A write directly behind another is sent at once, whatever its size. Only the read makes later writes
     // wait.
-    assert!(rig.ask(a, 2, large));
-    assert!(rig.ask(a, 3, Request::GetAcl("/missing")));
-    assert!(rig.ask(a, 4, large));
-    assert!(!rig.ask(a, 5, large));
+    assert!(rig.request(a, 2, large));
+    assert!(rig.request(a, 3, Request::GetAcl("/missing")));
+    assert!(rig.request(a, 4, large));
+    assert!(!rig.request(a, 5, large));
     rig.apply();
     rig.hand_over();
     assert!(!rig.worker.wants_more(a));
@@ -179,17 +180,19 @@ fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
 #[test]
 fn at_the_global_limit_only_connections_without_requests_are_read() {
     let mut rig = Rig::with_outstanding_max(3);
-    let (a, b, c) = (rig.connect(), rig.connect(), rig.connect());
-    assert!(rig.ask(a, 1, create("/a")));
-    assert!(rig.ask(a, 2, Request::Ping));
-    assert!(rig.ask(b, 1, create("/b")));
-    assert!(!rig.ask(b, 2, create("/b2")));
+    let a = rig.connect();
+    let b = rig.connect();
+    let c = rig.connect();
+    assert!(rig.request(a, 1, create("/a")));
+    assert!(rig.request(a, 2, Request::Ping));
+    assert!(rig.request(b, 1, create("/b")));
+    assert!(!rig.request(b, 2, create("/b2")));
     assert!(!rig.worker.wants_more(a));
     assert!(!rig.worker.wants_more(b));
     assert!(rig.worker.wants_more(c));
-    assert!(rig.ask(c, 1, Request::Ping));
+    assert!(rig.request(c, 1, Request::Ping));
     assert_eq!(rig.received(c), ["-2: ok @0"]);
-    assert!(!rig.ask(c, 2, create("/c")), "now it has an unanswered request too");
+    assert!(!rig.request(c, 2, create("/c")), "now it has an unanswered request too");
     rig.dirty();
     rig.apply();
     rig.apply();
@@ -206,16 +209,16 @@ fn at_the_global_limit_only_connections_without_requests_are_read() {
 fn requests_that_waited_too_long_are_refused_if_configured() {
     let mut rig = Rig::throttled(1000, AccessOptions::default(), Some(Duration::from_millis(5)));
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, 2, watch("/"));
+    rig.request(a, 1, create("/a"));
+    rig.request(a, 2, watch("/"));
     rig.now += Duration::from_millis(4);
-    rig.ask(a, 3, watch("/a"));
-    rig.ask(a, 4, Request::Ping);
+    rig.request(a, 3, watch("/a"));
+    rig.request(a, 4, Request::Ping);
     rig.now += Duration::from_millis(4);
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.received(a), ["1: ok /a @1", "2: ThrottledOp @1", "3: ok new v0 @1", "-2: ok @1"]);
-    rig.ask(a, 5, Request::CloseSession);
+    rig.request(a, 5, Request::CloseSession);
     rig.now += Duration::from_millis(40);
     rig.settle();
     assert_eq!(rig.received(a), ["5: ok @2"]);
@@ -226,16 +229,16 @@ fn requests_that_waited_too_long_are_refused_if_configured() {
 fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
     let mut rig = Rig::new();
     let old = rig.connect();
-    rig.ask(old, 1, create("/a"));
-    rig.ask(old, 2, Request::GetAcl("/"));
-    rig.ask(old, 3, create("/b"));
+    rig.request(old, 1, create("/a"));
+    rig.request(old, 2, Request::GetAcl("/"));
+    rig.request(old, 3, create("/b"));
     let id = rig.clients[&old].id;
     rig.close(old);
     assert_eq!(rig.worker.outstanding(), 0, "its requests no longer count");
     let new = rig.connect();
     assert_eq!(old, new);
     assert!(rig.clients[&new].id.generation != id.generation);
-    rig.ask(new, 1, create("/c"));
+    rig.request(new, 1, create("/c"));
     rig.open.items.push(Item::Close { conn: id });
     rig.open.items.push(Item::Session { conn: id, opened: None });
     rig.settle();
@@ -259,21 +262,21 @@ fn a_connection_may_close_at_any_moment() {
     rig.open.items.push(Item::Session { conn: id, opened: Some((SessionId(7), TIMEOUT_MS)) });
     rig.hand_over();
     let watching = rig.connect();
-    rig.ask(watching, 1, watch("/a"));
-    rig.ask(watching, 2, set("/a"));
-    rig.ask(watching, 3, watch("/"));
+    rig.request(watching, 1, watch("/a"));
+    rig.request(watching, 2, set("/a"));
+    rig.request(watching, 3, watch("/"));
     assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (1, 2));
     rig.close(watching);
     assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (0, 0));
-    rig.port.room = rig.port.writes.len();
+    rig.port.capacity = rig.port.writes.len();
     let stalled = rig.connect();
-    rig.ask(stalled, 1, set("/a"));
-    rig.ask(stalled, 2, set("/a"));
+    rig.request(stalled, 1, set("/a"));
+    rig.request(stalled, 2, set("/a"));
     assert!(rig.worker.is_stalled());
     rig.close(stalled);
     // The new connection gets the slot of the stalled one, but has nothing to retry.
     let new = rig.connect();
-    rig.ask(new, 1, get("/a"));
+    rig.request(new, 1, get("/a"));
     rig.settle();
     assert_eq!(rig.received(new), ["1: ok new v0 @1"]);
     assert_eq!((rig.sent(), rig.worker.outstanding()), (vec![], 0));
@@ -285,9 +288,10 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
     let mut rig = Rig::new();
     let path = format!("/{}", "long".repeat(500));
     rig.elsewhere(create(&path));
-    let (slow, reads) = (rig.connect(), rig.connect());
+    let slow = rig.connect();
+    let reads = rig.connect();
     for client in [slow, reads] {
-        rig.ask(client, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
+        rig.request(client, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
         rig.received(client);
         rig.worker.sent(client);
     }
@@ -314,7 +318,7 @@ fn a_client_that_reads_its_events_late_stays_connected() {
     let path = format!("/{}", "long".repeat(500));
     rig.elsewhere(create(&path));
     let late = rig.connect();
-    rig.ask(late, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
+    rig.request(late, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
     rig.received(late);
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
         rig.elsewhere(set(&path));
@@ -329,22 +333,24 @@ fn a_client_that_reads_its_events_late_stays_connected() {
 
 /// `largeRequestMaxBytes`, section 1.3 of the protocol reference. Small requests are always taken.
 #[test]
-fn a_large_request_without_room_closes_its_connection() {
+fn a_large_request_without_capacity_closes_its_connection() {
     let mut rig = Rig::new();
     let large = LargeRequests::new(100, 1000);
     rig.worker.conns = Connections::new(large.clone(), Bounds::PRODUCTION.spare_buffers);
     let data = vec![b'x'; 400];
     let write = Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 });
-    let (a, b, c) = (rig.connect(), rig.connect(), rig.connect());
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, 2, write);
-    rig.ask(a, 3, watch("/a"));
-    rig.ask(a, 4, write);
-    assert!(rig.ask(b, 1, set("/a")), "one is sent, one is held behind a read");
+    let a = rig.connect();
+    let b = rig.connect();
+    let c = rig.connect();
+    rig.request(a, 1, create("/a"));
+    rig.request(a, 2, write);
+    rig.request(a, 3, watch("/a"));
+    rig.request(a, 4, write);
+    assert!(rig.request(b, 1, set("/a")), "one is sent, one is held behind a read");
     assert!(!large.has_capacity(200), "one is sent, one is held behind a read");
-    assert!(!rig.ask(b, 2, write));
+    assert!(!rig.request(b, 2, write));
     assert!(rig.is_closing(b));
-    // The first part of a frame is enough to know that there is no room.
+    // The first part of a frame is enough to know that there is no capacity.
     rig.worker.receives(c, 500);
     assert!(rig.is_closing(c));
     assert!(rig.worker.counters().large_requests_rejected == 2);
@@ -365,7 +371,7 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
         assert!(!large.has_capacity(301));
     }
     let data = vec![b'x'; 700];
-    rig.ask(a, 1, Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 }));
+    rig.request(a, 1, Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 }));
     assert!(large.has_capacity(200));
     assert!(!large.has_capacity(301));
     rig.worker.receives(a, 200);
@@ -378,8 +384,10 @@ fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
     let mut rig = Rig::new();
     let a = rig.connect();
     let count = 3 * connections::CLOSE_STEP;
-    (0..count).for_each(|number| _ = rig.ask(a, number as i32, exists(&format!("/n{number}"))));
-    rig.ask(a, count as i32, create("/late"));
+    for number in 0..count {
+        rig.request(a, number as i32, exists(&format!("/n{number}")));
+    }
+    rig.request(a, count as i32, create("/late"));
     rig.close(a);
     assert_eq!((rig.worker.watches().len(), rig.worker.outstanding()), (2 * connections::CLOSE_STEP, 0));
     let b = rig.connect();
@@ -399,22 +407,22 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&[b'x'; 100_000]), version: -1 }));
     let spare = |rig: &Rig| rig.worker.held().find(|held| held.what == "spare_buffers").unwrap().bytes;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
-    rig.ask(a, 1, get("/a"));
+    rig.request(a, 1, get("/a"));
     let reply = rig.bytes(a);
     let one = spare(&rig);
     assert!((100_000..250_000).contains(&one), "{one}");
 
     // What waits in the queue moves into the buffer, without what the socket has taken.
-    rig.ask(b, 1, get("/missing"));
+    rig.request(b, 1, get("/missing"));
     let begun = rig.some_bytes(b, 3);
     assert_eq!(spare(&rig), one);
-    rig.ask(b, 1, get("/a"));
+    rig.request(b, 1, get("/a"));
     assert_eq!(spare(&rig), 0);
     let both = [begun, rig.bytes(b)].concat();
     assert_eq!((&both[..4], &both[20..], spare(&rig)), (&[0, 0, 0, 16][..], &reply[..], one));
 
     for slot in [a, b, c].into_iter() {
-        _ = rig.ask(slot, 1, get("/a"))
+        rig.request(slot, 1, get("/a"));
     }
     for slot in [a, b, c].into_iter() {
         assert_eq!(rig.bytes(slot), reply);
@@ -426,7 +434,7 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     let (_, spare_buffers) = rig.worker.conns.with_spare_buffers(a);
     *spare_buffers = queue::SpareBuffers::new(usize::MAX);
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&vec![b'x'; 5 << 20]), version: -1 }));
-    rig.ask(a, 2, get("/a"));
+    rig.request(a, 2, get("/a"));
     assert!(rig.bytes(a).len() > 5 << 20, "nobody else gets a buffer that large");
     assert!(spare(&rig) == 0, "nobody else gets a buffer that large");
 }

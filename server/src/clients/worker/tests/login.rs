@@ -64,7 +64,7 @@ fn log_in(rig: &mut Rig, slot: u32, who: &str) -> (i32, Option<Vec<u8>>) {
 }
 
 fn who_am_i(rig: &mut Rig, slot: u32) -> String {
-    rig.ask(slot, 8, Request::WhoAmI);
+    rig.request(slot, 8, Request::WhoAmI);
     rig.received(slot).concat()
 }
 
@@ -129,10 +129,10 @@ fn without_a_token_the_connection_is_closed_and_nothing_is_sent() {
 fn requests_wait_for_a_step_on_another_thread() {
     let mut rig = rig(vec![], false, true);
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
+    rig.request(a, 1, create("/a"));
     rig.raw(a, &frame(2, OpCode::Sasl.code(), &Request::Sasl(Some(b"")).to_vec()));
-    rig.ask(a, 3, create("/b"));
-    rig.ask(a, 4, Request::WhoAmI);
+    rig.request(a, 3, create("/b"));
+    rig.request(a, 4, Request::WhoAmI);
     assert!(rig.sent() == [1], "the login waits for the write before it");
     assert!(!rig.worker.has_login_steps(), "the login waits for the write before it");
     rig.settle();

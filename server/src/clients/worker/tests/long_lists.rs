@@ -18,14 +18,15 @@ const NOTHING: [&str; 0] = [];
 #[test]
 fn a_long_list_shows_one_state_and_later_events_and_replies_follow_it() {
     let mut rig = five_children();
-    let (a, b) = (rig.connect(), rig.connect());
-    rig.ask(a, 1, children("/p"));
-    rig.ask(a, 2, get("/p/new"));
+    let a = rig.connect();
+    let b = rig.connect();
+    rig.request(a, 1, children("/p"));
+    rig.request(a, 2, get("/p/new"));
     rig.list_some();
     for write in [delete("/p/e"), delete("/p/a"), create("/p/new")].into_iter() {
         rig.elsewhere(write);
     }
-    rig.ask(b, 1, get("/p/new"));
+    rig.request(b, 1, get("/p/new"));
     assert_eq!(rig.received(b), ["1: ok new v0 @9"]);
     assert_eq!(rig.received(a), NOTHING);
     rig.settle();
@@ -41,8 +42,8 @@ fn a_long_list_has_the_same_bytes_as_a_short_one() {
             let mut rig = five_children();
             rig.worker.set_slice_limits(SliceLimits { children: step, ..SliceLimits::PRODUCTION });
             let a = rig.connect();
-            rig.ask(a, 1, get("/p"));
-            rig.ask(a, 2, request);
+            rig.request(a, 1, get("/p"));
+            rig.request(a, 2, request);
             assert_eq!(rig.worker.has_long_work(), step == 2);
             rig.settle();
             rig.bytes(a)
@@ -54,11 +55,14 @@ fn a_long_list_has_the_same_bytes_as_a_short_one() {
 #[test]
 fn connections_take_turns_and_each_list_begins_when_it_is_its_turn() {
     let mut rig = five_children();
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     for (slot, xid) in [(a, 1), (a, 2), (b, 1)].into_iter() {
-        _ = rig.ask(slot, xid, children("/p"))
+        rig.request(slot, xid, children("/p"));
     }
-    (0..3).for_each(|_| rig.list_some());
+    for _ in 0..3 {
+        rig.list_some();
+    }
     assert_eq!(rig.received(a), ["1: ok [a b c d e] @6"]);
     rig.elsewhere(delete("/p/a"));
     rig.list_some();
@@ -75,15 +79,21 @@ fn a_connection_that_ends_gets_no_list_and_neither_does_the_next_in_its_slot() {
     let mut rig = five_children();
     let slots = [(); 4].map(|()| rig.connect());
     for slot in slots.into_iter() {
-        _ = rig.ask(slot, 1, children("/p"))
+        rig.request(slot, 1, children("/p"));
     }
     rig.list_some();
-    slots[..2].iter().for_each(|slot| rig.close(*slot));
+    for slot in &slots[..2] {
+        rig.close(*slot);
+    }
     let next = [rig.connect(), rig.connect()];
     rig.list_some();
-    slots[2..].iter().for_each(|slot| rig.worker.hang_up(*slot));
+    for slot in &slots[2..] {
+        rig.worker.hang_up(*slot);
+    }
     rig.settle();
-    next.iter().chain(&slots[2..]).for_each(|slot| assert_eq!(rig.received(*slot), NOTHING));
+    for slot in next.iter().chain(&slots[2..]) {
+        assert_eq!(rig.received(*slot), NOTHING);
+    }
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
@@ -92,8 +102,8 @@ fn events_behind_a_list_count_as_unread() {
     let mut rig = five_children();
     rig.worker.options.bounds.events = 100;
     let a = rig.connect();
-    rig.ask(a, 1, Request::AddWatch("/p", corral_proto::request::AddWatchMode::Persistent));
-    rig.ask(a, 2, children("/p"));
+    rig.request(a, 1, Request::AddWatch("/p", corral_proto::request::AddWatchMode::Persistent));
+    rig.request(a, 2, children("/p"));
     rig.list_some();
     for _ in 0..3 {
         assert!(!rig.is_closing(a));
@@ -108,11 +118,12 @@ fn events_behind_a_list_count_as_unread() {
 fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
     rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     rig.hand_over();
     rig.worker.watches.add(WatchKind::Child, "/p", b);
     for slot in [a, b].into_iter() {
-        _ = rig.ask(slot, 1, children("/p"))
+        rig.request(slot, 1, children("/p"));
     }
     rig.settle();
     for (slot, has_watch) in [(a, false), (b, true)] {
@@ -127,7 +138,7 @@ fn a_refused_list_sends_no_event() {
     let mut rig = five_children();
     rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
     let a = rig.connect();
-    rig.ask(a, 1, children("/p"));
+    rig.request(a, 1, children("/p"));
     rig.worker.run_long_work_slice(&rig.tree, Duration::ZERO);
     assert!(rig.worker.has_long_work());
     rig.elsewhere(create("/p/f"));
@@ -141,9 +152,11 @@ fn a_refused_list_sends_no_event() {
 fn few_children_with_very_long_names_are_listed_in_steps() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/p"));
-    (10..75).for_each(|number| rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20)))));
+    for number in 10..75 {
+        rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20))));
+    }
     let a = rig.connect();
-    rig.ask(a, 1, children("/p"));
+    rig.request(a, 1, children("/p"));
     assert!(rig.worker.has_long_work());
     rig.settle();
     assert_eq!(rig.bytes(a).len(), 4 + ReplyHeader::LEN + 4 + 65 * (4 + 2 + (1 << 20)));
@@ -155,7 +168,7 @@ fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone(
     rig.worker.long_lists.size_limits.oversized = 30;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     for slot in [a, b, c].into_iter() {
-        _ = rig.ask(slot, 1, children("/p"))
+        rig.request(slot, 1, children("/p"));
     }
     rig.settle();
     assert_eq!(rig.worker.outstanding(), 2);
@@ -179,7 +192,7 @@ fn a_list_that_is_not_oversized_passes_one_that_waits() {
     rig.worker.long_lists.size_limits.oversized = 40;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     for (slot, path) in [(a, "/p"), (b, "/p"), (c, "/q")].into_iter() {
-        _ = rig.ask(slot, 1, children(path))
+        rig.request(slot, 1, children(path));
     }
     rig.settle();
     assert_eq!((rig.received(b), rig.received(c)), (vec![], vec!["1: ok [a b c] @10".to_owned()]));
@@ -196,8 +209,8 @@ fn a_list_that_is_not_oversized_passes_one_that_waits() {
 fn a_list_follows_the_output_that_is_still_unsent() {
     let mut rig = five_children();
     let a = rig.connect();
-    rig.ask(a, 1, get("/p/a"));
-    rig.ask(a, 2, children("/p"));
+    rig.request(a, 1, get("/p/a"));
+    rig.request(a, 2, children("/p"));
     rig.list_some();
     let mut bytes = rig.some_bytes(a, 7);
     rig.settle();
@@ -211,11 +224,14 @@ fn a_list_follows_the_output_that_is_still_unsent() {
 fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
     let mut rig = five_children();
     rig.worker.long_lists.size_limits.oversized = 40;
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     for (slot, xid) in [(a, 1), (a, 2), (b, 1)].into_iter() {
-        _ = rig.ask(slot, xid, children("/p"))
+        rig.request(slot, xid, children("/p"));
     }
-    (0..4).for_each(|_| rig.list_some());
+    for _ in 0..4 {
+        rig.list_some();
+    }
     rig.elsewhere(create("/p/f"));
     rig.settle();
     assert_eq!(rig.received(b), NOTHING);

@@ -13,12 +13,12 @@ fn rig_with(paths: &[&str], limits: SliceLimits) -> Rig {
     rig
 }
 
-fn ask_multi(rig: &mut Rig, slot: u32, ops: &[ReadOp<'_>]) {
+fn request_multi(rig: &mut Rig, slot: u32, ops: &[ReadOp<'_>]) {
     let mut raw = Vec::new();
     for op in ops.iter() {
         op.encode_into(&mut raw);
     }
-    rig.ask(slot, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+    rig.request(slot, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
 }
 
 /// Runs slices until the long work is done, with `writes` between them. Returns the number of slices.
@@ -37,9 +37,9 @@ fn run_slices(rig: &mut Rig, mut writes: impl FnMut(&mut Rig)) -> usize {
 fn a_pipeline_of_reads_yields_only_to_a_waiting_write_and_only_after_a_quantum() {
     let mut rig = rig_with(&["/a"], SliceLimits::PRODUCTION);
     let a = rig.connect();
-    assert!((0..200).all(|xid| rig.ask(a, xid, get("/a"))));
+    assert!((0..200).all(|xid| rig.request(a, xid, get("/a"))));
     rig.port.is_contended = true;
-    let mut reads_until_yield = || (1..200).find(|xid| !rig.ask(a, *xid, get("/a"))).expect("it yields");
+    let mut reads_until_yield = || (1..200).find(|xid| !rig.request(a, *xid, get("/a"))).expect("it yields");
     reads_until_yield();
     assert!((10..50).contains(&reads_until_yield()));
     assert!(rig.worker.wants_more(a));
@@ -48,11 +48,12 @@ fn a_pipeline_of_reads_yields_only_to_a_waiting_write_and_only_after_a_quantum()
 #[test]
 fn held_reads_yield_in_turn_and_see_events_before_newer_state() {
     let mut rig = rig_with(&["/a"], SliceLimits::MIN);
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     for slot in [a, b] {
-        rig.ask(slot, 1, set("/missing"));
-        rig.ask(slot, 2, watch("/a"));
-        rig.ask(slot, 3, get("/a"));
+        rig.request(slot, 1, set("/missing"));
+        rig.request(slot, 2, watch("/a"));
+        rig.request(slot, 3, get("/a"));
     }
     rig.port.is_contended = true;
     while rig.apply() {}
@@ -70,9 +71,9 @@ fn held_reads_yield_in_turn_and_see_events_before_newer_state() {
 fn a_sliced_multi_read_follows_the_events_of_its_state_and_precedes_later_requests() {
     let mut rig = rig_with(&["/a", "/b"], SliceLimits::MIN);
     let a = rig.connect();
-    rig.ask(a, 0, watch("/a"));
-    ask_multi(&mut rig, a, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
-    rig.ask(a, 2, delete("/b"));
+    rig.request(a, 0, watch("/a"));
+    request_multi(&mut rig, a, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
+    rig.request(a, 2, delete("/b"));
     rig.list_some();
     for write in [set("/a"), set("/b")].into_iter() {
         rig.elsewhere(write);
@@ -96,7 +97,7 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
             if random.random() { ReadOp::GetData(path) } else { ReadOp::GetChildren(path) }
         };
         let ops: Vec<ReadOp<'_>> = (0..12).map(op).collect();
-        ask_multi(&mut rig, a, &ops);
+        request_multi(&mut rig, a, &ops);
         let slices = run_slices(&mut rig, |rig| {
             for _ in 0..random.random_range(0..=seed % 5) {
                 let path = PATHS[random.random_range(0..6)];
@@ -111,7 +112,7 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
         });
         let sliced = rig.bytes(a);
         rig.worker.set_slice_limits(SliceLimits::PRODUCTION);
-        ask_multi(&mut rig, a, &ops);
+        request_multi(&mut rig, a, &ops);
         assert!(slices > 1, "seed {seed}");
         assert!(sliced == rig.bytes(a), "seed {seed}");
     }
@@ -120,11 +121,15 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
 #[test]
 fn a_sliced_multi_read_completes_although_every_slice_is_invalidated() {
     let mut rig = rig_with(&["/p"], SliceLimits { children: 1, bytes: 256 });
-    (0..100).for_each(|number| rig.elsewhere(create(&format!("/p/{number}"))));
+    for number in 0..100 {
+        rig.elsewhere(create(&format!("/p/{number}")));
+    }
     let a = rig.connect();
-    ask_multi(&mut rig, a, &[ReadOp::GetChildren("/p"), ReadOp::GetData("/p")]);
-    let slices =
-        run_slices(&mut rig, |rig| [create("/p/x"), delete("/p/x")].into_iter().for_each(|it| rig.elsewhere(it)));
+    request_multi(&mut rig, a, &[ReadOp::GetChildren("/p"), ReadOp::GetData("/p")]);
+    let slices = run_slices(&mut rig, |rig| {
+        rig.elsewhere(create("/p/x"));
+        rig.elsewhere(delete("/p/x"));
+    });
     assert!((2..30).contains(&slices), "{slices}");
     assert!(rig.received(a)[0].starts_with("1: ok [99 98 "));
 }
@@ -136,13 +141,15 @@ fn sliced_ephemerals_are_those_of_the_last_slice() {
     let own = SessionId(rig.sessions);
     let create_ephemeral = |rig: &mut Rig, session, path: &str| {
         let request = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 1 });
-        rig.carry_out((session, &Identities::NOBODY), Xid(1), request.op(), &request.to_vec());
+        rig.carry_out(session, &Identities::NOBODY, Xid(1), request.op(), &request.to_vec());
     };
     for path in ["/e1", "/e2", "/e3", "/e4", "/other"].into_iter() {
         create_ephemeral(&mut rig, own, path);
     }
-    rig.ask(a, 1, Request::GetEphemerals(Some("/e")));
-    (0..2).for_each(|_| rig.list_some());
+    rig.request(a, 1, Request::GetEphemerals(Some("/e")));
+    for _ in 0..2 {
+        rig.list_some();
+    }
     for write in [delete("/e4"), delete("/e2"), delete("/e1")].into_iter() {
         rig.elsewhere(write);
     }
@@ -157,7 +164,7 @@ fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
     let mut rig = rig_with(&["/a"], SliceLimits::MIN);
     let [closed, closing, open] = [(); 3].map(|()| rig.connect());
     for slot in [closed, closing, open].into_iter() {
-        ask_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]);
+        request_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]);
     }
     rig.list_some();
     rig.close(closed);

@@ -1,7 +1,7 @@
 //! Tests of a worker between a scripted replica and clients that check what they receive.
 //!
 //! [`Rig`] owns a worker, a tree, and a port that takes as many writes as a test allows. Nothing happens by
-//! itself. A test sends a frame ([`Rig::ask`]), lets the replica apply the oldest write that it took
+//! itself. A test sends a frame ([`Rig::request`]), lets the replica apply the oldest write that it took
 //! ([`Rig::apply`]) or a write of another client ([`Rig::elsewhere`]), and passes the results to the worker
 //! ([`Rig::hand_over`]). As in the server, the worker gets all queued results before the next frame.
 //!
@@ -60,10 +60,10 @@ struct Sent {
     reads: Vec<u8>,
 }
 
-/// A replica that takes requests while there is room, and does nothing with them.
+/// A replica that takes requests while there is capacity, and does nothing with them.
 #[derive(Default)]
 struct Script {
-    room: usize,
+    capacity: usize,
     /// A write waits for the tree's lock.
     is_contended: bool,
     logged: Zxid,
@@ -74,7 +74,7 @@ struct Script {
 
 impl Port for Script {
     fn has_capacity(&self) -> bool {
-        self.writes.len() < self.room
+        self.writes.len() < self.capacity
     }
 
     fn should_yield(&self) -> bool {
@@ -83,7 +83,9 @@ impl Port for Script {
 
     fn write(&mut self, _tree: &Tree, request: &WriteRequest<'_>) {
         let WriteRequest { conn, session, identities: who, xid, op, body, reads, .. } = *request;
-        let (who, body, reads) = (who.clone(), body.to_vec(), reads.to_vec());
+        let who = who.clone();
+        let body = body.to_vec();
+        let reads = reads.to_vec();
         self.writes.push_back(Sent { conn, session, who, xid, op, body, reads });
     }
 
@@ -112,7 +114,7 @@ struct InFlight {
 #[derive(Debug)]
 struct Client {
     id: ConnId,
-    asked: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlight>,
     last_zxid: Zxid,
     /// Its watches, each with the zxid of the reply that confirmed it.
     watching: BTreeMap<(WatchKind, String), Zxid>,
@@ -126,7 +128,7 @@ impl Client {
     fn new(id: ConnId) -> Client {
         Client {
             id,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             last_zxid: Zxid::ZERO,
             watching: BTreeMap::new(),
             unaccounted: false,
@@ -149,6 +151,7 @@ impl Client {
     fn event(&mut self, zxid: Zxid, event: WatcherEvent<'_>) -> String {
         use EventType::*;
         let line = format!("{:?} {} @{}", event.kind, event.path, zxid.0);
+
         // Events that setWatches makes have no zxid.
         if zxid != Zxid(-1) {
             assert!(zxid > self.last_zxid, "{line} comes after a reply @{}", self.last_zxid.0);
@@ -164,24 +167,27 @@ impl Client {
     }
 
     fn answer(&mut self, header: ReplyHeader, d: &mut Decoder<'_>) -> String {
-        let asked = self.asked.pop_front().unwrap_or_else(|| panic!("no request was left for {header:?}"));
-        let xid = if asked.op == OpCode::Ping { Xid::PING } else { asked.xid };
-        assert_eq!(header.xid, xid, "a reply out of order; {asked:?} is next");
+        let request = self.in_flight.pop_front().unwrap_or_else(|| panic!("no request was left for {header:?}"));
+        let xid = if request.op == OpCode::Ping { Xid::PING } else { request.xid };
+        assert_eq!(header.xid, xid, "a reply out of order; {request:?} is next");
+
         if header.zxid.0 > 0 {
             assert!(header.zxid >= self.last_zxid, "zxid {} after {}", header.zxid, self.last_zxid);
             self.last_zxid = header.zxid;
         }
+
         let Xid(xid) = header.xid;
         let missing = header.error == ErrorCode::NoNode.code();
-        if header.error == 0 || (missing && asked.op == OpCode::Exists) {
-            self.watching.extend(asked.watch.map(|watch| (watch, header.zxid)));
-            self.unaccounted |= asked.op == OpCode::SetWatches;
+        if header.error == 0 || (missing && request.op == OpCode::Exists) {
+            self.watching.extend(request.watch.map(|watch| (watch, header.zxid)));
+            self.unaccounted |= request.op == OpCode::SetWatches;
         }
         if header.error != 0 {
             let error = ErrorCode::from_code(header.error).expect("a code that clients know");
             return format!("{xid}: {error:?} @{}", header.zxid.0);
         }
-        let body = match Response::decode(asked.op, d).expect("a valid body for the operation") {
+
+        let body = match Response::decode(request.op, d).expect("a valid body for the operation") {
             Response::Empty | Response::Zero | Response::Sasl(None) => String::new(),
             Response::Sasl(Some(_)) => panic!("there is no next step"),
             Response::Multi(results) => results.iter().fold(String::new(), |text, result| {
@@ -260,10 +266,11 @@ impl Rig {
             access,
             login: None,
         };
+
         Rig {
             worker: Worker::new(options),
             tree: Tree::new(1),
-            port: Script { room: usize::MAX, ..Script::default() },
+            port: Script { capacity: usize::MAX, ..Script::default() },
             sequencer,
             zxid: 0,
             now: Duration::from_secs(1),
@@ -285,9 +292,10 @@ impl Rig {
     /// Adds a connection with a new session.
     fn connect(&mut self) -> u32 {
         let slot = self.accept();
-        let room = std::mem::replace(&mut self.port.room, usize::MAX);
+        let capacity = std::mem::replace(&mut self.port.capacity, usize::MAX);
         assert!(!self.raw(slot, &hello(SessionId::NONE).to_vec()), "nothing is read before the reply");
-        self.port.room = room;
+        self.port.capacity = capacity;
+
         self.sessions += 1;
         self.welcome(slot, Some((SessionId(self.sessions), TIMEOUT_MS)));
         assert_eq!(self.bytes(slot).len(), 4 + 36);
@@ -310,7 +318,7 @@ impl Rig {
     }
 
     /// Sends a request whose reply the client then expects.
-    fn ask(&mut self, slot: u32, xid: i32, request: Request<'_>) -> bool {
+    fn request(&mut self, slot: u32, xid: i32, request: Request<'_>) -> bool {
         let watch = match request {
             Request::GetData(r) | Request::Exists(r) if r.watch => Some((WatchKind::Data, r.path.to_owned())),
             Request::GetChildren(r) | Request::GetChildren2(r) if r.watch => {
@@ -318,15 +326,17 @@ impl Rig {
             }
             _ => None,
         };
+
         let client = self.clients.get_mut(&slot).expect("a client");
-        client.asked.push_back(InFlight { xid: Xid(xid), op: request.op(), watch });
+        client.in_flight.push_back(InFlight { xid: Xid(xid), op: request.op(), watch });
         self.raw(slot, &frame(xid, request.op().code(), &request.to_vec()))
     }
 
-    /// Sequences and applies a write, and notes the changes.
+    /// Sequences and applies a write, and records the changes.
     fn carry_out(
         &mut self,
-        (session, who): (SessionId, &Identities),
+        session: SessionId,
+        who: &Identities,
         xid: Xid,
         op: OpCode,
         body: &[u8],
@@ -338,9 +348,11 @@ impl Rig {
         let bytes = self
             .sequencer
             .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
+
         let entry = TxnEntry::decode(&bytes).expect("encoded here");
         let applied = self.tree.apply(&entry, Some(&mut self.changes));
         self.sequencer.applied(zxid);
+
         let (error, response) = build_reply(&entry.txn, &applied);
         let mut reply = Vec::new();
         put_frame(&mut reply, |out| {
@@ -356,10 +368,12 @@ impl Rig {
         let Some(Sent { conn, session, who, xid, op, body, reads }) = self.port.writes.pop_front() else {
             return false;
         };
+
         let access = AccessOptions::default();
         let view = View { tree: &self.tree, access: &access, who: &who, session };
         answer_piggybacked(&view, conn, &reads, &mut self.open);
-        let (zxid, reply, last) = self.carry_out((session, &who), xid, op, &body);
+
+        let (zxid, reply, last) = self.carry_out(session, &who, xid, op, &body);
         let start = self.open.bytes.len();
         self.open.bytes.extend(reply);
         let frame = start..self.open.bytes.len();
@@ -369,7 +383,7 @@ impl Rig {
 
     /// The replica applies a write from a client of another worker.
     fn elsewhere(&mut self, request: Request<'_>) {
-        self.carry_out((SOMEBODY, &Identities::NOBODY), Xid(1), request.op(), &request.to_vec());
+        self.carry_out(SOMEBODY, &Identities::NOBODY, Xid(1), request.op(), &request.to_vec());
     }
 
     /// Ends the current delivery. Later results go into another one.
@@ -408,7 +422,7 @@ impl Rig {
 
     /// Runs until no request is left.
     fn settle(&mut self) {
-        self.port.room = usize::MAX;
+        self.port.capacity = usize::MAX;
         loop {
             self.list_some();
             self.retry();
@@ -423,10 +437,10 @@ impl Rig {
         self.some_bytes(slot, usize::MAX)
     }
 
-    /// The same, but at most `room` bytes, as if the socket took no more.
-    fn some_bytes(&mut self, slot: u32, room: usize) -> Vec<u8> {
+    /// The same, but at most `capacity` bytes, as if the socket took no more.
+    fn some_bytes(&mut self, slot: u32, capacity: usize) -> Vec<u8> {
         let (out, _) = self.worker.output(slot).expect("an open connection");
-        let bytes = out.rest()[..room.min(out.rest().len())].to_vec();
+        let bytes = out.rest()[..capacity.min(out.rest().len())].to_vec();
         out.advance(bytes.len());
         self.worker.sent(slot);
         bytes
@@ -440,13 +454,15 @@ impl Rig {
 
     /// A client reads these bytes.
     fn read(&mut self, slot: u32, bytes: &[u8]) -> Vec<String> {
-        let (mut rest, mut lines) = (bytes, Vec::new());
+        let mut rest = bytes;
+        let mut lines = Vec::new();
         let client = self.clients.get_mut(&slot).expect("a client");
         while let Some((len, after)) = rest.split_first_chunk::<4>() {
             let (frame, after) = after.split_at(u32::from_be_bytes(*len) as usize);
             lines.push(client.read(frame));
             rest = after;
         }
+
         assert!(rest.is_empty(), "half a frame");
         lines
     }

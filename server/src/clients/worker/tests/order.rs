@@ -7,12 +7,12 @@ fn replies_leave_in_request_order() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
     let a = rig.connect();
-    rig.ask(a, 1, set("/a"));
-    rig.ask(a, 2, get("/a"));
-    rig.ask(a, 3, Request::Ping);
-    rig.ask(a, 4, set("/a"));
-    rig.ask(a, 5, set("/missing"));
-    rig.ask(a, 6, get("/a"));
+    rig.request(a, 1, set("/a"));
+    rig.request(a, 2, get("/a"));
+    rig.request(a, 3, Request::Ping);
+    rig.request(a, 4, set("/a"));
+    rig.request(a, 5, set("/missing"));
+    rig.request(a, 6, get("/a"));
     assert_eq!(rig.received(a), [""; 0], "the reads wait for the write before them");
     assert_eq!(rig.sent(), [1], "a write behind a held read is not sent, because the read must not see it");
     rig.apply();
@@ -30,7 +30,7 @@ fn writes_do_not_wait_for_writes() {
     let mut rig = Rig::new();
     let a = rig.connect();
     for xid in 1..=5 {
-        assert!(rig.ask(a, xid, create(&format!("/{xid}"))));
+        assert!(rig.request(a, xid, create(&format!("/{xid}"))));
     }
     assert_eq!(rig.sent(), [1, 2, 3, 4, 5]);
     assert_eq!(rig.worker.outstanding(), 5);
@@ -42,13 +42,14 @@ fn writes_do_not_wait_for_writes() {
 #[test]
 fn a_connection_does_not_wait_for_the_writes_of_others() {
     let mut rig = Rig::new();
-    let (a, b) = (rig.connect(), rig.connect());
-    rig.ask(a, 1, create("/a"));
-    rig.ask(b, 1, get("/a"));
-    rig.ask(b, 2, Request::Ping);
+    let a = rig.connect();
+    let b = rig.connect();
+    rig.request(a, 1, create("/a"));
+    rig.request(b, 1, get("/a"));
+    rig.request(b, 2, Request::Ping);
     assert_eq!(rig.received(b), ["1: NoNode @0", "-2: ok @0"]);
     rig.apply();
-    rig.ask(b, 3, get("/a"));
+    rig.request(b, 3, get("/a"));
     assert_eq!(rig.received(b), ["3: ok new v0 @1"]);
     assert_eq!(rig.received(a), ["1: ok /a @1"]);
 }
@@ -58,11 +59,11 @@ fn an_event_comes_before_the_reply_to_the_write_that_caused_it() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
     let a = rig.connect();
-    rig.ask(a, 1, watch("/a"));
-    rig.ask(a, 2, children("/a"));
-    rig.ask(a, 3, exists("/a/b"));
-    rig.ask(a, 4, set("/a"));
-    rig.ask(a, 5, create("/a/b"));
+    rig.request(a, 1, watch("/a"));
+    rig.request(a, 2, children("/a"));
+    rig.request(a, 3, exists("/a/b"));
+    rig.request(a, 4, set("/a"));
+    rig.request(a, 5, create("/a/b"));
     while rig.apply() {}
     rig.hand_over();
     let expected = [
@@ -89,11 +90,11 @@ fn events_and_replies_come_in_zxid_order() {
         }
         let a = rig.connect();
         for (xid, path) in [(1, "/a"), (2, "/b"), (3, "/c")] {
-            rig.ask(a, xid, watch(path));
+            rig.request(a, xid, watch(path));
         }
         rig.received(a);
-        rig.ask(a, 4, set("/b"));
-        rig.ask(a, 5, delete("/b"));
+        rig.request(a, 4, set("/b"));
+        rig.request(a, 5, delete("/b"));
         for step in 0..4 {
             match step {
                 0 => rig.elsewhere(set("/a")),
@@ -104,7 +105,7 @@ fn events_and_replies_come_in_zxid_order() {
                 rig.cut();
             }
         }
-        rig.ask(a, 6, get("/c"));
+        rig.request(a, 6, get("/c"));
         let expected = [
             "NodeDataChanged /a @4",
             "NodeDataChanged /b @5",
@@ -123,15 +124,15 @@ fn the_events_of_a_multi_come_together() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/old"));
     let a = rig.connect();
-    rig.ask(a, 1, exists("/new"));
-    rig.ask(a, 2, watch("/old"));
-    rig.ask(a, 3, children("/"));
+    rig.request(a, 1, exists("/new"));
+    rig.request(a, 2, watch("/old"));
+    rig.request(a, 3, children("/"));
     rig.received(a);
     let mut ops = Vec::new();
     let request = CreateRequest { path: "/new", data: None, acl: AclList::OPEN, flags: 0 };
     MultiOp::Create(request).encode_into(&mut ops);
     MultiOp::Delete(PathVersion { path: "/old", version: 0 }).encode_into(&mut ops);
-    rig.ask(a, 4, Request::Multi(MultiRequest::from_encoded(2, &ops)));
+    rig.request(a, 4, Request::Multi(MultiRequest::from_encoded(2, &ops)));
     rig.settle();
     let expected = ["NodeCreated /new @2", "NodeChildrenChanged / @2", "NodeDeleted /old @2", "4: ok @2"];
     assert_eq!(rig.received(a), expected);
@@ -141,14 +142,15 @@ fn the_events_of_a_multi_come_together() {
 fn a_watch_is_not_fired_by_a_change_that_the_read_has_seen() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     // B already has a watch, so this worker gets the changes.
-    rig.ask(b, 1, watch("/a"));
+    rig.request(b, 1, watch("/a"));
     rig.received(b);
     rig.elsewhere(set("/a"));
     rig.cut();
     rig.elsewhere(set("/a"));
-    rig.ask(a, 1, watch("/a"));
+    rig.request(a, 1, watch("/a"));
     rig.settle();
     assert_eq!(rig.received(a), ["1: ok set v2 @3"]);
     assert_eq!(rig.received(b), ["NodeDataChanged /a @2"]);
@@ -167,9 +169,9 @@ fn a_held_read_is_answered_after_every_event_that_it_may_reflect() {
             rig.elsewhere(create(path));
         }
         let a = rig.connect();
-        rig.ask(a, 1, watch("/b"));
-        rig.ask(a, 2, set("/a"));
-        rig.ask(a, 3, get("/b"));
+        rig.request(a, 1, watch("/b"));
+        rig.request(a, 2, set("/a"));
+        rig.request(a, 3, get("/b"));
         assert_eq!(rig.received(a), ["1: ok new v0 @2"]);
         rig.apply();
         if cut {
@@ -191,8 +193,8 @@ fn a_watch_that_a_held_read_sets_is_not_fired_by_what_the_read_has_seen() {
             rig.elsewhere(create(path));
         }
         let a = rig.connect();
-        rig.ask(a, 1, set("/a"));
-        rig.ask(a, 2, watch("/b"));
+        rig.request(a, 1, set("/a"));
+        rig.request(a, 2, watch("/b"));
         rig.apply();
         if cut {
             rig.cut();
@@ -214,8 +216,8 @@ fn a_pipeline_of_writes_and_reads_is_sent_at_once() {
     rig.elsewhere(create("/a"));
     let a = rig.connect();
     for xid in [1, 3, 5] {
-        rig.ask(a, xid, set("/a"));
-        rig.ask(a, xid + 1, get("/a"));
+        rig.request(a, xid, set("/a"));
+        rig.request(a, xid + 1, get("/a"));
     }
     assert_eq!(rig.sent(), [1, 3, 5]);
     rig.settle();
@@ -231,7 +233,7 @@ fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_
     rig.elsewhere(create("/a"));
     let a = rig.connect();
     for (xid, request) in (1..).zip([set("/a"), watch("/a"), watch("/missing"), set("/a"), create("/missing")]) {
-        rig.ask(a, xid, request);
+        rig.request(a, xid, request);
     }
     assert_eq!(rig.sent(), [1, 4, 5]);
     assert!(rig.worker.wants_all_changes());
@@ -250,7 +252,7 @@ fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
     let mut rig = Rig::new();
     let a = rig.connect();
     for (xid, request) in (1..).zip([create("/a"), watch("/a"), create("/b")]) {
-        rig.ask(a, xid, request);
+        rig.request(a, xid, request);
     }
     rig.worker.close(a);
     assert_eq!(rig.connect(), a, "the slot is used again");

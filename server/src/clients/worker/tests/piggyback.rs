@@ -16,7 +16,7 @@ fn pipeline(writes: &[Request<'_>], read: Request<'_>) -> (Rig, u32) {
 
     let reads = (0..READS).map(|_| read);
     for (xid, request) in (1..).zip(writes.iter().copied().chain(reads).chain([set("/a")])) {
-        rig.ask(slot, xid, request);
+        rig.request(slot, xid, request);
     }
     (rig, slot)
 }
@@ -24,7 +24,7 @@ fn pipeline(writes: &[Request<'_>], read: Request<'_>) -> (Rig, u32) {
 /// Reads all replies, and returns the most bytes that were queued for the client at once.
 fn drain(rig: &mut Rig, slot: u32) -> usize {
     let mut peak = 0;
-    while !rig.clients[&slot].asked.is_empty() {
+    while !rig.clients[&slot].in_flight.is_empty() {
         rig.settle();
         assert!(!rig.is_closing(slot));
 

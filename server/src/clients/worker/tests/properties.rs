@@ -23,13 +23,14 @@ enum Step {
     HandOver,
     Retry,
     ListSome,
-    Room(usize),
+    Capacity(usize),
     Read(usize),
     Reconnect(usize),
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (conn, node) = (|| 0..3usize, || 0..3usize);
+    let conn = || 0..3usize;
+    let node = || 0..3usize;
     prop_oneof![
         4 => conn().prop_map(Step::SetOwn),
         4 => conn().prop_map(Step::GetOwn),
@@ -44,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => Just(Step::HandOver),
         2 => Just(Step::Retry),
         3 => Just(Step::ListSome),
-        2 => (0..5usize).prop_map(Step::Room),
+        2 => (0..5usize).prop_map(Step::Capacity),
         2 => conn().prop_map(Step::Read),
         1 => conn().prop_map(Step::Reconnect),
     ]
@@ -68,11 +69,11 @@ impl Life {
         Life { slot: rig.connect(), own, xid: 0, sets: 0, expected: Vec::new() }
     }
 
-    fn ask(&mut self, rig: &mut Rig, request: Request<'_>) {
+    fn request(&mut self, rig: &mut Rig, request: Request<'_>) {
         self.xid += 1;
         // The server does not read a socket while the worker wants no more.
         if rig.worker.wants_more(self.slot) {
-            rig.ask(self.slot, self.xid, request);
+            rig.request(self.slot, self.xid, request);
         }
     }
 
@@ -101,7 +102,9 @@ proptest! {
         rig.port.is_contended = is_contended;
         let shared = ["/x", "/x/y", "/z"];
         rig.elsewhere(create("/x"));
-        (0..children_of_x).for_each(|number| rig.elsewhere(create(&format!("/x/{number}"))));
+        for number in 0..children_of_x {
+            rig.elsewhere(create(&format!("/x/{number}")));
+        }
         let mut count = 0;
         let mut lives: Vec<Life> = (0..3).map(|_| Life::new(&mut rig, &mut count)).collect();
         for step in steps {
@@ -110,7 +113,7 @@ proptest! {
                     let life = &mut lives[conn];
                     let own = life.own.clone();
                     life.sets += i32::from(rig.worker.wants_more(life.slot));
-                    life.ask(&mut rig, set(&own));
+                    life.request(&mut rig, set(&own));
                 }
                 Step::GetOwn(conn) => {
                     let life = &mut lives[conn];
@@ -118,17 +121,17 @@ proptest! {
                     if rig.worker.wants_more(life.slot) {
                         life.expected.push(life.sets);
                     }
-                    life.ask(&mut rig, get(&own));
+                    life.request(&mut rig, get(&own));
                 }
-                Step::Set(conn, node) => lives[conn].ask(&mut rig, set(shared[node])),
+                Step::Set(conn, node) => lives[conn].request(&mut rig, set(shared[node])),
                 Step::Watch(conn, kind, node) => {
                     // Not getData: its reply would be counted as a read of the connection's own node.
                     let request = if kind == 0 { children(shared[node]) } else { exists(shared[node]) };
-                    lives[conn].ask(&mut rig, request);
+                    lives[conn].request(&mut rig, request);
                 }
-                Step::Create(conn, node) => lives[conn].ask(&mut rig, create(shared[node])),
-                Step::Delete(conn, node) => lives[conn].ask(&mut rig, delete(shared[node])),
-                Step::Ping(conn) => lives[conn].ask(&mut rig, Request::Ping),
+                Step::Create(conn, node) => lives[conn].request(&mut rig, create(shared[node])),
+                Step::Delete(conn, node) => lives[conn].request(&mut rig, delete(shared[node])),
+                Step::Ping(conn) => lives[conn].request(&mut rig, Request::Ping),
                 Step::Elsewhere(0, node) => rig.elsewhere(create(shared[node])),
                 Step::Elsewhere(1, node) => rig.elsewhere(delete(shared[node])),
                 Step::Elsewhere(_, node) => rig.elsewhere(set(shared[node])),
@@ -141,7 +144,7 @@ proptest! {
                 Step::HandOver => rig.hand_over(),
                 Step::Retry => rig.retry(),
                 Step::ListSome => rig.list_some(),
-                Step::Room(room) => rig.port.room = room,
+                Step::Capacity(capacity) => rig.port.capacity = capacity,
                 Step::Read(conn) => lives[conn].read(&mut rig),
                 Step::Reconnect(conn) => {
                     lives[conn].read(&mut rig);
@@ -157,7 +160,7 @@ proptest! {
             life.read(&mut rig);
             let client = &rig.clients[&life.slot];
             prop_assert_eq!(client.own_versions.len(), life.expected.len());
-            prop_assert!(client.asked.is_empty());
+            prop_assert!(client.in_flight.is_empty());
             prop_assert!(rig.worker.wants_more(life.slot));
             for ((kind, path), zxid) in &client.watching {
                 let stat = rig.tree.find(path).map(|id| rig.tree.stat(id));

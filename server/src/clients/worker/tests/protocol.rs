@@ -10,12 +10,12 @@ fn a_ping_is_always_answered_with_the_xid_of_pings() {
     rig.elsewhere(create("/a"));
     let a = rig.connect();
     for xid in [-2, 55, 0, i32::MIN] {
-        rig.ask(a, xid, Request::Ping);
+        rig.request(a, xid, Request::Ping);
         assert_eq!(rig.received(a), ["-2: ok @1"]);
     }
     // A ping is answered in request order, like any other request.
-    rig.ask(a, 1, set("/a"));
-    rig.ask(a, -2, Request::Ping);
+    rig.request(a, 1, set("/a"));
+    rig.request(a, -2, Request::Ping);
     assert_eq!(rig.received(a), [""; 0]);
     rig.settle();
     assert_eq!(rig.received(a), ["1: ok v1 @2", "-2: ok @2"]);
@@ -42,10 +42,10 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
 fn an_unknown_operation_waits_for_its_turn_and_drops_later_requests() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
+    rig.request(a, 1, create("/a"));
     rig.raw(a, &frame(2, 99, &[]));
-    rig.ask(a, 3, create("/b"));
-    rig.ask(a, 4, Request::Ping);
+    rig.request(a, 3, create("/b"));
+    rig.request(a, 4, Request::Ping);
     rig.settle();
     let bytes = rig.bytes(a);
     assert_eq!(bytes.len(), 4 + 16 + 4 + 2 + 4 + 16, "only the reply to the create and the refusal");
@@ -86,7 +86,7 @@ fn nothing_is_sent_after_the_last_reply() {
         let mut rig = Rig::new();
         rig.elsewhere(create("/a"));
         let a = rig.connect();
-        rig.ask(a, 1, watch("/a"));
+        rig.request(a, 1, watch("/a"));
         last_word(&mut rig, a);
         assert!(rig.is_closing(a));
         rig.bytes(a);
@@ -102,8 +102,8 @@ fn nothing_is_sent_after_the_last_reply() {
 fn a_connection_that_lost_its_session_gets_no_replies() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, 2, get("/a"));
+    rig.request(a, 1, create("/a"));
+    rig.request(a, 2, get("/a"));
     let conn = rig.clients[&a].id;
     rig.open.items.push(Item::Close { conn });
     rig.settle();
@@ -115,9 +115,9 @@ fn a_connection_that_lost_its_session_gets_no_replies() {
 fn the_reply_to_close_session_is_the_last() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, 2, get("/a"));
-    rig.ask(a, 3, Request::CloseSession);
+    rig.request(a, 1, create("/a"));
+    rig.request(a, 2, get("/a"));
+    rig.request(a, 3, Request::CloseSession);
     rig.raw(a, &frame(4, OpCode::GetAcl.code(), &Request::GetAcl("/a").to_vec()));
     rig.raw(a, &frame(5, OpCode::Create.code(), &create("/b").to_vec()));
     rig.apply();
@@ -196,14 +196,14 @@ fn a_refused_session_is_answered_with_zeros_and_closed() {
 
 #[test]
 fn the_handshake_is_passed_on_with_a_timeout_within_the_limits() {
-    for (asked, given) in [(1, 4000), (-5, 4000), (4000, 4000), (9000, 9000), (10_000_000, 40_000)] {
+    for (requested, given) in [(1, 4000), (-5, 4000), (4000, 4000), (9000, 9000), (10_000_000, 40_000)] {
         let mut rig = Rig::new();
         let new = rig.accept();
-        rig.raw(new, &ConnectRequest { timeout_ms: asked, ..hello(SessionId::NONE) }.to_vec());
+        rig.raw(new, &ConnectRequest { timeout_ms: requested, ..hello(SessionId::NONE) }.to_vec());
         assert_eq!(rig.port.opened, [(rig.clients[&new].id, given)]);
         for password in [Some(&[7; 16][..]), None, Some(&[])] {
             let known = rig.accept();
-            let request = ConnectRequest { timeout_ms: asked, password, ..hello(SessionId(5)) };
+            let request = ConnectRequest { timeout_ms: requested, password, ..hello(SessionId(5)) };
             rig.raw(known, &request.to_vec());
             let expected = (rig.clients[&known].id, SessionId(5), password.unwrap_or_default().to_vec(), given);
             assert_eq!(rig.port.renewed.pop(), Some(expected));
@@ -263,7 +263,7 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
         (OpCode::Multi, &null_path, ErrorCode::MarshallingError),
         (OpCode::Sync, &not_utf8[..4], ErrorCode::MarshallingError),
     ] {
-        rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(1), op, watch: None });
+        rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(1), op, watch: None });
         assert!(rig.raw(a, &frame(1, op.code(), body)));
         assert_eq!(rig.received(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
     }
@@ -271,7 +271,7 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
     assert!(rig.port.writes.is_empty());
     let data = [&[0; 4][..], &not_utf8[..6], &[0, 0, 0, 2], b"/a"].concat();
     let lists = [&[0; 8][..], &[0, 0, 0, 2], &data[4..], &[0; 8]].concat();
-    rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(2), op: OpCode::SetWatches, watch: None });
+    rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(2), op: OpCode::SetWatches, watch: None });
     assert!(rig.raw(a, &frame(2, OpCode::SetWatches.code(), &lists)));
     assert_eq!(rig.received(a), ["NodeDeleted /\u{fffd} @-1", "NodeDeleted /a @-1", "2: ok @0"]);
 }
@@ -308,13 +308,13 @@ fn replies_and_watches_of_reads_follow_the_protocol_reference() {
         (Request::GetAcl("/missing"), "NoNode", 3),
     ];
     for (request, expected, watches) in rows {
-        rig.ask(a, 1, request);
+        rig.request(a, 1, request);
         assert_eq!(rig.received(a), [format!("1: {expected} @4")], "{request:?}");
         assert_eq!(rig.worker.watches().len(), watches, "{request:?}");
     }
     // The root can be read by its other name, but a watch on that name never fires.
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
-    rig.ask(a, 2, children(""));
+    rig.request(a, 2, children(""));
     rig.elsewhere(create("/c"));
     rig.hand_over();
     assert_eq!(rig.received(a).len(), 1);
@@ -334,13 +334,13 @@ fn a_multi_read_answers_each_read_by_itself() {
     for op in ops.iter() {
         op.encode_into(&mut raw);
     }
-    rig.ask(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+    rig.request(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
     assert_eq!(rig.received(a), ["1: ok [c b] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
     let mut write = Vec::new();
     MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
     let body = MultiRequest::from_encoded(1, &write).to_vec();
-    rig.clients.get_mut(&a).unwrap().asked.push_back(InFlight { xid: Xid(2), op: OpCode::MultiRead, watch: None });
+    rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(2), op: OpCode::MultiRead, watch: None });
     rig.raw(a, &frame(2, OpCode::MultiRead.code(), &body));
     assert_eq!(rig.received(a), ["2: MarshallingError @3"]);
 }
@@ -352,8 +352,8 @@ fn persistent_watches_fire_until_they_are_removed() {
     let mut rig = Rig::new();
     let a = rig.connect();
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
-    rig.ask(a, 1, Request::AddWatch("/a", AddWatchMode::Recursive));
-    rig.ask(a, 2, Request::AddWatch("/b", AddWatchMode::Persistent));
+    rig.request(a, 1, Request::AddWatch("/a", AddWatchMode::Recursive));
+    rig.request(a, 2, Request::AddWatch("/b", AddWatchMode::Persistent));
     assert_eq!(rig.received(a), ["1: ok @0", "2: ok @0"]);
     for request in [create("/a"), create("/a/b"), set("/a/b"), set("/a/b"), create("/b"), create("/b/c"), set("/b")] {
         rig.elsewhere(request);
@@ -377,7 +377,7 @@ fn persistent_watches_fire_until_they_are_removed() {
         (7, Request::RemoveWatches("/b", WatcherType::Any), "ok"),
         (8, Request::CheckWatches("/b", WatcherType::Any), "NoWatcher"),
     ] {
-        rig.ask(a, xid, request);
+        rig.request(a, xid, request);
         assert_eq!(rig.received(a), [format!("{xid}: {expected} @7")]);
     }
     rig.elsewhere(set("/a"));
@@ -386,7 +386,8 @@ fn persistent_watches_fire_until_they_are_removed() {
     // After a reconnect the watches are set again. They do not report changes that the client has missed.
     let mut names = Vec::new();
     corral_proto::jute::put_string(&mut names, "/a");
-    let (one, none) = (StrList::from_encoded(1, &names), StrList::EMPTY);
+    let one = StrList::from_encoded(1, &names);
+    let none = StrList::EMPTY;
     let again = SetWatchesRequest {
         relative_zxid: Zxid(1),
         data: none,
@@ -395,7 +396,7 @@ fn persistent_watches_fire_until_they_are_removed() {
         persistent: none,
         recursive: one,
     };
-    rig.ask(a, 9, Request::SetWatches2(again));
+    rig.request(a, 9, Request::SetWatches2(again));
     assert_eq!(rig.received(a), ["9: ok @8"]);
     rig.elsewhere(set("/a/b"));
     rig.hand_over();
@@ -410,8 +411,8 @@ fn no_event_is_sent_for_a_node_that_the_client_may_not_read() {
     let acl = AclList::from_encoded(&blind).unwrap();
     rig.elsewhere(create("/a"));
     let a = rig.connect();
-    rig.ask(a, 1, watch("/a"));
-    rig.ask(a, 2, exists("/secret"));
+    rig.request(a, 1, watch("/a"));
+    rig.request(a, 2, exists("/secret"));
     rig.received(a);
     rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/a", acl, version: -1 }));
     rig.elsewhere(set("/a"));
@@ -438,9 +439,10 @@ fn set_watches_reports_missed_changes() {
         }
         raw
     };
-    let (data, exist, child) =
-        (list(&["/old", "/set", "/gone", "/grown"]), list(&["/old", "/coming"]), list(&["/old", "/grown", "/gone"]));
-    rig.ask(
+    let data = list(&["/old", "/set", "/gone", "/grown"]);
+    let exist = list(&["/old", "/coming"]);
+    let child = list(&["/old", "/grown", "/gone"]);
+    rig.request(
         a,
         -8,
         Request::SetWatches(SetWatchesRequest {
@@ -478,18 +480,19 @@ fn set_watches_reports_missed_changes() {
 #[test]
 fn an_active_session_is_reported_once_for_all_its_requests() {
     let mut rig = Rig::new();
-    let (a, b) = (rig.connect(), rig.connect());
+    let a = rig.connect();
+    let b = rig.connect();
     let _ = rig.accept();
     assert_eq!(rig.worker.take_active_sessions(), []);
-    rig.ask(a, 1, Request::Ping);
-    rig.ask(a, 1, Request::Ping);
+    rig.request(a, 1, Request::Ping);
+    rig.request(a, 1, Request::Ping);
     assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
     assert_eq!(rig.worker.take_active_sessions(), []);
-    rig.ask(b, 1, create("/b"));
-    rig.ask(a, 1, Request::Ping);
+    rig.request(b, 1, create("/b"));
+    rig.request(a, 1, Request::Ping);
     assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101), SessionId(0x102)]);
     // A client has its whole time-out for the way back, also if the server has closed the connection.
-    rig.ask(a, 1, Request::Ping);
+    rig.request(a, 1, Request::Ping);
     rig.worker.hang_up(a);
     assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
 }
@@ -502,8 +505,8 @@ fn a_session_that_was_silent_for_long_is_reported_at_once() {
     for (silent_ms, is_long) in [(TIMEOUT_MS / 3, false), (TIMEOUT_MS / 2 + 1, true), (TIMEOUT_MS / 2, false)] {
         rig.worker.take_active_sessions();
         rig.now += Duration::from_millis(silent_ms as u64);
-        rig.ask(a, 1, Request::Ping);
-        rig.ask(a, 1, Request::Ping);
+        rig.request(a, 1, Request::Ping);
+        rig.request(a, 1, Request::Ping);
         let expected = if is_long { vec![SessionId(0x101)] } else { vec![] };
         assert_eq!(rig.worker.take_returned_sessions(), expected, "{silent_ms} ms");
         assert_eq!(rig.worker.take_returned_sessions(), []);
@@ -514,9 +517,9 @@ fn a_session_that_was_silent_for_long_is_reported_at_once() {
 fn the_latency_of_a_held_request_counts_from_its_arrival() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
+    rig.request(a, 1, create("/a"));
     rig.now += Duration::from_micros(300);
-    rig.ask(a, 2, get("/a"));
+    rig.request(a, 2, get("/a"));
     rig.now += Duration::from_micros(200);
     rig.settle();
     assert_eq!(rig.received(a).len(), 2);
@@ -529,19 +532,25 @@ fn the_latency_of_a_held_request_counts_from_its_arrival() {
     assert_eq!((counters.last_op, counters.last_xid, counters.last_zxid), (Some(OpCode::GetData), Xid(2), Zxid(1)));
 }
 
-/// Section 3.9 of the protocol reference. A prefix is compared as a string, so `/a` also matches `/ab`.
-#[test]
-fn get_ephemerals_lists_own_nodes_and_get_all_children_number_counts_all() {
+/// Returns a rig and a connection. The tree has persistent nodes, and ephemeral nodes of this session and of another.
+fn rig_with_ephemerals() -> (Rig, u32) {
     let mut rig = Rig::new();
     let a = rig.connect();
     for (path, flags) in [("/a", 0), ("/a/mine", 1), ("/ab", 1), ("/b", 0), ("/b/c", 0)] {
-        rig.ask(a, 1, Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags }));
+        rig.request(a, 1, Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags }));
         rig.apply();
         rig.hand_over();
     }
     rig.elsewhere(Request::Create(CreateRequest { path: "/theirs", data: None, acl: AclList::OPEN, flags: 1 }));
     rig.hand_over();
     rig.received(a);
+    (rig, a)
+}
+
+/// Section 3.9 of the protocol reference. A prefix is compared as a string, so `/a` also matches `/ab`.
+#[test]
+fn get_ephemerals_lists_own_nodes() {
+    let (mut rig, a) = rig_with_ephemerals();
     for (prefix, expected) in [
         (None, "[/a/mine /ab]"),
         (Some(""), "[/a/mine /ab]"),
@@ -550,13 +559,18 @@ fn get_ephemerals_lists_own_nodes_and_get_all_children_number_counts_all() {
         (Some("/a/"), "[/a/mine]"),
         (Some("/none"), "[]"),
     ] {
-        rig.ask(a, 2, Request::GetEphemerals(prefix));
+        rig.request(a, 2, Request::GetEphemerals(prefix));
         assert_eq!(rig.received(a), [format!("2: ok {expected} @6")], "{prefix:?}");
     }
+}
+
+#[test]
+fn get_all_children_number_counts_all_descendants() {
+    let (mut rig, a) = rig_with_ephemerals();
     for (path, expected) in [("/", "9"), ("/a", "1"), ("/b", "1"), ("/b/c", "0")] {
-        rig.ask(a, 3, Request::GetAllChildrenNumber(path));
+        rig.request(a, 3, Request::GetAllChildrenNumber(path));
         assert_eq!(rig.received(a), [format!("3: ok {expected} @6")], "{path:?}");
     }
-    rig.ask(a, 4, Request::GetAllChildrenNumber("/none"));
+    rig.request(a, 4, Request::GetAllChildrenNumber("/none"));
     assert_eq!(rig.received(a), ["4: NoNode @6"]);
 }

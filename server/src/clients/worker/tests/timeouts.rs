@@ -14,8 +14,9 @@ fn timeouts(rig: &Rig, slot: u32) -> [Option<Duration>; 2] {
 #[test]
 fn a_session_is_active_while_backpressure_keeps_its_connection_from_being_read() {
     let mut rig = Rig::with_outstanding_max(1);
-    let (a, _idle) = (rig.connect(), rig.connect());
-    assert!(!rig.ask(a, 1, create("/a")), "the replica has too many requests");
+    let a = rig.connect();
+    let _idle = rig.connect();
+    assert!(!rig.request(a, 1, create("/a")), "the replica has too many requests");
     for _ in 0..3 {
         assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
     }
@@ -49,8 +50,8 @@ fn a_session_is_active_while_its_client_makes_progress_with_a_long_reply() {
 #[test]
 fn a_waiting_handshake_times_out_only_after_its_client_has_closed() {
     let mut rig = Rig::new();
-    for room in [0, 1] {
-        rig.port.room = room;
+    for capacity in [0, 1] {
+        rig.port.capacity = capacity;
         let slot = rig.accept();
         assert_eq!(timeouts(&rig, slot), [Some(HANDSHAKE_TIMEOUT); 2]);
         rig.raw(slot, &hello(SessionId::NONE).to_vec());
@@ -62,8 +63,8 @@ fn a_waiting_handshake_times_out_only_after_its_client_has_closed() {
 fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_restarts_the_timeout() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.ask(a, 1, create("/a"));
-    rig.ask(a, 2, create("/b"));
+    rig.request(a, 1, create("/a"));
+    rig.request(a, 2, create("/b"));
     assert_eq!(timeouts(&rig, a), [None, Some(rig.now + TIMEOUT)]);
     rig.now += 10 * TIMEOUT;
     rig.apply();
@@ -77,8 +78,10 @@ fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_r
 #[test]
 fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_session_active_until_then() {
     let mut rig = Rig::new();
-    let (writer, idle, new) = (rig.connect(), rig.connect(), rig.accept());
-    rig.ask(writer, 1, create("/a"));
+    let writer = rig.connect();
+    let idle = rig.connect();
+    let new = rig.accept();
+    rig.request(writer, 1, create("/a"));
     rig.worker.take_active_sessions();
     rig.worker.begin_shutdown();
     rig.worker.hang_up_answered();
