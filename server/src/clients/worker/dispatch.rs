@@ -163,6 +163,7 @@ impl Worker {
         let is_auth_request = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
         if !is_auth_request && !self.options.access.is_authenticated(identities) {
             tracing::warn!(
+                target: "corral_server::clients::worker",
                 "a client at {} is refused: it has not authenticated as this server requires",
                 login::describe(identities)
             );
