@@ -158,7 +158,8 @@ fn a_failed_measurement_is_repeated_and_erases_no_round() {
 #[test]
 fn an_interrupted_pass_counts_for_no_cell() {
     let Simulation { options, plan, .. } = Simulation::new("/a /b --load 1x1", &[], false);
-    let (stop, mut visits) = (AtomicBool::new(false), 0);
+    let stop = AtomicBool::new(false);
+    let mut visits = 0;
     let mut comparison = Comparison::new(&options, &plan, Testbed::Local(TargetDirs::default()), 1, &stop);
     comparison.run(None, |_| (), &mut |_, _, _, _, results| {
         visits += 1;

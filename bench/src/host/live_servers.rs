@@ -154,7 +154,8 @@ mod tests {
     #[test]
     fn directories_come_from_options_and_from_the_configuration() {
         let process = tempfile::tempdir_in(".").unwrap();
-        let (root, cwd) = (process.path().join("root"), process.path().join("cwd"));
+        let root = process.path().join("root");
+        let cwd = process.path().join("cwd");
         for dir in [&root, &cwd].into_iter() {
             fs::create_dir(dir).unwrap();
         }
@@ -165,7 +166,8 @@ mod tests {
 
     #[test]
     fn a_lock_belongs_to_one_process_and_one_device() {
-        let (locks, device) = ("1: FLOCK  ADVISORY  WRITE 812 103:02:1835 0 EOF\n", rustix::fs::makedev(259, 2));
+        let locks = "1: FLOCK  ADVISORY  WRITE 812 103:02:1835 0 EOF\n";
+        let device = rustix::fs::makedev(259, 2);
         assert!(holds_lock(locks, 812, device));
         assert!(!holds_lock(locks, 12, device));
         assert!(!holds_lock(locks, 812, device + 1));

@@ -27,6 +27,7 @@ impl Sample {
             fs::create_dir_all(full_path.parent().unwrap()).unwrap();
             full_path
         };
+
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             if let Some((path, content)) = line.split_once(" = ") {
                 let full_path = full_path(path);
@@ -42,6 +43,7 @@ impl Sample {
                 symlink(target, full_path).unwrap();
             }
         }
+
         let root = Root::sample(dir.path());
         let system = System::read(&root, Ok(()));
         let host = Host { cpu: Cpu::read(&root), cgroup: Cgroup::read(&root), system, network: Vec::new() };
@@ -208,7 +210,8 @@ fn only_an_ssd_that_is_mostly_free_is_called_empty() {
 #[test]
 fn logical_volumes_on_one_sata_disk() {
     let sample = Sample::new(include_str!("samples/lvm-on-sata-ssd.txt"));
-    let (log, snapshots) = (sample.storage("/srv/log", "252:0"), sample.storage("/srv/data", "252:1"));
+    let log = sample.storage("/srv/log", "252:0");
+    let snapshots = sample.storage("/srv/data", "252:1");
     assert_eq!((log.journal.as_deref(), log.block_device.as_ref().unwrap().name.as_str()), (Some("ordered"), "dm-0"));
     let (disk, settings) = log.disks().next().unwrap();
     assert_eq!((disk.model.as_deref(), disk.rotational), (Some("SATA SSD"), Some(false)));

@@ -243,7 +243,8 @@ mod tests {
 
     #[test]
     fn a_live_server_keeps_a_third_of_the_free_space() {
-        let (shared, unused) = (volume(Some(30_000), &["Corral (pid 7)"]), volume(Some(30_000), &[]));
+        let shared = volume(Some(30_000), &["Corral (pid 7)"]);
+        let unused = volume(Some(30_000), &[]);
         assert_eq!((shared.margin(10_064 * MIB), shared.margin(10_063 * MIB)), (Some(0), None));
         assert_eq!((unused.margin(576 * MIB), unused.margin(575 * MIB)), (Some(0), None));
         assert!(shared.admit(20_000 * MIB).is_ok());

@@ -22,6 +22,7 @@ fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> CreateRequest<'a> {
 fn use_everything(client: &mut BlockingClient) {
     let read = |path, watch| PathWatch { path, watch };
     let large = vec![7; 900_000];
+
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"someone:secret") }).unwrap();
     client.request(&Request::Create(create("/made here", b"secret", 0))).unwrap();
     let named = match client.request(&Request::Create2(create("/made here/x-", b"", 3))).unwrap() {
@@ -30,16 +31,19 @@ fn use_everything(client: &mut BlockingClient) {
     };
     client.request(&Request::GetData(read(&named, true))).unwrap();
     client.request(&Request::SetData(SetDataRequest { path: "/old/b", data: Some(&large), version: 0 })).unwrap();
+
     let mut parts = Vec::new();
     MultiOp::Check(PathVersion { path: "/old/b", version: 1 }).encode_into(&mut parts);
     MultiOp::Create(create("/old/y-", b"12345", 2)).encode_into(&mut parts);
     client.request(&Request::Multi(MultiRequest::from_encoded(2, &parts))).unwrap();
+
     client.request(&Request::Exists(read("/never", false))).unwrap_err();
     client
         .pipeline(&[Request::GetChildren(read("/", false)), Request::Ping, Request::Sync(Some("/old"))], |_, _, _| {})
         .unwrap();
     client.request(&Request::Delete(PathVersion { path: &named, version: -1 })).unwrap();
     client.request(&Request::Create(create("/made here", b"", 0))).unwrap_err();
+
     match client.request(&Request::GetData(read("/old/b", false))).unwrap() {
         Response::Data(data, _) => assert!(data == Some(&large), "a large value passes unchanged"),
         other => panic!("{other:?}"),
@@ -263,7 +267,8 @@ fn each_side_may_use_tls() {
     let dir = temp_dir();
     let (settings, file) = certify(dir.path());
     let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
-    let (secure, file) = (server.secure.unwrap(), file.display());
+    let secure = server.secure.unwrap();
+    let file = file.display();
     let options = format!(" --client-configuration {file}");
     let security = client_security(Some(&dir.path().join("client.cfg"))).unwrap();
     for (number, secure_clients) in ["", " --secure-clients"].into_iter().enumerate() {

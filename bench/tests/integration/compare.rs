@@ -47,9 +47,10 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
     let side = |name: &str, ops_per_s: &[(&str, f64)]| -> Vec<String> {
         let runs = ops_per_s.iter().flat_map(|it| [0.9, 1.0, 1.0, 1.1].map(|factor| (it.0, it.1 * factor)));
         let write = |(nth, (workload, ops_per_s)): (usize, (&str, f64))| {
-            let (mut report, file) = (REPORT.clone(), format!("{name}{nth}.json"));
-            (report["environment"]["parameters"]["workload"], report["ops_per_s"]) =
-                (json!(workload), json!(ops_per_s));
+            let mut report = REPORT.clone();
+            let file = format!("{name}{nth}.json");
+            report["environment"]["parameters"]["workload"] = json!(workload);
+            report["ops_per_s"] = json!(ops_per_s);
             report["environment"]["unix_seconds"] = json!(nth);
             fs::write(dir.path().join(&file), report.to_string()).unwrap();
             file
@@ -88,16 +89,8 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
 #[test]
 fn runs_on_different_trees_are_not_compared() {
     let dir = temp_dir();
-    let write = |(nth, (name, tree, keys)): (usize, (&str, Option<&str>, usize))| {
-        let mut report = REPORT.clone();
-        report["environment"]["unix_seconds"] = json!(nth);
-        let parameters = report["environment"]["parameters"].as_object_mut().unwrap();
-        parameters.remove("tree");
-        parameters.extend(tree.map(|tree| ("tree".to_owned(), json!(tree))));
-        parameters["keys"] = json!(keys);
-        fs::write(dir.path().join(name), report.to_string()).unwrap();
-    };
-    let (flat, deep) = (Some("flat"), Some("deep"));
+    let flat = Some("flat");
+    let deep = Some("deep");
     let files = [
         ("old", None, 1_000),
         ("flat", flat, 1_000),
@@ -105,7 +98,16 @@ fn runs_on_different_trees_are_not_compared() {
         ("a", deep, 1_000_000),
         ("b", deep, 1_000_000),
     ];
-    files.into_iter().enumerate().for_each(write);
+    for (nth, (name, tree, keys)) in files.into_iter().enumerate() {
+        let mut report = REPORT.clone();
+        report["environment"]["unix_seconds"] = json!(nth);
+        let parameters = report["environment"]["parameters"].as_object_mut().unwrap();
+        parameters.remove("tree");
+        parameters.extend(tree.map(|tree| ("tree".to_owned(), json!(tree))));
+        parameters["keys"] = json!(keys);
+        fs::write(dir.path().join(name), report.to_string()).unwrap();
+    }
+
     for (arguments, expected, words) in [
         ("old flat", 0, "same machine and settings"),
         ("flat small", 2, "a run on a flat tree with one on a deep tree of 1,000 keys"),
@@ -122,7 +124,8 @@ fn runs_on_different_trees_are_not_compared() {
 #[test]
 fn a_condition_decides_the_exit_code() {
     let dir = temp_dir();
-    let (before, after) = (four(dir.path(), "a", 1000.0), four(dir.path(), "b", 1500.0));
+    let before = four(dir.path(), "a", 1000.0);
+    let after = four(dir.path(), "b", 1500.0);
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%", "ops < -5%"], &before, &after);
     assert!(code == Some(1), "{code:?} {text}");
     assert!(text.contains("  changed"), "{code:?} {text}");
@@ -138,7 +141,8 @@ fn a_condition_decides_the_exit_code() {
 #[test]
 fn too_few_repeats_decide_nothing() {
     let dir = temp_dir();
-    let (a, b) = (with_p99(dir.path(), "a.json", 1000.0), with_p99(dir.path(), "b.json", 1200.0));
+    let a = with_p99(dir.path(), "a.json", 1000.0);
+    let b = with_p99(dir.path(), "b.json", 1200.0);
     let (code, text) = compare(dir.path(), &[&a, &b]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.starts_with("same machine and settings"), "{text}");
@@ -166,7 +170,8 @@ fn only_complete_and_valid_runs_count_and_each_once() {
     let interrupted = change("interrupted.json", "interrupted", json!(true));
     let invalid =
         change("invalid.json", "problems", json!([{"kind": "generator_busy", "why": "the generator was busy"}]));
-    let (before, after) = (four(dir.path(), "a", 1000.0), four(dir.path(), "b", 1500.0));
+    let before = four(dir.path(), "a", 1000.0);
+    let after = four(dir.path(), "b", 1500.0);
     fs::copy(dir.path().join(&before[0]), dir.path().join("copy.json")).unwrap();
     let more = [&before[..], &["copy.json".to_owned(), interrupted.clone(), invalid]].concat();
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%"], &more, &after);

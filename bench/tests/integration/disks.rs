@@ -49,11 +49,13 @@ fn list<'a>(report: &'a Value, name: &str) -> &'a [Value] {
 
 #[test]
 fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
-    let (logs, data) = (temp_dir(), temp_dir());
+    let logs = temp_dir();
+    let data = temp_dir();
     // The second port is in use, so the cells with it fail and the others do not.
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let ports = format!("clientPort=0,{}", taken.local_addr().unwrap().port());
-    let (log_dir, data_dir) = (logs.path().to_str().unwrap(), data.path().to_str().unwrap());
+    let log_dir = logs.path().to_str().unwrap();
+    let data_dir = data.path().to_str().unwrap();
     let axes = ["--log-dir", log_dir, "--data-dir", data_dir, "--log-io", "pwrite", "--log-sync", "fdatasync,none"];
     let (table, report) =
         compare(data.path(), &[&axes[..], &["--load", "1x1", "--rounds", "2", "-o", &ports]].concat());
@@ -169,7 +171,8 @@ fn a_setting_that_the_host_refuses_fails_its_cell() {
 
 #[test]
 fn a_directory_in_memory_never_wins() {
-    let (dir, memory) = (temp_dir(), Path::new("/dev/shm"));
+    let dir = temp_dir();
+    let memory = Path::new("/dev/shm");
     let mounts = fs::read_to_string("/proc/mounts").unwrap();
     assert!(mounts.contains(" /dev/shm tmpfs "), "this test needs a tmpfs at /dev/shm");
     let dirs = ["--log-dir", dir.path().to_str().unwrap(), "--log-dir", memory.to_str().unwrap()];
@@ -248,8 +251,8 @@ fn an_interrupt_after_the_first_verdict_has_a_report() {
     let first = verdicts.next().expect("a line when everything was measured once");
     assert!(first.contains(" s, 1x1: pwrite/"), "{first}");
     signal(run.id(), libc::SIGINT);
-    // Nobody may wait for a reader.
-    verdicts.for_each(drop);
+    // Drain the pipe, so that the process does not block on it.
+    for _ in verdicts {}
     let output = finish(run);
     let (table, _) = text(&output);
     assert!(output.status.success(), "{table}");

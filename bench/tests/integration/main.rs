@@ -33,7 +33,8 @@ const BURST: &str = "--rate 100000 --duration 2ms";
 
 /// Deletes the lock of a killed run, as the expiry of its session would. Sessions can then have a long timeout.
 fn expire(server: &Server, run: &str) {
-    let (mut client, path) = (server.client(), &run.replace("/run-", "/lock-"));
+    let mut client = server.client();
+    let path = &run.replace("/run-", "/lock-");
     let lock = client.request(&Request::Exists(PathWatch { path, watch: false })).unwrap();
     assert!(matches!(lock, Response::Stat(stat) if stat.ephemeral_owner != SessionId::NONE), "{lock:?}");
     client.request(&Request::Delete(PathVersion { path, version: -1 })).unwrap();
@@ -41,7 +42,8 @@ fn expire(server: &Server, run: &str) {
 
 /// Renders the report of a load as HTML. The throughput is fixed, because the page of a run without any has no summary.
 fn page(report: &Value) -> String {
-    let (dir, mut report) = (temp_dir(), report.clone());
+    let dir = temp_dir();
+    let mut report = report.clone();
     report["ops_per_s"] = 1000.into();
     fs::write(dir.path().join("run.json"), report.to_string()).unwrap();
     succeed(bench("report run.json").current_dir(dir.path()));

@@ -62,7 +62,8 @@ fn an_interrupt_reports_what_was_measured() {
     let run = Process::spawn(&mut load(&[&stub], "--duration 10m --rate 0.5 --connections 1 --json -"));
     wait_until("the load has begun", || stub.writes() > 0);
     let output = interrupt(run);
-    let (report, table): (Value, _) = (serde_json::from_slice(&output.stdout).unwrap(), text(&output.stderr));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let table = text(&output.stderr);
     assert_eq!((output.status.code(), &report["interrupted"]), (Some(130), &true.into()), "{table}");
     assert!(report["latency_us"]["p99"].is_null(), "{report}");
     assert!(report["seconds"].as_f64() < Some(60.0), "{report}");
@@ -96,7 +97,8 @@ fn a_load_on_a_server_of_its_own_says_so_first() {
 fn the_histogram_files_have_the_latencies_of_the_report() {
     // The last requests are answered after the measured time.
     let stub = Stub::start(&[(400, 600, Fault::Stall)]);
-    let (hgrm, hlog) = (temp_file(), temp_file());
+    let hgrm = temp_file();
+    let hlog = temp_file();
     let files = format!("--hgrm {} --hlog {}", hgrm.path().display(), hlog.path().display());
     let (_, report, _) =
         measure(&[&stub], &format!("--duration 500ms --rate 1000 --connections 2 --interval 125ms {files}"));

@@ -37,7 +37,8 @@ fn witness(dir: &Path) -> (Process, String) {
 fn write(dir: &Path, witness: &str, arguments: &[&str]) -> (Process, BufReader<ChildStderr>) {
     let mut command = powercut(dir, &[arguments, &["--size", "8", "--witness", witness]].concat());
     let mut writer = Process::spawn(command.stderr(Stdio::piped()));
-    let (mut messages, mut printed) = (BufReader::new(writer.stderr.take().unwrap()), String::new());
+    let mut messages = BufReader::new(writer.stderr.take().unwrap());
+    let mut printed = String::new();
     while !printed.contains("Pull the plug") {
         assert!(messages.read_line(&mut printed).unwrap() > 0, "{printed}");
     }

@@ -27,7 +27,8 @@ fn a_saved_prediction_gives_the_same_one_again() {
     let again = predict(dir.path(), &["--from", "one.json", "--load", "1x1", "--p99", "1us", "--json", "two.json"]);
     assert_eq!(String::from_utf8(again.stdout).unwrap(), text);
     let read = |name: &str| serde_json::from_slice::<Value>(&fs::read(dir.path().join(name)).unwrap()).unwrap();
-    let (one, two) = (read("one.json"), read("two.json"));
+    let one = read("one.json");
+    let two = read("two.json");
     assert_eq!((&one["service_times"], &one["predictions"]), (&two["service_times"], &two["predictions"]));
     let row = &one["predictions"][0]["rows"][0];
     assert!(row["load"] == "1x1", "{row}");

@@ -27,8 +27,8 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         ("--for postgres --p99 0", Some(false), " is too slow for PostgreSQL: "),
         ("--for zookeeper", None, " commits per second, which is "),
     ] {
-        let (code, arguments) =
-            (i32::from(fits == Some(false)), format!("probe . {options} --quick --json report.json"));
+        let code = i32::from(fits == Some(false));
+        let arguments = format!("probe . {options} --quick --json report.json");
         let done = bench(dir.path(), &arguments).output().unwrap();
         let text = String::from_utf8(done.stdout.clone()).unwrap();
         assert_eq!(done.status.code(), Some(code), "{text}{}", stderr(&done));
@@ -41,6 +41,11 @@ fn the_exit_code_says_whether_a_disk_is_good_enough() {
         fs::remove_file(dir.path().join("report.json")).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
+}
+
+#[test]
+fn invalid_arguments_are_refused_in_one_line() {
+    let dir = temp_dir();
     for (arguments, words) in [
         ("probe none --for etcd", "cannot access none"),
         ("probe . --for mysql", "[possible values: corral, etcd, postgres, kafka, zookeeper, redis]"),
@@ -93,7 +98,9 @@ fn measured_hosts_and_links_give_a_prediction() {
     assert!(link["round_trip_us"]["50"].as_f64() > Some(0.0), "{link}");
     assert!(link["large_p50_us"].as_f64() > Some(0.0), "{link}");
     // Fixed times keep the prediction independent of the speed of this machine.
-    link["round_trip_us"].as_object_mut().unwrap().values_mut().for_each(|us| *us = json!(50));
+    for us in link["round_trip_us"].as_object_mut().unwrap().values_mut() {
+        *us = json!(50);
+    }
     link["large_p50_us"] = json!(60);
     fs::write(dir.path().join("link.json"), measured.to_string()).unwrap();
 

@@ -95,8 +95,10 @@ fn a_sweep_ends_when_a_worker_leaves() {
     let [leaving, other] = [(); 2].map(|()| worker(&server, arguments));
     ready_workers(&server, "ready.2");
     signal(leaving.id(), libc::SIGINT);
-    let (left, output) = (finish(leaving), finish(other));
-    let (report, table) = (report(&output), text(&output.stderr));
+    let left = finish(leaving);
+    let output = finish(other);
+    let report = report(&output);
+    let table = text(&output.stderr);
     assert_eq!((left.status.code(), output.status.code()), (Some(130), Some(3)), "{table}");
     assert!(report["incomplete"].as_str().unwrap().contains("exited"), "{report:#}");
     assert!(report["points"][0].is_object(), "{report:#}");

@@ -83,10 +83,12 @@ fn check(page: &Path) -> Vec<Value> {
         let requests = browser.events.iter().filter(|(method, _)| method == "Network.requestWillBeSent");
         assert_eq!(requests.count(), 1, "the page itself, and nothing else, at {text}");
     }
+
     assert!(papers[0] == papers[2], "{papers:?}");
     assert!(papers[1] == papers[3], "{papers:?}");
     assert!(papers[0] != papers[1], "{papers:?}");
     assert!(page.metadata().unwrap().len() < 500_000);
+
     let headings = browser.evaluate("[...document.querySelectorAll('h2')].map(it => it.textContent)");
     headings.as_array().unwrap().clone()
 }

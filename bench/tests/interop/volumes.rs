@@ -8,7 +8,8 @@ const WARNING: &str = "WARNING: a live server uses the volume of ";
 
 #[test]
 fn zookeeper_is_found_on_its_volume_only() {
-    let (image, other) = (Image::new("ext4", 64), Image::new("ext4", 64));
+    let image = Image::new("ext4", 64);
+    let other = Image::new("ext4", 64);
     // The configuration and the output of the server are on the other volume, and do not count as its data.
     let data = format!("dataDir={}", image.path().join("data").display());
     let server = Standalone::start(Release::V3_9, &other.path().join("zoo"), &data, &[]);

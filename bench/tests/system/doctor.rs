@@ -22,7 +22,8 @@ fn bad_mount_options_are_found() {
     image.unmount();
     image.mount_with("loop,nobarrier,data=journal");
     let dir = temp_dir();
-    let (config, json) = (dir.path().join("zoo.cfg"), dir.path().join("report.json"));
+    let config = dir.path().join("zoo.cfg");
+    let json = dir.path().join("report.json");
     fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", text(image.path()))).unwrap();
     let (output, stderr) = doctor(&["--config", text(&config), "--json", text(&json)]);
     let table = String::from_utf8(output.stdout).unwrap();

@@ -10,7 +10,8 @@ use std::process::Stdio;
 #[test]
 fn two_hosts_are_measured_over_their_network() {
     let bench = Path::new(env!("CARGO_BIN_EXE_corral-bench"));
-    let (dir, network) = (temp_dir(), Network::new([10, 77, 0], 2));
+    let dir = temp_dir();
+    let network = Network::new([10, 77, 0], 2);
     let mut listening = Process::spawn(network.inside(1, bench).args(["probe", "--listen"]).stdout(Stdio::piped()));
     let mut line = String::new();
     BufReader::new(listening.stdout.take().unwrap()).read_line(&mut line).unwrap();

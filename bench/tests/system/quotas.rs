@@ -13,7 +13,8 @@ fn a_throttled_run_names_the_quota_and_gives_no_verdict() {
     } else {
         ("/sys/fs/cgroup", "cpu.max", "5000 100000")
     };
-    let (dir, group) = (temp_dir(), Path::new(root).join(format!("corral-test-{}", std::process::id())));
+    let dir = temp_dir();
+    let group = Path::new(root).join(format!("corral-test-{}", std::process::id()));
     fs::create_dir(&group).unwrap();
     fs::write(group.join(file), quota).unwrap();
     let outputs = [

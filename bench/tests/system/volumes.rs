@@ -58,12 +58,14 @@ fn end(child: Process) -> (Option<i32>, String) {
 
 #[test]
 fn a_load_ends_with_a_report_before_the_volume_is_full() {
-    let (live, out) = (LiveServer::on_volume_of(128), temp_dir());
+    let live = LiveServer::on_volume_of(128);
+    let out = temp_dir();
     let json = out.path().join("report.json");
     // Without purging, the log grows for as long as the load runs.
     let arguments = "load --dir DIR -o autopurge.purgeInterval=0 --warmup 0 --duration 100s --connections 4 --keys 10 \
                      --value-size 50000 --json";
-    let (before, mut least) = (live.free(), u64::MAX);
+    let before = live.free();
+    let mut least = u64::MAX;
     let mut run = Process::spawn(bench(arguments, &live.dir).arg(&json));
     eventually_within(4 * WAIT_MAX, "the load ends", || {
         least = least.min(live.free());
@@ -103,7 +105,8 @@ fn what_would_fill_the_volume_is_refused() {
     let mut line = String::new();
     BufReader::new(witness.stdout.take().unwrap()).read_line(&mut line).unwrap();
     // Each of the two directories alone would fit.
-    let (second, address) = (live.dir.parent().unwrap(), line.trim_end().rsplit(' ').next().unwrap());
+    let second = live.dir.parent().unwrap();
+    let address = line.trim_end().rsplit(' ').next().unwrap();
     let mut powercut = bench(&format!("powercut --witness {address} --size 400 DIR"), &live.dir);
     let powercut = end(Process::spawn(powercut.arg(second)));
     drop(witness);

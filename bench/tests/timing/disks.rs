@@ -10,7 +10,8 @@ use std::time::Instant;
 /// At 2 ms per write, 400 ms yield at most a fifth of the 1,000 writes that a p99 needs.
 #[test]
 fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
-    let (dir, slow) = (temp_dir(), SlowDisk::new(2, &[]));
+    let dir = temp_dir();
+    let slow = SlowDisk::new(2, &[]);
     std::os::unix::fs::symlink(slow.path(), dir.path().join("slow")).unwrap();
     let arguments = "disks slow --load 1x1 --rounds 1 --max-duration 1m --log-io pwrite --log-sync fdatasync \
                      --json report.json --html report.html";
@@ -25,7 +26,8 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     assert!(!text.contains("best"), "{text}");
 
     let report: Value = serde_json::from_slice(&std::fs::read(dir.path().join("report.json")).unwrap()).unwrap();
-    let (table, row) = (&report["tables"][0], &report["tables"][0]["rows"][0]);
+    let table = &report["tables"][0];
+    let row = &report["tables"][0]["rows"][0];
     assert!(row["p50_us"].as_f64() > Some(2_000.0), "{text}");
     assert!(row["writes"].as_u64() >= Some(1_000), "{text}");
     assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1, "{table}");
@@ -53,7 +55,8 @@ fn the_latency_of_the_log_is_a_part_of_the_latency_of_the_client() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it measures time")]
 fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {
-    let (dir, started) = (temp_dir(), Instant::now());
+    let dir = temp_dir();
+    let started = Instant::now();
     let (code, report, text) = outcome(&bench("disks --json -").current_dir(dir.path()).output().unwrap());
     assert!(code == Some(0), "{:?}: {text}", started.elapsed());
     assert!(started.elapsed().as_secs() < 240, "{:?}: {text}", started.elapsed());

@@ -30,7 +30,8 @@ fn a_lost_connection_shows_its_requests_and_the_exact_outage() {
     assert_eq!(report["latency_us"]["count"], report["requests"]["due"]);
     let max_us = report["latency_us"]["max"].as_f64().unwrap();
     assert!((90e3..1_000e3).contains(&max_us), "a lost request waited for 100 ms, not {max_us} us");
-    let (silence, attempts) = (report["longest_silence_ms"].as_u64().unwrap(), &report["connection_errors"]["total"]);
+    let silence = report["longest_silence_ms"].as_u64().unwrap();
+    let attempts = &report["connection_errors"]["total"];
     assert!((1_255..1_400).contains(&silence), "the outage took 1260 ms, and {silence} ms are reported");
     assert!(attempts.as_u64().unwrap() >= 100, "4 clients try every 10 ms for a second: {attempts}");
     assert_eq!((code, problems(&report), &report["reconnects"]), (Some(4), vec!["outage"], &4.into()));

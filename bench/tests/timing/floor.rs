@@ -45,10 +45,13 @@ fn pg_test_fsync() -> Option<PathBuf> {
 fn ratios(rounds: usize) -> [[f64; 3]; 3] {
     let pg_test_fsync = pg_test_fsync().expect("this test needs pg_test_fsync of PostgreSQL; run .ci/install");
     let dir = temp_dir();
+
     // A write is faster on the processor that takes the disk's interrupts, so all programs get the same one.
-    let (allowed, mut one) = (sched_getaffinity(None).unwrap(), CpuSet::new());
+    let allowed = sched_getaffinity(None).unwrap();
+    let mut one = CpuSet::new();
     one.set((0..CpuSet::MAX_CPU).rfind(|cpu| allowed.is_set(*cpu)).unwrap());
     sched_setaffinity(None, &one).unwrap();
+
     let mut pairs: [Vec<(f64, f64)>; 3] = Default::default();
     for _ in 0..rounds {
         let floor = probe(dir.path(), &["--quick"]);
@@ -64,6 +67,7 @@ fn ratios(rounds: usize) -> [[f64; 3]; 3] {
         pairs[2].push((postgres["mean_us"].as_f64().unwrap(), test_fsync(&pg_test_fsync, dir.path())));
     }
     sched_setaffinity(None, &allowed).unwrap();
+
     println!(
         "\n| µs, medians of {rounds} | corral-bench probe | the other program | ratio (95 %) |\n|---|---:|---:|---:|"
     );
@@ -98,6 +102,7 @@ fn fio(dir: &Path, arguments: &[&str]) -> f64 {
     command.args(["--time_based", "--runtime=1", "--lat_percentiles=1", "--output-format=json"]).args(arguments);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
+
     // Notes may stand before the report.
     let text = String::from_utf8(output.stdout).unwrap();
     let report: Value = serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap();
@@ -105,6 +110,7 @@ fn fio(dir: &Path, arguments: &[&str]) -> f64 {
     let p50 = |part: &str| job[part]["lat_ns"]["percentile"]["50.000000"].as_f64().unwrap_or(0.0) / 1e3;
     assert!(p50("write") > 0.0, "{job:#}");
     fs::remove_file(dir.join("floor.0.0")).unwrap();
+
     // With `fdatasync`, the sync is counted by itself.
     p50("write") + p50("sync")
 }

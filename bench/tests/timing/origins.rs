@@ -47,8 +47,12 @@ fn a_reader_is_a_neighbour() {
     let file = neighbours_file(&disk);
     let burst = || {
         fadvise(&file, 0, None, Advice::DontNeed).unwrap();
-        offsets().for_each(|at| fadvise(&file, at, NonZero::new(REQUEST_BYTES), Advice::WillNeed).unwrap());
-        offsets().for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
+        for at in offsets() {
+            fadvise(&file, at, NonZero::new(REQUEST_BYTES), Advice::WillNeed).unwrap();
+        }
+        for at in offsets() {
+            file.read_exact_at(&mut [0], at).unwrap();
+        }
     };
     assert_origin(&standalone(&disk, burst), "neighbour", &["queue", "discard"]);
 }
@@ -83,7 +87,8 @@ fn a_frozen_disk_is_the_device() {
 /// Regression test: only the first server's disk was watched, and the bytes of all members were subtracted from it.
 #[test]
 fn a_writer_on_the_disk_of_two_members_is_a_neighbour() {
-    let (disk, dir) = (SlowDisk::new(2, &[]), temp_dir());
+    let disk = SlowDisk::new(2, &[]);
+    let dir = temp_dir();
     let file = neighbours_file(&disk);
     let log_dirs = [dir.path().join("log"), disk.path().join("2"), disk.path().join("3")];
     let net = own_net();
@@ -133,19 +138,24 @@ fn neighbours_file(disk: &SlowDisk) -> File {
     let file = tempfile::tempfile_in(disk.path()).unwrap();
     // Small writes keep the page cache from using large folios, which are read and written as a whole.
     fadvise(&file, 0, None, Advice::Random).unwrap();
-    (0..REQUESTS * 2).for_each(|nth| file.write_all_at(&[1; REQUEST_BYTES as usize], nth * REQUEST_BYTES).unwrap());
+    for nth in 0..REQUESTS * 2 {
+        file.write_all_at(&[1; REQUEST_BYTES as usize], nth * REQUEST_BYTES).unwrap();
+    }
     file.sync_all().unwrap();
     file
 }
 
 fn write_burst(file: &File) {
-    offsets().for_each(|at| file.write_all_at(&[2; REQUEST_BYTES as usize], at).unwrap());
+    for at in offsets() {
+        file.write_all_at(&[2; REQUEST_BYTES as usize], at).unwrap();
+    }
     file.sync_data().unwrap();
 }
 
 /// The stalls of a server that has its log on `disk` and its snapshots elsewhere.
 fn standalone(disk: &SlowDisk, disturb: impl FnMut()) -> Vec<Value> {
-    let (dir, mut load) = (temp_dir(), bench("load"));
+    let dir = temp_dir();
+    let mut load = bench("load");
     configure(&mut load, dir.path(), &disk.path().join("log"));
     stalls(&mut load, disturb)
 }
@@ -153,7 +163,8 @@ fn standalone(disk: &SlowDisk, disturb: impl FnMut()) -> Vec<Value> {
 /// Runs `load` with one write in flight, calls `disturb` again and again meanwhile, and returns the longest stalls.
 fn stalls(load: &mut Command, mut disturb: impl FnMut()) -> Vec<Value> {
     let dir = temp_dir();
-    let (json, errors) = (dir.path().join("report.json"), dir.path().join("errors"));
+    let json = dir.path().join("report.json");
+    let errors = dir.path().join("errors");
     load.args(["--keys", "200", "--value-size", "2000", "--connections", "1", "--warmup", "0s", "--duration", "3s"]);
     load.arg("--json").arg(&json).stdout(Stdio::null()).stderr(File::create(&errors).unwrap());
     let mut child = Process::spawn(load);

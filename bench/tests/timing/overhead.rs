@@ -23,6 +23,7 @@ fn plain_p50_us(stub: &Stub) -> f64 {
         assert!(stream.read(&mut reply).unwrap() > 0);
         begin.elapsed()
     };
+
     let mut hello = Vec::new();
     let request = ConnectRequest {
         protocol_version: 0,
@@ -34,12 +35,14 @@ fn plain_p50_us(stub: &Stub) -> f64 {
     };
     put_frame(&mut hello, |out| request.encode(out));
     exchange(&hello);
+
     let write = Request::SetData(SetDataRequest { path: "/a/node", data: Some(&[7; 100]), version: -1 });
     let mut frame = Vec::new();
     put_frame(&mut frame, |out| {
         RequestHeader { xid: Xid(1), op: write.op().code() }.encode(out);
         write.encode(out);
     });
+
     let mut times: Vec<Duration> = (0..3_000).map(|_| exchange(&frame)).collect();
     times.sort();
     times[times.len() / 2].as_secs_f64() * 1e6
@@ -49,7 +52,8 @@ fn plain_p50_us(stub: &Stub) -> f64 {
 fn a_request_takes_hardly_longer_than_over_a_plain_socket() {
     let stub = Stub::start(&[]);
     // Other programs disturb single rounds. The best ones are compared.
-    let (mut plain, mut load) = (f64::INFINITY, f64::INFINITY);
+    let mut plain = f64::INFINITY;
+    let mut load = f64::INFINITY;
     for _ in 0..10 {
         plain = plain.min(plain_p50_us(&stub));
         let (_, report, _) = measure(&[&stub], "--duration 100ms --connections 1");

@@ -193,7 +193,8 @@ mod tests {
             put += 1;
         }
         let reader = thread::spawn(move || {
-            let (mut found, mut missing) = (0, 0);
+            let mut found = 0;
+            let mut missing = 0;
             for line in BufReader::new(slow).lines().skip(1) {
                 match Record::parse(format!("{}\n", line.unwrap()).as_bytes()).unwrap().what {
                     What::Missing(count) => missing += count,

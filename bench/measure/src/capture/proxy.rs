@@ -313,7 +313,8 @@ mod tests {
             scope.spawn(move || {
                 for stream in server.incoming().take(CLIENTS as usize) {
                     scope.spawn(move || {
-                        let (mut stream, mut got) = (stream.unwrap(), Vec::new());
+                        let mut stream = stream.unwrap();
+                        let mut got = Vec::new();
                         stream.read_to_end(&mut got).unwrap();
                         stream.write_all(&[&got[..], b"end"].concat()).unwrap();
                     });
@@ -322,8 +323,11 @@ mod tests {
             let clients = (0..CLIENTS).map(|client| {
                 scope.spawn(move || {
                     let sent = bytes(client, (client as usize).pow(2) * 150_000);
-                    let (mut stream, mut got) = (net::TcpStream::connect(address).unwrap(), Vec::new());
-                    sent.chunks(70_001).for_each(|part| stream.write_all(part).unwrap());
+                    let mut stream = net::TcpStream::connect(address).unwrap();
+                    let mut got = Vec::new();
+                    for part in sent.chunks(70_001) {
+                        stream.write_all(part).unwrap();
+                    }
                     stream.shutdown(Shutdown::Write).unwrap();
                     stream.read_to_end(&mut got).unwrap();
                     assert!(got == [&sent[..], b"end"].concat(), "client {client}: {} bytes", got.len());

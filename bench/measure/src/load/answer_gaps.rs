@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn silence_is_where_no_thread_had_a_reply() {
-        let (from, end) = (5 * MS, 1005 * MS);
+        let from = 5 * MS;
+        let end = 1005 * MS;
         let mut one = Silence::new(from, end);
         let mut other = one.clone();
         assert_eq!(one.longest_ms(), 1000);

@@ -94,7 +94,9 @@ mod tests {
     #[test]
     fn percentiles_have_the_columns_that_plotters_read() {
         let mut latencies = histogram();
-        (1..=1_000).for_each(|n| latencies.record(n * 10_000).unwrap());
+        for n in 1..=1_000 {
+            latencies.record(n * 10_000).unwrap();
+        }
         let text = percentiles(&latencies);
         let rows: Vec<Vec<&str>> =
             text.lines().filter(|line| !line.starts_with('#')).map(|line| line.split_whitespace().collect()).collect();

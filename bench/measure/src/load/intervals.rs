@@ -214,7 +214,8 @@ mod tests {
             recorder.past(300)
         };
         let mut merger = Merger::new(2);
-        let (one, mut other) = (thread(1), thread(10));
+        let one = thread(1);
+        let mut other = thread(10);
         other.pop();
         assert!(one.into_iter().all(|interval| merger.add(interval).is_none()));
         let merged: Vec<_> = other.into_iter().filter_map(|interval| merger.add(interval)).collect();

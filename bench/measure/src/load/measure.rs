@@ -467,7 +467,8 @@ mod tests {
         tally.answered(&request(1_450), 1_700);
         tally.lost(&request(1_300), "connection_loss", 1_999);
         tally.unanswered(&request(1_600), 2_600);
-        let (mut sum, mut replies) = (histogram(), 0);
+        let mut sum = histogram();
+        let mut replies = 0;
         for interval in tally.past_intervals(9_999).iter().filter(|interval| interval.from >= WINDOW.from) {
             sum.add(&interval.latencies).unwrap();
             replies += interval.replies;

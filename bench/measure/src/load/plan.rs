@@ -221,11 +221,13 @@ mod tests {
     #[test]
     fn a_grouped_backlog_is_complete() {
         for rate in [5_000.0, 123_456.0] {
-            let (mut count, mut last) = (0, 0);
+            let mut count = 0;
+            let mut last = 0;
             open(Arrivals::Constant, rate, 0, 1, 0).backlog(SECOND, |at, size| {
                 assert!(at >= last);
                 assert!(at < SECOND);
-                (count, last) = (count + size, at);
+                count += size;
+                last = at;
             });
             assert!(count.abs_diff(rate as u64) <= 1, "{count}");
         }

@@ -152,7 +152,9 @@ mod tests {
         let day = 86_400_000 * MS;
         let mut waits = Waits::new(0, day);
         assert_eq!(waits.longest.len() as u64, SLOTS_MAX);
-        (0..SLOTS_MAX).for_each(|nth| waits.record(nth * (day / SLOTS_MAX), MS + nth));
+        for nth in 0..SLOTS_MAX {
+            waits.record(nth * (day / SLOTS_MAX), MS + nth);
+        }
         assert_eq!(waits.stalls().len(), STALLS_MAX, "slow requests that are everywhere are not one stall");
     }
 }

@@ -272,7 +272,8 @@ mod tests {
         let per_s = |servers| {
             super::run(&Hosts::alike(&times, servers, Duration::ZERO), writes(), load, 20_000, 1).unwrap().per_s
         };
-        let (one, three) = (per_s(1), per_s(3));
+        let one = per_s(1);
+        let three = per_s(3);
         assert!((0.4..0.75).contains(&(three / one)), "{three} and {one}");
     }
 
@@ -280,7 +281,8 @@ mod tests {
     fn more_clients_share_a_write_to_the_disk() {
         let times = ServiceTimes::constant(100.0, 200.0, 20.0);
         let per_s = |connections| run(&times, 1, Load::Closed { connections, outstanding: 1 }, 1).per_s;
-        let (one, many) = (per_s(1), per_s(16));
+        let one = per_s(1);
+        let many = per_s(16);
         // Without batches, the disk would do 10,000 writes a second.
         assert!(one < 10_000.0, "{one} and {many}");
         assert!(many > 40_000.0, "{one} and {many}");

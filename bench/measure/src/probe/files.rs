@@ -289,7 +289,8 @@ mod tests {
         let cell = |sync| Cell { sync, state: State::Zeroed, ..Cell::baseline(4096) };
         assert!(files.target(&cell(LogSync::Dsync)).unwrap_err().starts_with("virtiofs"));
         for sync in [LogSync::Fdatasync, LogSync::None] {
-            let (cell, target) = (cell(sync), files.target(&cell(sync)).unwrap());
+            let cell = cell(sync);
+            let target = files.target(&cell).unwrap();
             files.put_back(&cell, target);
         }
     }

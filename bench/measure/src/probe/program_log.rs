@@ -224,7 +224,9 @@ mod tests {
                 Segment::Sparse(_) => length == 1 << 20 && blocks < length,
             };
             assert!(expected, "{program:?}: {length} bytes, {blocks} of them allocated");
-            (0..3).for_each(|_| log.change().unwrap());
+            for _ in 0..3 {
+                log.change().unwrap();
+            }
             let text = fs::read(parent.path().join("log")).unwrap();
             let numbers = [0, CHANGE, 2 * CHANGE].map(|at| u64::from_be_bytes(text[at..at + 8].try_into().unwrap()));
             assert_eq!(numbers, [0, 256, 512], "{program:?}");

@@ -155,7 +155,8 @@ mod tests {
         let mut from = sent.as_slice();
         read_handshake(&mut from).unwrap();
         assert_eq!((read_facts::<String>(&mut from), from.len()), (Ok("facts".to_owned()), 0));
-        let (mut first, mut second) = (Message::new(160), Message::new(12));
+        let mut first = Message::new(160);
+        let mut second = Message::new(12);
         let sent = [first.numbered(5), second.numbered(6)].concat();
         assert_eq!(sent.len(), 172);
         let mut answers = Vec::new();

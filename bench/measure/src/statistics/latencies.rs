@@ -359,9 +359,13 @@ mod tests {
         // 20 ms.
         let mut one = || {
             let mut latencies = histogram();
-            (0..400).for_each(|_| latencies.record(random.random_range(90_000..110_000)).unwrap());
+            for _ in 0..400 {
+                latencies.record(random.random_range(90_000..110_000)).unwrap();
+            }
             let delayed = 4 * random.random_range(0..=4);
-            (0..delayed).for_each(|_| latencies.record(random.random_range(1_000_000..20_000_000)).unwrap());
+            for _ in 0..delayed {
+                latencies.record(random.random_range(1_000_000..20_000_000)).unwrap();
+            }
             latencies
         };
         // 1.94 % of the writes are delayed, by 1 to 20 ms.

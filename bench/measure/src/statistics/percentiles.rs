@@ -54,7 +54,9 @@ mod tests {
     #[test]
     fn the_curve_ends_where_too_few_requests_were_slower() {
         let mut latencies = histogram();
-        (1..=10_000).for_each(|us| latencies.record(us * 1000).unwrap());
+        for us in 1..=10_000 {
+            latencies.record(us * 1000).unwrap();
+        }
         let curve = curve_us(&latencies, latencies.len());
         let names: Vec<&str> = curve.keys().map(String::as_str).collect();
         assert_eq!(names[..5], ["50", "70", "80", "90", "93"], "in ascending order");

@@ -200,7 +200,9 @@ mod tests {
         assert!(!one.ratios[0].is_slower());
         // The one with the lower median over all rounds can be slower in most of them.
         let [mut often_faster, steady] = [to.clone(), to.iter().map(|time| time * 1.02).collect::<Vec<f64>>()];
-        often_faster[4..6].iter_mut().for_each(|time| *time *= 3.0);
+        for time in &mut often_faster[4..6] {
+            *time *= 3.0;
+        }
         let Ranking { best, ratios } = rank(&[(true, &steady), (true, &often_faster)]).unwrap();
         assert!(median(often_faster) > median(steady), "{ratios:?}");
         assert!(best == 1, "{ratios:?}");

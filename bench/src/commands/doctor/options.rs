@@ -94,10 +94,12 @@ mod tests {
     #[test]
     fn directories_come_from_the_arguments_or_a_configuration() {
         let dir = tempfile::tempdir().unwrap();
-        let (log, data) = (dir.path().join("log"), dir.path().join("data"));
+        let log = dir.path().join("log");
+        let data = dir.path().join("data");
         fs::create_dir(&log).unwrap();
         fs::create_dir(&data).unwrap();
-        let (log, data) = (log.to_str().unwrap(), data.to_str().unwrap());
+        let log = log.to_str().unwrap();
+        let data = data.to_str().unwrap();
         let dirs = |config: Config| (config.log_dir.display().to_string(), config.data_dir.display().to_string());
         assert_eq!(dirs(server(&[log]).unwrap()), (log.into(), log.into()));
         assert_eq!(dirs(server(&[log, data]).unwrap()), (log.into(), data.into()));

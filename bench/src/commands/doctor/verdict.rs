@@ -314,8 +314,10 @@ pub(crate) mod tests {
     #[test]
     fn no_mode_is_changed_for_a_microsecond() {
         let mut in_memory = measured();
-        (in_memory.diagnostics.floor.p50_us, in_memory.diagnostics.floor_range_us) = (2.4, (2.2, 2.6));
-        (in_memory.diagnostics.modes[2].p50_us, in_memory.diagnostics.modes[2].p50_us_low) = (3.2, 3.0);
+        in_memory.diagnostics.floor.p50_us = 2.4;
+        in_memory.diagnostics.floor_range_us = (2.2, 2.6);
+        in_memory.diagnostics.modes[2].p50_us = 3.2;
+        in_memory.diagnostics.modes[2].p50_us_low = 3.0;
         let found = weighed(vec![], &in_memory, LogIo::Pwrite, LogSync::Fsync);
         assert!(found.iter().all(|finding| finding.id != "slow-log-mode"), "{found:?}");
     }

@@ -76,7 +76,8 @@ mod tests {
     fn the_limit_lies_between_the_bounds() {
         for limit in [3.0, 999.0, 1000.0, 12_345.0, 916_000.0] {
             let (steps, (low, high)) = search(limit, &[]);
-            let (low, high) = (low.unwrap(), high.unwrap());
+            let low = low.unwrap();
+            let high = high.unwrap();
             assert!(low <= limit, "{steps:?}");
             assert!(limit < high, "{steps:?}");
             assert!(high / low <= PRECISION, "{steps:?}");

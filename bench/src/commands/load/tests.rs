@@ -72,16 +72,19 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         tally: Tally::new(window, options.rate.is_some(), ns(options.run.interval)),
         scratch: Vec::new(),
     };
+
     let client = |index| {
         let open = |(rate, arrivals)| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
         let plan = options.open_loop().map_or(Plan::Closed, open);
         (Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, 0)), &context), VecDeque::new())
     };
     let mut clients: Vec<_> = (0..options.connections).map(client).collect();
+
     let last_ms = window.end / MS + DRAIN_MS;
     for ms in (0..last_ms).filter(|ms| !faults.descheduled.contains(ms)) {
         let error = if faults.refusing.contains(&ms) { ErrorCode::NoAuth.code() } else { 0 };
-        let (now, header) = (ms * MS, ReplyHeader { xid: Xid(1), zxid: Zxid(1), error });
+        let now = ms * MS;
+        let header = ReplyHeader { xid: Xid(1), zxid: Zxid(1), error };
         for (pipeline, replies) in &mut clients {
             if faults.disconnected.contains(&ms) {
                 replies.clear();
@@ -102,6 +105,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     for (pipeline, _) in clients.iter_mut() {
         pipeline.give_up(last_ms * MS, &mut context);
     }
+
     let intervals = context.tally.past_intervals(last_ms * MS);
     let measured = Measured {
         tally: context.tally,
@@ -229,7 +233,9 @@ fn a_descheduled_generator_reports_its_own_lateness() {
 
 #[test]
 fn a_sweep_finds_the_capacity_of_the_server() {
-    let (bound, mut steps, mut points) = (Duration::from_millis(500), Vec::new(), Vec::new());
+    let bound = Duration::from_millis(500);
+    let mut steps = Vec::new();
+    let mut points = Vec::new();
     while let Some(rate) = search::next(&steps, 60.0) {
         // The server takes one request at a time, for 5 ms: 200 per second.
         let mut busy_until = 0;

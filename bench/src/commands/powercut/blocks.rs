@@ -69,7 +69,8 @@ mod tests {
             fill(&mut block, run, write);
             block
         };
-        let (old, new) = (block(1), block(2));
+        let old = block(1);
+        let new = block(2);
         assert_eq!(
             [read(&old, run), read(&new, run), read(&vec![0; BLOCK], run)],
             [Found::Write(1), Found::Write(2), Found::Nothing]

@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn the_options_choose_one_part() {
-        let (both, notes) = (["d", "e"].map(PathBuf::from), Path::new("n"));
+        let both = ["d", "e"].map(PathBuf::from);
+        let notes = Path::new("n");
         let dirs = &both[..1];
         for (line, part) in [
             ("--listen l:7 --notes n", Part::Witness { listen: "l:7", notes }),
@@ -150,6 +151,10 @@ mod tests {
         ] {
             assert_eq!(parse(line).unwrap().part(), Ok(part), "{line}");
         }
+    }
+
+    #[test]
+    fn incomplete_or_invalid_options_are_refused() {
         for (line, words) in [
             ("d", "--witness"),
             ("d ./d --witness w:7", "named twice"),
@@ -168,6 +173,10 @@ mod tests {
         ] {
             assert!(parse(line).is_err(), "{line}");
         }
+    }
+
+    #[test]
+    fn the_write_mode_and_depth_are_parsed() {
         let options = parse("d --witness w:7 --mode pwrite/fdatasync --depth 8").unwrap();
         assert_eq!((options.mode, options.depth), (Some((LogIo::Pwrite, LogSync::Fdatasync)), 8));
     }

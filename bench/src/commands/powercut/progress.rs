@@ -95,7 +95,9 @@ mod tests {
         assert!(before.is_within(set));
         assert!(!set.is_within(before));
         assert!(set.is_within(set));
-        (4..63).for_each(|write| set.add(write));
+        for write in 4..63 {
+            set.add(write);
+        }
         assert_eq!(set, Acknowledged { low: 65, above: 0 });
         let mut full = Acknowledged { low: u64::MAX, above: u64::MAX };
         full.add(u64::MAX);

@@ -298,7 +298,8 @@ mod tests {
     #[test]
     fn each_write_has_its_place_and_is_found_there() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
+        let run_dir = RunDir::of(dir.path());
+        let run = Run::new(RunId(7), &mode(), 1 << 20, Location::default());
         assert_eq!(run_dir.run(), Ok(None));
         let _claim = run_dir.claim(&RealFiles).unwrap();
         let files = run_dir.make(&RealFiles, &run, &mode()).unwrap();
@@ -320,7 +321,8 @@ mod tests {
     #[test]
     fn the_traces_of_a_power_cut_are_kept_until_somebody_has_looked() {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(7), &mode(), 1 << 20, Location::default()));
+        let run_dir = RunDir::of(dir.path());
+        let run = Run::new(RunId(7), &mode(), 1 << 20, Location::default());
         let claim = run_dir.claim(&RealFiles).unwrap();
         assert!(run_dir.claim(&RealFiles).unwrap_err().contains("still writing"));
         run_dir.make(&RealFiles, &run, &mode()).unwrap();
@@ -352,7 +354,8 @@ mod tests {
     fn files_of_the_user_are_neither_deleted_nor_truncated() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let run_dir = RunDir::of(dir.path());
-        let (claim, notes) = (run_dir.claim(&RealFiles).unwrap(), run_dir.path().join("notes.txt"));
+        let claim = run_dir.claim(&RealFiles).unwrap();
+        let notes = run_dir.path().join("notes.txt");
         fs::write(&notes, "mine").unwrap();
         std::os::unix::fs::symlink("notes.txt", run_dir.path().join(CHECKED)).unwrap();
         assert!(run_dir.mark_checked().is_err());

@@ -23,10 +23,14 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let memory = Path::new("/dev/shm");
     let dir = tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(".") }).unwrap();
     let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
-    let (disk, mut random) = (SimulatedDisk::new(dir.path(), seed), SmallRng::seed_from_u64(seed));
-    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(seed), &mode, BYTES, Location::default()));
+    let disk = SimulatedDisk::new(dir.path(), seed);
+    let mut random = SmallRng::seed_from_u64(seed);
+
+    let run_dir = RunDir::of(dir.path());
+    let run = Run::new(RunId(seed), &mode, BYTES, Location::default());
     let _claim = run_dir.claim(&disk).unwrap();
     let files = run_dir.make(&disk, &run, &mode).unwrap();
+
     let mut writer = Writer::new(disk.clone(), &run, files, 4);
     let mut recorded = RunRecord { run: run.run, ..RunRecord::default() };
     while recorded.writes.low < WRITES {
@@ -42,6 +46,7 @@ fn cut(seed: u64, lies: f64) -> Verdict {
             writer.recorded(acknowledged).unwrap();
         }
     }
+
     disk.lose_power();
     check_blocks(&run_dir, &run_dir.run().unwrap().unwrap(), recorded).unwrap()
 }
@@ -72,7 +77,8 @@ fn a_disk_that_lies_is_caught() {
 fn notes_without_writes_are_no_verdict() {
     let dir = tempfile::tempdir_in(".").unwrap();
     let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
-    let (run_dir, run) = (RunDir::of(dir.path()), Run::new(RunId(1), &mode, 1 << 20, Location::default()));
+    let run_dir = RunDir::of(dir.path());
+    let run = Run::new(RunId(1), &mode, 1 << 20, Location::default());
     let _claim = run_dir.claim(&corral_engine::disk::files::RealFiles).unwrap();
     run_dir.make(&corral_engine::disk::files::RealFiles, &run, &mode).unwrap();
     let recorded = RunRecord { run: run.run, ..RunRecord::default() };

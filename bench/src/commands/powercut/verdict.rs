@@ -174,7 +174,9 @@ mod tests {
     #[test]
     fn a_write_that_was_acknowledged_early_is_checked_too() {
         let mut check = Check::new(Acknowledged { low: 5, above: 0b110 }, BLOCKS);
-        (0..BLOCKS).for_each(|block| check.add(block, Found::Nothing));
+        for block in 0..BLOCKS {
+            check.add(block, Found::Nothing);
+        }
         let verdict = check.verdict();
         assert_eq!((verdict.recorded, verdict.checked, verdict.gone, verdict.first), (7, 7, 7, Some(0)));
     }

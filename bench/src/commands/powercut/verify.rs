@@ -186,7 +186,8 @@ mod tests {
     }
 
     fn run(run: u64, location: Location) -> Run {
-        let (io, sync) = (LogIo::Pwrite, LogSync::Fdatasync);
+        let io = LogIo::Pwrite;
+        let sync = LogSync::Fdatasync;
         Run::new(RunId(run), &WriteMode { io, sync, block: BlockSize::MAX, why: String::new() }, 1 << 20, location)
     }
 

@@ -173,7 +173,9 @@ mod tests {
         let all = [Kind::Begin, Kind::Written, Kind::Ask, Kind::RunRecord].map(|kind| message(kind, kind as u64));
         let bytes: Vec<u8> = all.iter().flat_map(|message| message.encode()).collect();
         for piece in [1, 39, 40, 41, 100, 160] {
-            let (mut from, mut incoming, mut last) = (Pieces(&bytes, piece), Incoming::default(), None);
+            let mut from = Pieces(&bytes, piece);
+            let mut incoming = Incoming::default();
+            let mut last = None;
             while let Some(message) = incoming.newest(&mut from).unwrap() {
                 last = Some(message);
             }

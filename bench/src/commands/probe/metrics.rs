@@ -228,8 +228,10 @@ pub(crate) mod tests {
     #[test]
     fn the_fastest_is_the_best_and_no_mode_is_preferred() {
         let cell = |io, sync| one_at_a_time((io, sync), FLOOR_BYTES);
-        let (default, other) = (cell(LogIo::UringDirect, LogSync::Dsync), cell(LogIo::Pwrite, LogSync::Fsync));
-        let (slower, faster) = (repeats(&[102; 8], 9), repeats(&[100; 8], 9));
+        let default = cell(LogIo::UringDirect, LogSync::Dsync);
+        let other = cell(LogIo::Pwrite, LogSync::Fsync);
+        let slower = repeats(&[102; 8], 9);
+        let faster = repeats(&[100; 8], 9);
         let (best, ratios) = best(&[(default, &slower), (other, &faster)]).unwrap();
         assert_eq!(best, other);
         assert!(ratios[0].1.is_slower(), "{ratios:?}");

@@ -329,7 +329,9 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let mut rounds = FloorRounds::new(65_536);
         assert!(rounds.floor().is_none());
-        (0..2).for_each(|seed| rounds.add(dir.path(), seed, &AtomicBool::new(false)).unwrap());
+        for seed in 0..2 {
+            rounds.add(dir.path(), seed, &AtomicBool::new(false)).unwrap();
+        }
         let (floor, echo_us) = rounds.floor().unwrap();
         assert!(echo_us > 0.0);
         assert!(floor.bytes == 65_536, "{floor:?}");

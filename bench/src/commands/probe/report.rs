@@ -445,6 +445,7 @@ mod tests {
         let mut deep = all[1].clone();
         deep.cell.depth = 8;
         all.push(deep);
+
         let file_system =
             FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
         let below = BlockDevice { name: "sda".into(), logical_block_bytes: Some(4096), ..BlockDevice::default() };
@@ -453,6 +454,7 @@ mod tests {
             let cell = Cell { io: LogIo::UringDirect, sync, state: State::Zeroed, bytes, depth: 1 };
             Refused::new(&cell, "writing: Invalid argument (os error 22)", Some(&below))
         };
+
         ProbeReport {
             limit: None,
             benchmark: "probe".into(),

@@ -193,15 +193,25 @@ mod tests {
     fn facts<'a>(measured: &'a [Measured], flush: &'a Metrics, stack: &'a StorageStack) -> Facts<'a> {
         let auto = "uring-direct/dsync";
         let load_average = "1.50";
-        let (best, why_volatile, flush) = (&measured[0], None, Some(flush));
+        let best = &measured[0];
+        let why_volatile = None;
+        let flush = Some(flush);
+
         let Measured { cell, metrics: Metrics { p50_us, p99_us, .. } } = best;
-        let (mode, paced_p50_us) = (cell.mode(), Some(*p50_us));
-        let (p50_us, p99_us) = (*p50_us, *p99_us);
-        let (mean_us, rounds_p50_us) = (Some(p50_us), vec![]);
-        let (state, bytes) = (cell.state, cell.bytes);
-        let state = state.name().to_owned();
-        let floor = Floor { mode, state, bytes, p50_us, p99_us, paced_p50_us, mean_us, rounds_p50_us };
-        let (engine, echo, ratios) = (flush, flush, &[]);
+        let floor = Floor {
+            mode: cell.mode(),
+            state: cell.state.name().to_owned(),
+            bytes: cell.bytes,
+            p50_us: *p50_us,
+            p99_us: *p99_us,
+            paced_p50_us: Some(*p50_us),
+            mean_us: Some(*p50_us),
+            rounds_p50_us: vec![],
+        };
+
+        let engine = flush;
+        let echo = flush;
+        let ratios = &[];
         Facts {
             survey: measured,
             last: measured,
@@ -224,7 +234,9 @@ mod tests {
 
     #[test]
     fn mode_floor_and_target_are_named() {
-        let (cells, flush, device) = (cells(100.0, 50.0), metrics(52.0, 1.0), StorageStack::default());
+        let cells = cells(100.0, 50.0);
+        let flush = metrics(52.0, 1.0);
+        let device = StorageStack::default();
         let text = text(&facts(&cells, &flush, &device));
         for part in [
             "best mode: log.io=uring-direct log.sync=dsync, zeroed file; auto picks the same\n",
@@ -244,7 +256,8 @@ mod tests {
     #[test]
     fn a_free_flush_is_distinguished_from_a_skipped_one() {
         let free = "a flush costs nothing: the device has power-loss protection, or writes are not durable";
-        let (plp, skips) = (cells(21.0, 20.0), cells(400.0, 20.0));
+        let plp = cells(21.0, 20.0);
+        let skips = cells(400.0, 20.0);
         let flush = metrics(1.0, 1.0);
         let device = stack_of(BlockDevice { write_cache: Some("write through".into()), ..BlockDevice::default() });
         assert!(text(&facts(&plp, &flush, &device)).contains(&format!("{free} (the device reports")));
@@ -259,7 +272,8 @@ mod tests {
 
     #[test]
     fn noise_and_a_slower_auto_mode_are_reported() {
-        let (mut cells, flush) = (cells(100.0, 50.0), metrics(52.0, 1.0));
+        let mut cells = cells(100.0, 50.0);
+        let flush = metrics(52.0, 1.0);
         cells[0].metrics.p50_us_high = 300.0;
         let device = stack_of(BlockDevice { fua: Some(true), ..BlockDevice::default() });
         let auto = one_at_a_time((LogIo::Pwrite, LogSync::Fdatasync), FLOOR_BYTES);

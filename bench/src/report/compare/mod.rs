@@ -317,7 +317,8 @@ mod tests {
     /// The verdict on two disks, of which the second now has this median and this slowest write.
     fn verdict(latencies: (f64, f64), change: fn(&mut DisksReport)) -> String {
         let run = |b| measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 200.0), b])]);
-        let (before, mut after) = (run((200.0, 300.0)), run(latencies));
+        let before = run((200.0, 300.0));
+        let mut after = run(latencies);
         change(&mut after);
         gate(vec![before], vec![after])
     }
@@ -338,7 +339,9 @@ mod tests {
     fn one_old_run_with_a_stall_does_not_excuse_stalls_in_all_new_ones() {
         let runs = |p50_us, stalled| {
             let mut runs = vec![measured(&[in_dir("/a")], &[("1x1", &[(p50_us, 200.0)])]); 4];
-            runs.iter_mut().take(stalled).for_each(|it| it.tables[0].rows[0].figures.corrected_p99_us = Some(5e5));
+            for it in runs.iter_mut().take(stalled) {
+                it.tables[0].rows[0].figures.corrected_p99_us = Some(5e5);
+            }
             runs
         };
         assert_eq!(gate(runs(100.0, 1), runs(101.0, 1)), "Pass");
@@ -356,8 +359,8 @@ mod tests {
 
     #[test]
     fn the_gate_passes_only_if_it_has_evaluated_every_cell() {
-        let (same, no_p99) =
-            ((201.0, 300.0), |report: &mut DisksReport| report.tables[0].rows[1].figures.p99_us = None);
+        let same = (201.0, 300.0);
+        let no_p99 = |report: &mut DisksReport| report.tables[0].rows[1].figures.p99_us = None;
         for (found, start) in [
             (verdict(same, |_| ()), "Pass"),
             (verdict((54_000.0, 60_000.0), no_p99), "Fail(\"p99 > 100% holds: at least +2"),

@@ -215,7 +215,11 @@ mod tests {
     #[test]
     fn the_headline_of_a_short_run_has_what_there_is() {
         let without = |names: &'static [&str]| {
-            headline(move |report| names.iter().for_each(|name| report["latency_us"][*name] = json!(null)))
+            headline(move |report| {
+                for name in names {
+                    report["latency_us"][*name] = json!(null);
+                }
+            })
         };
         assert_eq!(without(&[]), "500 operations per second, 99 % of them within 990 µs, on h:2181");
         assert_eq!(without(&["p99"]), "500 operations per second, 90 % of them within 900 µs, on h:2181");

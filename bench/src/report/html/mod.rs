@@ -181,8 +181,16 @@ mod tests {
     /// Changes every value in `json`, those in lists and objects included.
     fn change(json: &mut Value, with: &dyn Fn(&mut Value)) {
         match json {
-            Value::Array(items) => items.iter_mut().for_each(|item| change(item, with)),
-            Value::Object(fields) => fields.iter_mut().for_each(|(_, field)| change(field, with)),
+            Value::Array(items) => {
+                for item in items {
+                    change(item, with);
+                }
+            }
+            Value::Object(fields) => {
+                for field in fields.values_mut() {
+                    change(field, with);
+                }
+            }
             _ => with(json),
         }
     }
@@ -208,7 +216,8 @@ mod tests {
     #[test]
     fn the_page_of_a_large_comparison_is_small() {
         let [_, mut report] = reports();
-        let (cell, row) = (report["cells"][1].clone(), report["tables"][0]["rows"][1].clone());
+        let cell = report["cells"][1].clone();
+        let row = report["tables"][0]["rows"][1].clone();
         let numbered = |value: &Value, key: &str, number: Value| {
             let mut value = value.clone();
             value[key] = number;

@@ -176,9 +176,11 @@ mod tests {
     #[test]
     fn an_outage_is_a_gap_in_the_lines() {
         let interval = |nth: u32| {
-            let us = |us: f64| Some(us).filter(|_| nth != 4);
+            let us = |us: f64| (nth != 4).then_some(us);
             let ops_per_s = Some(if nth == 4 { 0.0 } else { 900.0 });
-            let (p50_us, p99_us, max_us) = (us(300.0), us(900.0), us(5_000.0));
+            let p50_us = us(300.0);
+            let p99_us = us(900.0);
+            let max_us = us(5_000.0);
             IntervalSample { at_s: nth.into(), ops_per_s, mean_us: None, p50_us, p99_us, max_us, errors: 0 }
         };
         let intervals: Vec<IntervalSample> = (0..10).map(interval).collect();

@@ -32,15 +32,19 @@ fn unranked(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
     let dir_report = |dir| DirReport { why_volatile: None, ..DirReport::new(dir, Storage::default()) };
     let dir_reports = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(dir_report).collect();
     let cells: Vec<CellReport> = cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
+
     let table = |(load, latencies): &(&str, &[(f64, f64)])| {
         let mut all = vec![Series::default(); latencies.len()];
         for (at, (p50_us, slow_us)) in latencies.iter().enumerate() {
             // Neighbouring cells take turns in being 4 % slower.
             let noises = (0..10).map(|nth| if (nth + at) % 2 == 0 { 1.0 } else { 1.04 });
-            noises.for_each(|noise| all[at].add(round(&[(p50_us * noise, 1_999), (*slow_us, 1)])));
+            for noise in noises {
+                all[at].add(round(&[(p50_us * noise, 1_999), (*slow_us, 1)]));
+            }
         }
         Table::new(SCENARIO, load.parse().unwrap(), &Vec::from_iter(all.iter().enumerate()), &cells, &[])
     };
+
     DisksReport {
         tables: loads.iter().map(table).collect(),
         cells,
@@ -141,13 +145,15 @@ fn a_slow_disk_on_one_host_rules_out_its_directory_unless_the_others_are_as_slow
 #[test]
 fn a_disk_that_freezes_on_one_host_is_ruled_out_if_that_recurs() {
     let with = |maxima_us| {
-        let (mut all, steady) = (hosts([&[100.0; 6]; 3]), [2_000.0; 4]);
+        let mut all = hosts([&[100.0; 6]; 3]);
+        let steady = [2_000.0; 4];
         add_members(&mut all, 0, [steady, maxima_us, steady]);
         add_members(&mut all, 1, [steady; 3]);
         DisksReport { hosts: all, ..two_disks([(100.0, 200.0), (120.0, 200.0)]) }.concluded()
     };
     let stall = "the log of host zk2 stalled for 250 ms, against 2 ms on zk1";
-    let (recurring, single) = (with([250e3, 250e3, 1e3, 250e3]), with([1e3, 250e3, 1e3, 1e3]));
+    let recurring = with([250e3, 250e3, 1e3, 250e3]);
+    let single = with([1e3, 250e3, 1e3, 1e3]);
     assert!(text(&recurring).contains(&format!("/a is ruled out: {stall}")), "{}", text(&recurring));
     assert!(text(&single).contains(&format!("Even with this choice, {stall}")), "{}", text(&single));
     assert_eq!([recurring, single].map(|it| it.advice.unwrap().cell), [1, 0]);
@@ -159,7 +165,9 @@ fn one_stall_on_the_other_disk_does_not_excuse_stalls_in_most_modes() {
         let cells = ["/a", "/a", "/a", "/b", "/b", "/b"].map(in_dir);
         let mut report =
             unranked(&cells, &[("1x1", &[100.0, 100.0, 100.0, 130.0, 130.0, 130.0].map(|us| (us, 200.0)))]);
-        report.tables[0].rows.iter_mut().for_each(|row| row.figures.max_us = f64::from(maxima_ms[row.cell]) * 1e3);
+        for row in &mut report.tables[0].rows {
+            row.figures.max_us = f64::from(maxima_ms[row.cell]) * 1e3;
+        }
         text(&report.concluded())
     };
     let cases = [[1, 900, 900, 1, 1, 900], [1, 1, 900, 1, 1, 900], [1, 300, 300, 1, 1, 5_000]];
@@ -194,7 +202,9 @@ fn with_zookeeper_the_headline_has_the_ratio_of_every_load() {
     );
     assert!(text(&report).contains("12.5 to 13.5 (throughput)"), "{}", text(&report));
     // A saved report can have any rounds.
-    report.tables.iter_mut().for_each(|table| table.rows[0].rounds.p50_us.clear());
+    for table in &mut report.tables {
+        table.rows[0].rounds.p50_us.clear();
+    }
     assert!(text(&report).starts_with("Corral is 13 times as fast as ZooKeeper at 16x64|"), "{}", text(&report));
 }
 

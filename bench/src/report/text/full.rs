@@ -298,7 +298,8 @@ mod tests {
     fn a_throughput_of_new_servers_is_called_so() {
         let warns = |load: &str, warmup_s| {
             let mut report = report();
-            (report.tables[0].load, report.parameters.warmup_s) = (load.to_owned(), warmup_s);
+            report.tables[0].load = load.to_owned();
+            report.parameters.warmup_s = warmup_s;
             DisksModel::new(&report, time).text().contains("--warmup 3s excludes this phase")
         };
         assert_eq!([warns("16x64", 0.05), warns("16x64", 3.0), warns("1x1", 0.05)], [true, false, false]);
@@ -309,7 +310,9 @@ mod tests {
         let mut report = report();
         report.dir_reports = ["/a", "/b"].map(|dir| DirReport::new(dir.as_ref(), Storage::default())).into();
         for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/a", "/a", "/a"]) {
-            (cell.mode, cell.data_dir, cell.log_dirs) = ("auto/auto".into(), dir.into(), vec![dir.into()]);
+            cell.mode = "auto/auto".into();
+            cell.data_dir = dir.into();
+            cell.log_dirs = vec![dir.into()];
         }
         report.cells[0].picked = Some("pwrite/fdatasync".into());
         report.cells[2].log_dirs = vec!["/b".into()];

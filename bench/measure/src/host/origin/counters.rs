@@ -225,7 +225,8 @@ mod tests {
     /// Regression test: snapshots on another disk, and the logs of other members, were subtracted from the log's disk.
     #[test]
     fn bytes_are_credited_to_the_disk_that_they_go_to() {
-        let (log_disk, data_disk) = (Some("log".to_owned()), Some("data".to_owned()));
+        let log_disk = Some("log".to_owned());
+        let data_disk = Some("data".to_owned());
         let layout = Layout { log_disk, data_disk, syncs_log: true, has_io: true, has_log_thread: true };
         let credit = |layout: &Layout, disk: &str| {
             let activity = Activity { log_kib: 1.0, prealloc_kib: 20.0, rest_kib: 300.0, ..Activity::default() };

@@ -91,14 +91,18 @@ mod tests {
     fn a_request_that_is_long_in_flight_stays_the_servers() {
         let mut ledger = Ledger::default();
         ledger.book(0.0, Submitted { synchronous: 4.0, background: 1024.0, ..NOTHING }, false);
-        (0..100).for_each(|_| _ = ledger.book(0.0, NOTHING, false));
+        for _ in 0..100 {
+            _ = ledger.book(0.0, NOTHING, false);
+        }
         assert_eq!(ledger.book(1058.0, NOTHING, true), foreign(30.0, 0.0));
     }
 
     #[test]
     fn log_bytes_that_never_reach_the_disk_hide_no_neighbour() {
         let mut ledger = Ledger::default();
-        (0..100).for_each(|_| _ = ledger.book(4.0, Submitted { synchronous: 64.0, ..NOTHING }, true));
+        for _ in 0..100 {
+            _ = ledger.book(4.0, Submitted { synchronous: 64.0, ..NOTHING }, true);
+        }
         assert_eq!(ledger.book(1024.0, NOTHING, true), foreign(960.0, 0.0));
     }
 
@@ -107,9 +111,13 @@ mod tests {
         for submitted in [Submitted { background: 500.0, ..NOTHING }, Submitted { uncertain: 500.0, ..NOTHING }] {
             let mut ledger = Ledger::default();
             ledger.book(0.0, submitted, true);
-            (0..3_500).for_each(|_| _ = ledger.book(0.0, NOTHING, true));
+            for _ in 0..3_500 {
+                _ = ledger.book(0.0, NOTHING, true);
+            }
             assert_eq!(ledger.book(200.0, NOTHING, true), foreign(0.0, 200.0));
-            (0..WRITEBACK_SAMPLES * 2).for_each(|_| _ = ledger.book(0.0, NOTHING, true));
+            for _ in 0..WRITEBACK_SAMPLES * 2 {
+                _ = ledger.book(0.0, NOTHING, true);
+            }
             assert_eq!(ledger.book(200.0, NOTHING, true), foreign(200.0, 0.0));
         }
     }

@@ -398,13 +398,15 @@ mod tests {
             core_wait_ms: 0.01,
             ..Counts::default()
         };
+
         let mut sum = Counts::default();
         let mut readings = Vec::new();
         for ms in 0..1_000 {
             if ms % 10 == 0 {
                 readings.push((f64::from(ms) * MS, sum));
             }
-            let (now, more) = (sum.all(), if (503..543).contains(&ms) { instead } else { usual }.all());
+            let now = sum.all();
+            let more = if (503..543).contains(&ms) { instead } else { usual }.all();
             sum = Counts::each(|at| now[at] + more[at]);
         }
         Record::new(readings)
@@ -474,7 +476,8 @@ mod tests {
     fn steady_steal_never_explains_a_stall_by_chance() {
         for percent in [1, 10, 30, 60] {
             let reading = |nth: u32| {
-                let (ms, stolen_ms) = (f64::from(nth) * 10.0, f64::from(nth * percent / 100) * TICK_MS);
+                let ms = f64::from(nth) * 10.0;
+                let stolen_ms = f64::from(nth * percent / 100) * TICK_MS;
                 (ms * MS, Counts { disk_busy_ms: ms, requests_ms: ms, stolen_ms, ..Counts::default() })
             };
             let record = Record::new((0..300).map(reading).collect());
@@ -487,8 +490,10 @@ mod tests {
 
     #[test]
     fn an_origin_in_an_ensemble_affects_a_quorum_or_the_leaders_cpu() {
-        let (idle, busy) = (Counts::default(), Counts { disk_busy_ms: 1.0, requests_ms: 1.0, ..Counts::default() });
-        let (shared, waits) = (Counts { others_read_kib: 90.0, ..busy }, Counts { core_wait_ms: 1.0, ..idle });
+        let idle = Counts::default();
+        let busy = Counts { disk_busy_ms: 1.0, requests_ms: 1.0, ..Counts::default() };
+        let shared = Counts { others_read_kib: 90.0, ..busy };
+        let waits = Counts { core_wait_ms: 1.0, ..idle };
         let found = |members: [Counts; 3]| {
             let json = serde_json::to_string(&members.map(record).into_iter().collect::<Record>()).unwrap();
             serde_json::from_str::<Record>(&json).unwrap().origin(503.0 * MS, 543.0 * MS).0
@@ -521,7 +526,8 @@ mod tests {
         let why = |slow: Counts| {
             let mut sum = Counts::default();
             let readings = second(usual).chain(second(slow)).zip(0..).map(|(more, nth)| {
-                let (now, more) = (sum.all(), more.all());
+                let now = sum.all();
+                let more = more.all();
                 sum = Counts::each(|at| now[at] + more[at]);
                 (f64::from(nth) * 10.0 * MS, sum)
             });

@@ -368,7 +368,8 @@ mod tests {
 
     #[test]
     fn there_are_as_many_connections_as_sessions_at_the_same_time() {
-        let (get, close) = (OpCode::GetData.code(), OpCode::CloseSession.code());
+        let get = OpCode::GetData.code();
+        let close = OpCode::CloseSession.code();
         let lines = [
             (100, 1, get, "/a"),
             (110, 2, get, "/b"),

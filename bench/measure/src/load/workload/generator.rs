@@ -268,7 +268,8 @@ mod tests {
     fn sets_reach_every_key_with_values_of_the_right_size() {
         let workload = Workload::new(shape(Mix::Set, 7), "/r");
         let mut generator = RequestGenerator::new(&workload, 3, 1);
-        let (mut paths, mut values) = (BTreeSet::new(), BTreeSet::new());
+        let mut paths = BTreeSet::new();
+        let mut values = BTreeSet::new();
         for _ in 0..1000 {
             let (Operation::Set, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
             assert_eq!(set.data.unwrap().len(), 33);

@@ -82,7 +82,8 @@ mod tests {
         let default = advice(&report);
         assert_eq!((default.cell, default.zoo_cfg.len()), (2, 2), "the default is as fast: {default:?}");
         let cell = &mut report.cells[2];
-        (cell.data_dir, cell.log_dirs) = (".".into(), vec![".".into()]);
+        cell.data_dir = ".".into();
+        cell.log_dirs = vec![".".into()];
         assert!(advice(&report).zoo_cfg.is_empty());
         cell_in(&mut report.cells[2], "disk");
         let [line] = &advice(&report).zoo_cfg[..] else { panic!("one directory is one line") };
@@ -95,6 +96,7 @@ mod tests {
     }
 
     fn cell_in(cell: &mut CellReport, dir: &str) {
-        (cell.data_dir, cell.log_dirs) = (dir.into(), vec![dir.into()]);
+        cell.data_dir = dir.into();
+        cell.log_dirs = vec![dir.into()];
     }
 }

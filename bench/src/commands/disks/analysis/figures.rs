@@ -430,7 +430,8 @@ pub(crate) mod tests {
     fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
         let with =
             |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures(Weight::Count).unwrap();
-        let (zookeeper, corral) = (with(None), with(Some(0)));
+        let zookeeper = with(None);
+        let corral = with(Some(0));
         assert!(corral.p99_9_us.is_some(), "{corral:?}");
         assert!(corral.missed_rollover(), "{corral:?}");
         assert!(!zookeeper.missed_rollover(), "{corral:?}");

@@ -377,10 +377,12 @@ pub(crate) mod tests {
 
     #[test]
     fn a_disk_is_slow_only_if_the_difference_is_large_and_consistent() {
-        let (fast, slow): (&[f64], &[f64]) = (&[100.0, 110.0, 90.0], &[900.0, 800.0, 950.0]);
+        let fast: &[f64] = &[100.0, 110.0, 90.0];
+        let slow: &[f64] = &[900.0, 800.0, 950.0];
         assert!(slow_disks(&hosts([fast, &[150.0, 165.0, 135.0], &[100.0, 900.0, 300.0]])).is_empty());
         assert!(slow_disks(&hosts([&[150.0], &[3400.0], &[310.0]])).is_empty(), "one round proves little");
-        let (one, two) = (hosts([fast, slow, fast]), hosts([slow, slow, fast]));
+        let one = hosts([fast, slow, fast]);
+        let two = hosts([slow, slow, fast]);
         let lines = slow_disks(&one);
         assert!(lines.len() == 1, "{lines:?}");
         assert!(lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");

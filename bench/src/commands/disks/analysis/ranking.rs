@@ -357,7 +357,8 @@ mod tests {
                 rounds_p50_us: rounds_p50_us.to_vec(),
             };
             let mut dir_report = DirReport::new(dir.as_ref(), Storage::default());
-            (dir_report.floor, dir_report.why_volatile) = (Some(floor), None);
+            dir_report.floor = Some(floor);
+            dir_report.why_volatile = None;
             dir_report
         };
         // The machine is slower in some rounds, and the last one was interrupted.

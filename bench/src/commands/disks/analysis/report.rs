@@ -486,10 +486,12 @@ pub(crate) mod tests {
             cells.iter().map(|(io, sync)| CellReport::new(&cell(io, sync), None, durable(sync))).collect();
         let rounds = |p50: f64| series(&[p50, p50 + 3.0, p50 + 1.0, p50 + 2.0, p50, p50, p50, p50 + 1.0], 500);
         let mut equal = [120.0; 8];
-        (equal[3], equal[5]) = (130.0, 110.0);
+        equal[3] = 130.0;
+        equal[5] = 110.0;
         let results = [rounds(40.0), rounds(119.0), series(&equal, 500), rounds(150.0)];
         let results: Vec<_> = results.iter().enumerate().collect();
-        let (scenario, load) = (Scenario { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap());
+        let scenario = Scenario { nodes: 0, noise: Noise::None };
+        let load = "1x1".parse().unwrap();
         let mut table = Table::new(scenario, load, &results, &cells, &[]);
         table.rank(&cells, Criterion::P99, 1);
         DisksReport {
@@ -555,7 +557,8 @@ pub(crate) mod tests {
     #[test]
     fn directories_on_the_same_disk_are_named() {
         let dir_report = |dir: &str, device: &str| {
-            let (kind, options) = ("ext4".to_owned(), String::new());
+            let kind = "ext4".to_owned();
+            let options = String::new();
             let file_system = FileSystem { dir: dir.to_owned(), kind, device: device.to_owned(), options };
             let dir_report = DirReport::new(dir.as_ref(), Storage::default());
             DirReport { file_system: Some(file_system), why_volatile: None, ..dir_report }
@@ -564,27 +567,38 @@ pub(crate) mod tests {
         report.dir_reports =
             vec![dir_report("/a", "/dev/sda1"), dir_report("/b", "/dev/sdb1"), dir_report("/c", "/dev/sda1")];
         for (cell, dir) in report.cells.iter_mut().zip(["/a", "/b", "/c"]) {
-            (cell.log_dirs, cell.data_dir) = (vec![dir.into()], dir.into());
+            cell.log_dirs = vec![dir.into()];
+            cell.data_dir = dir.into();
         }
         let expected =
             "the directories /a and /c are on the same disk, /dev/sda1: check that each disk to compare is mounted";
         assert_eq!(report.shared_disks(), [expected]);
-        report.cells.iter_mut().for_each(|cell| (cell.log_dirs, cell.data_dir) = (vec!["/a".into()], "/c".into()));
+        for cell in &mut report.cells {
+            cell.log_dirs = vec!["/a".into()];
+            cell.data_dir = "/c".into();
+        }
         assert_eq!(report.shared_disks(), [""; 0], "a log and its snapshots are not compared");
     }
 
     #[test]
     fn a_percentile_of_few_stalls_needs_a_longer_run() {
         let mut report = report();
-        let stalls = |figures: &mut Figures, p99, p99_9| (figures.p99_stalls, figures.p99_9_stalls) = (p99, p99_9);
-        report.tables[0].rows.iter_mut().for_each(|row| stalls(&mut row.figures, Some(50), None));
+        let stalls = |figures: &mut Figures, p99, p99_9| {
+            figures.p99_stalls = p99;
+            figures.p99_9_stalls = p99_9;
+        };
+        for row in &mut report.tables[0].rows {
+            stalls(&mut row.figures, Some(50), None);
+        }
         assert_eq!(report.longer_run(), None);
         stalls(&mut report.tables[0].rows[1].figures, Some(50), Some(4));
         assert_eq!(report.longer_run().as_deref(), Some("--rounds 20"));
         report.parameters.rounds = 80;
         assert_eq!(report.longer_run().as_deref(), Some("--duration 3s"));
         let rows = &mut report.tables[0].rows;
-        (rows[1].figures.p99_9_stalls, rows[0].figures.p99_us, rows[0].figures.writes) = (None, None, 800);
+        rows[1].figures.p99_9_stalls = None;
+        rows[0].figures.p99_us = None;
+        rows[0].figures.writes = 800;
         assert_eq!(report.longer_run().as_deref(), Some("--duration 2s"));
     }
 
@@ -592,10 +606,13 @@ pub(crate) mod tests {
     fn a_missing_p99_9_names_the_options_that_yield_it() {
         let mut report = report();
         assert_eq!(report.options_for_p99_9().as_deref(), Some("--rounds 10"));
-        (report.parameters.rounds, report.parameters.max_duration_s) = (10, Some(6.0));
+        report.parameters.rounds = 10;
+        report.parameters.max_duration_s = Some(6.0);
         report.tables[0].rows[3].figures.ops_per_s = 110.0;
         assert_eq!(report.options_for_p99_9().as_deref(), Some("--max-duration 11s"));
-        report.tables[0].rows.iter_mut().for_each(|row| row.figures.p99_9_us = Some(1.0));
+        for row in &mut report.tables[0].rows {
+            row.figures.p99_9_us = Some(1.0);
+        }
         assert_eq!(report.options_for_p99_9(), None);
     }
 
@@ -611,7 +628,9 @@ pub(crate) mod tests {
         assert!(warns(&report));
         let mut steady = report.clone();
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
-        let (phases, intervals, longest_stalls) = (vec![], vec![], vec![]);
+        let phases = vec![];
+        let intervals = vec![];
+        let longest_stalls = vec![];
         steady.time_series.push(TimeSeries {
             cell: 0,
             nodes: 0,

@@ -251,9 +251,12 @@ mod tests {
     fn best(criterion: Criterion, cells: [(f64, u64, usize); 2]) -> Vec<usize> {
         let load = "1x1".parse().unwrap();
         let rows = [0, 1].map(|cell| {
-            let ((us, freezes, rounds), mut series) = (cells[cell], Series::default());
+            let (us, freezes, rounds) = cells[cell];
+            let mut series = Series::default();
             let latencies = [(us, (3e6 / us) as u64), (250_000.0, freezes)];
-            (0..10).for_each(|nth| series.add(round(&latencies[..=usize::from(nth < rounds)])));
+            for nth in 0..10 {
+                series.add(round(&latencies[..=usize::from(nth < rounds)]));
+            }
             series.row(cell, load).unwrap()
         });
         let rule = Rule { criterion, load, rows: rows.iter().collect(), disks: vec![0, 1], tables: 1 };
@@ -279,7 +282,9 @@ mod tests {
         let load = "1x1".parse().unwrap();
         let rows = Vec::from_iter(cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
             let mut series = Series::default();
-            (0..10).for_each(|nth| series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])));
+            for nth in 0..10 {
+                series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)]));
+            }
             series.row(cell, load).unwrap()
         }));
         let disks = (0..cells.len()).collect();

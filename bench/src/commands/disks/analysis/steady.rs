@@ -482,7 +482,8 @@ mod tests {
             "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
         assert_eq!(summary(&phases, &[]), summary_text);
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
-        let (intervals, longest_stalls) = (vec![], vec![]);
+        let intervals = vec![];
+        let longest_stalls = vec![];
         let series = TimeSeries { cell: 0, nodes: 0, noise, load, phases, summary, intervals, longest_stalls };
         let table = series.table("/disk");
         let slow = "       12:05  30:00     210       -   9,000     3,850        86.2  device";

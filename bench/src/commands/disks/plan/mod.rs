@@ -247,8 +247,8 @@ mod tests {
         let cells = axes.cells();
         let found: Vec<(String, &Path)> =
             cells[24..].iter().map(|cell| (cell.mode(), cell.log_dir.as_path())).collect();
-        let (apache, ensemble) =
-            ("apache snapCount=1000".to_owned(), "ensemble of 3 log.pipelineDepth=2 snapCount=1000");
+        let apache = "apache snapCount=1000".to_owned();
+        let ensemble = "ensemble of 3 log.pipelineDepth=2 snapCount=1000";
         assert_eq!(found[..2], [(apache.clone(), Path::new("/a")), (apache, Path::new("/b"))]);
         assert_eq!((found.len(), found[3].0.as_str(), cells[26].log_dirs().len()), (5, ensemble, 2));
         for wrong in ["apache", "apache=", "etcd=/x", "ensemble=/a,,/b"] {

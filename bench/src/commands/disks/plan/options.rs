@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_are_all_combinations_and_invalid_options_are_refused() {
+    fn cells_are_all_combinations_of_the_options() {
         let default = plan(&[]).unwrap();
         assert_eq!(
             (default.cells.len(), default.scenarios.len(), default.loads),
@@ -413,9 +413,17 @@ mod tests {
         assert_eq!(plan(&many).unwrap().cells.len(), 4);
         assert_eq!(plan(&["--nodes", "10,1000", "--noise", "--load", "1x1"]).unwrap().scenarios.len(), 4);
         assert_eq!(plan(&["--nodes", "10", "--noise", "snapshots"]).unwrap().scenarios[0].noise, Noise::Snapshots);
+    }
+
+    #[test]
+    fn connections_and_outstanding_requests_define_the_second_load() {
         let names = |arguments: &[&str]| plan(arguments).unwrap().loads.iter().map(Load::to_string).collect::<Vec<_>>();
         assert_eq!(names(&["--connections", "8"]), ["1x1", "8x64"]);
         assert_eq!(names(&["--connections", "8", "--outstanding", "2"]), names(&["--load", "1x1,8x2"]));
+    }
+
+    #[test]
+    fn invalid_options_are_refused() {
         let has_cores = host_defaults().cores > 1;
         assert_eq!(plan(&["-o", "replica.ownCore=true"]).is_ok(), has_cores, "it needs a second core");
         for (arguments, words) in [
@@ -484,7 +492,8 @@ mod tests {
     fn a_steady_run_measures_each_directory_once() {
         let of = |arguments: &[&str]| {
             let options = Cli::try_parse_from([&["disks"], arguments].concat()).unwrap().disks;
-            let (plan, resolved) = (options.plan().unwrap(), options.resolved());
+            let plan = options.plan().unwrap();
+            let resolved = options.resolved();
             let dirs = plan.cells.iter().map(|cell| cell.log_dir.display().to_string()).collect::<Vec<_>>();
             let load = plan.loads.iter().map(Load::to_string).collect::<Vec<_>>().join(",");
             assert!(plan.is_steady, "{resolved:?}");

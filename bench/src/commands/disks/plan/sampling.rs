@@ -72,7 +72,8 @@ mod tests {
     /// The writes and the milliseconds of a measurement on a disk that takes `write_ms` per write.
     fn measure(max_ms: u64, write_ms: f64) -> (u64, u128) {
         let sampling = Sampling { min: Duration::from_millis(400), max: Duration::from_millis(max_ms) };
-        let (mut writes, mut elapsed) = (0, Duration::ZERO);
+        let mut writes = 0;
+        let mut elapsed = Duration::ZERO;
         while let Some(duration) = sampling.next(writes, elapsed) {
             writes += (duration.as_secs_f64() * 1e3 / write_ms) as u64;
             elapsed += duration;

@@ -540,9 +540,12 @@ pub(crate) mod tests {
             tally.answered(&request, n * 1000);
         }
         let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set };
-        (0..3).for_each(|_| tally.refused(&request, -101, SECOND + 7_000));
+        for _ in 0..3 {
+            tally.refused(&request, -101, SECOND + 7_000);
+        }
         tally.threads.push(ThreadTime { cpu_ns: 3_250_000, core_wait_ns: None });
         change(&mut tally);
+
         let parameters = Parameters {
             operations: None,
             workload: "mixed".into(),
@@ -578,11 +581,14 @@ pub(crate) mod tests {
             workers: Vec::new(),
             parameters,
         };
+
         let interval_samples =
             tally.past_intervals(2 * SECOND).iter().map(|interval| IntervalSample::of(interval, &window)).collect();
-        let (mode, slowest_writes) = (Some("standalone".into()), slow_writes::tests::example());
+        let mode = Some("standalone".into());
+        let slowest_writes = slow_writes::tests::example();
         let server = Server { address: "h:2181".into(), mode, slowest_writes, ..Server::default() };
         let server_cpu_us = Some(21_987.0);
+
         let outcome = Outcome::new(
             Measured {
                 tally,

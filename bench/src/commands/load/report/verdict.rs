@@ -308,7 +308,9 @@ mod tests {
 
     fn lost(tally: &mut Tally, count: u64) {
         let request = InFlight { intended: MS, sent: MS, xid: 1, operation: Operation::Set };
-        (0..count).for_each(|_| tally.lost(&request, "connection_loss", 2 * MS));
+        for _ in 0..count {
+            tally.lost(&request, "connection_loss", 2 * MS);
+        }
     }
 
     #[test]
@@ -318,7 +320,12 @@ mod tests {
         assert_eq!(kinds(1_000.0, |tally| lost(tally, 3_100)), [Kind::Errors, Kind::MissedRate]);
         let busy = ThreadTime { cpu_ns: 1_950 * MS, core_wait_ns: Some(0) };
         assert_eq!(kinds(1_000.0, |tally| tally.threads.push(busy)), [Kind::GeneratorBusy]);
-        assert_eq!(kinds(1_000.0, |tally| (0..9).for_each(|_| tally.late(0, 3 * MS))), [Kind::GeneratorLate]);
+        let send_late = |tally: &mut Tally| {
+            for _ in 0..9 {
+                tally.late(0, 3 * MS);
+            }
+        };
+        assert_eq!(kinds(1_000.0, send_late), [Kind::GeneratorLate]);
     }
 
     #[test]
@@ -326,7 +333,9 @@ mod tests {
         let warns = |rate, stall_ms: u64| {
             let report = report(rate, |tally| {
                 let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set };
-                (0..900).for_each(|ms| tally.answered(&request(ms * MS), (ms + 1) * MS));
+                for ms in 0..900 {
+                    tally.answered(&request(ms * MS), (ms + 1) * MS);
+                }
                 tally.answered(&request(900 * MS), (900 + stall_ms) * MS);
             });
             report.warnings.iter().any(|warning| warning.contains("coordinated omission"))

@@ -130,9 +130,12 @@ mod tests {
     #[test]
     fn the_table_has_all_round_trips_and_both_hosts() {
         let measured = |us: u64| {
-            let (mut latencies, mut round) = (Latencies::default(), histogram());
+            let mut latencies = Latencies::default();
+            let mut round = histogram();
             round.record_n(us * 1_000, 2_000).unwrap();
-            (0..5).for_each(|_| latencies.add(&round));
+            for _ in 0..5 {
+                latencies.add(&round);
+            }
             latencies
         };
         let facts = |text: &str| serde_json::from_str::<NetworkInfo>(text).unwrap();

@@ -202,6 +202,7 @@ mod tests {
     fn report(count: u64, us: u64, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {
         let mut latencies = histogram();
         latencies.record_n(us * 1_000, count).unwrap();
+
         let why_volatile = why_volatile.map(str::to_owned);
         let limit = limit_ms.map(|ms| (Duration::from_millis(ms), "--p99".to_owned()));
         let measured = Measured {
