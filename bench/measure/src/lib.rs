@@ -5,6 +5,18 @@
 //!
 //! **Invariant**: the program calls no generic function of this crate for each request or sample, because it would
 //! compile that function without optimization.
+//!
+//! # Example
+//!
+//! Find the interval in which a disk ran out of burst credits, ignoring changes by less than a factor of 1.3:
+//!
+//! ```
+//! use corral_measure::statistics::trends::Trend;
+//!
+//! let writes_per_s = [[3_000.0; 30], [1_000.0; 30]].concat();
+//! let trend = Trend::of(&writes_per_s, 1.3);
+//! assert_eq!(trend.level_shifts, [30]);
+//! ```
 
 #![expect(missing_docs, reason = "items are public only because the program is a separate crate")]
 #![expect(clippy::len_without_is_empty, reason = "the program needs no `is_empty`, and nothing else uses this crate")]

@@ -6,7 +6,7 @@
 //! histogram ─ percentiles ─ latencies             tail latency
 //!             few_rounds ─ ranking, change        typical latency
 //!             change_points                       level shifts in a time series
-//!             trends                              drift and short collapses
+//!             trends                              steadiness: level shifts, drift and collapses
 //!             omission                            stalls in a closed loop
 //! ```
 //!

@@ -1,24 +1,68 @@
-//! The changes in a time series that are no level shifts: a gradual drift, and collapses that are too short to be a
-//! phase.
+//! The ways in which a time series departs from a steady state: level shifts and gradual drift ([`Trend`]), and
+//! collapses that are too short to be a phase.
 //!
 //! **Invariants**: no I/O, no randomness.
 //!
-//! **Not here**: level shifts ([`super::change_points`]).
+//! **Not here**: the algorithm that locates level shifts ([`super::change_points`]).
 
-use super::change_points::{SIDE_MIN, ranks};
+use super::change_points::{SIDE_MIN, change_points, ranks};
 use super::median;
 use serde::{Deserialize, Serialize};
 
 /// How many standard deviations Spearman's correlation with time must be from zero. Chance exceeds it in 1.2 % of all
 /// series.
 const DEVIATIONS: f64 = 2.5;
+/// A change is gradual if the ends of the run differ by this factor more than any two phases.
+const GRADUAL: f64 = 1.1;
 /// The throughput has collapsed if it is below this share of the usual one.
 const COLLAPSED_SHARE: f64 = 0.5;
 /// A collapse that costs fewer requests may be chance, because a short interval of a slow disk has only a few.
 const MISSING_MIN: f64 = 25.0;
 
-/// The medians of the first and of the last tenth, if they differ by the factor `least` and the trend is significant.
-pub fn drift(values: &[f64], least: f64) -> Option<(f64, f64)> {
+/// The lasting changes in a time series.
+#[derive(Clone, Debug)]
+pub struct Trend {
+    /// The indices at which the series changes its level, in ascending order.
+    pub level_shifts: Vec<usize>,
+    /// A significant difference between the two ends of the series. A level shift can cause one too.
+    pub drift: Option<Drift>,
+    ratio_min: f64,
+}
+
+impl Trend {
+    /// Analyzes `series`, ignoring changes by less than the factor `ratio_min`.
+    pub fn of(series: &[f64], ratio_min: f64) -> Trend {
+        Trend { level_shifts: change_points(series, ratio_min), drift: drift(series, ratio_min), ratio_min }
+    }
+
+    /// The drift, unless the differences between the levels of the run's phases explain it.
+    pub fn gradual_drift(&self, phase_levels: &[f64]) -> Option<Drift> {
+        let drift = self.drift?;
+        let highest = phase_levels.iter().copied().reduce(f64::max)?;
+        let lowest = phase_levels.iter().copied().reduce(f64::min)?;
+        let between_phases = highest / lowest.max(0.1);
+
+        let is_gradual = between_phases < self.ratio_min || drift.ratio() > between_phases * GRADUAL;
+        is_gradual.then_some(drift)
+    }
+}
+
+/// The medians of the first and the last tenth of a series.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Drift {
+    pub first: f64,
+    pub last: f64,
+}
+
+impl Drift {
+    /// The higher level divided by the lower one.
+    pub fn ratio(self) -> f64 {
+        self.first.max(self.last) / self.first.min(self.last).max(0.1)
+    }
+}
+
+/// Finds a drift by at least the factor `ratio_min` whose correlation with time is significant.
+fn drift(values: &[f64], ratio_min: f64) -> Option<Drift> {
     if values.len() < 2 * SIDE_MIN {
         return None;
     }
@@ -32,7 +76,7 @@ pub fn drift(values: &[f64], least: f64) -> Option<(f64, f64)> {
     let products = ranks(values).into_iter().zip(1..).map(|(rank, at)| (rank - middle) * (f64::from(at) - middle));
     let correlation = products.sum::<f64>() / (count * (count * count - 1.0) / 12.0);
     let is_significant = correlation * (last - first).signum() * (count - 1.0).sqrt() >= DEVIATIONS;
-    (is_significant && first.max(last) >= first.min(last) * least).then_some((first, last))
+    (is_significant && first.max(last) >= first.min(last) * ratio_min).then_some(Drift { first, last })
 }
 
 /// The throughput in one interval of a run.

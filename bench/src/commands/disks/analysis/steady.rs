@@ -7,7 +7,7 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]); measuring
+//! **Not here**: finding the changes ([`corral_measure::statistics::trends`]); measuring
 //! ([`crate::commands::disks::run::measurement`]).
 
 use crate::commands::disks::plan::Scenario;
@@ -16,8 +16,8 @@ use corral_measure::host::origin::{Origin, Record};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::intervals::IntervalSample;
 use corral_measure::numbers::grouped;
-use corral_measure::statistics::change_points::{SIDE_MIN, change_points};
-use corral_measure::statistics::trends::{Throughput, collapses, drift, slowest};
+use corral_measure::statistics::change_points::SIDE_MIN;
+use corral_measure::statistics::trends::{Throughput, Trend, collapses, slowest};
 use corral_measure::statistics::{median, tenths};
 use corral_table::Table;
 use serde::{Deserialize, Serialize};
@@ -29,8 +29,6 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Least changes of the throughput, and of the slowest hundredth, which varies more by itself.
 const SLOWER: f64 = 1.3;
 const TAIL_LONGER: f64 = 2.0;
-/// A change is gradual if the ends of the run differ by this factor more than any two phases.
-const GRADUAL: f64 = 1.1;
 
 /// The length of an interval in a run of `duration`. It is rounded up, so that no rest is left at the end.
 pub(crate) fn interval(duration: Duration) -> Duration {
@@ -79,14 +77,15 @@ impl TimeSeries {
         let Outcome { report, record, .. } = outcome;
         let measured = report.intervals.iter().filter(|interval| interval.at_s >= 0.0 && interval.ops_per_s.is_some());
         let intervals: Vec<IntervalSample> = measured.cloned().collect();
-        let phases = phases(&intervals, report.seconds, record);
+        let trends = Trends::of(&intervals);
+        let phases = phases(&intervals, &trends, report.seconds, record);
 
         TimeSeries {
             cell,
             nodes: scenario.nodes,
             noise: scenario.noise.name().to_owned(),
             load: load.to_string(),
-            summary: summary(&phases, &intervals),
+            summary: summary(&phases, &intervals, &trends),
             phases,
             intervals,
             longest_stalls: report.longest_stalls.clone(),
@@ -121,27 +120,43 @@ impl TimeSeries {
     }
 }
 
-/// The p99 of each interval. `None` if one of them had too few writes for a p99.
-fn p99s_us(intervals: &[IntervalSample]) -> Option<Vec<f64>> {
-    intervals.iter().map(|interval| interval.p99_us).collect()
+/// The trends of the two metrics by which a run is judged.
+struct Trends {
+    throughput: Trend,
+    /// `None` if an interval had too few writes for a p99.
+    p99: Option<Trend>,
 }
 
-/// The indices of the intervals at which the throughput or the p99 changes its level.
-fn phase_boundaries(intervals: &[IntervalSample], rates: &[f64]) -> Vec<usize> {
-    let mut boundaries = change_points(rates, SLOWER);
-    let Some(tails) = p99s_us(intervals) else { return boundaries };
+impl Trends {
+    fn of(intervals: &[IntervalSample]) -> Trends {
+        let p99s_us: Option<Vec<f64>> = intervals.iter().map(|interval| interval.p99_us).collect();
+        Trends {
+            throughput: Trend::of(&rates(intervals), SLOWER),
+            p99: p99s_us.map(|series| Trend::of(&series, TAIL_LONGER)),
+        }
+    }
 
-    let mut tail_changes = change_points(&tails, TAIL_LONGER);
-    tail_changes.retain(|change| boundaries.iter().all(|boundary| boundary.abs_diff(*change) >= SIDE_MIN));
-    boundaries.extend(tail_changes);
-    boundaries.sort_unstable();
-    boundaries
+    /// The indices of the intervals at which the throughput or the p99 changes its level.
+    fn phase_boundaries(&self) -> Vec<usize> {
+        let throughput_shifts = &self.throughput.level_shifts;
+        let mut boundaries = throughput_shifts.clone();
+        if let Some(p99) = &self.p99 {
+            let is_separate = |shift: &usize| throughput_shifts.iter().all(|other| other.abs_diff(*shift) >= SIDE_MIN);
+            boundaries.extend(p99.level_shifts.iter().copied().filter(is_separate));
+            boundaries.sort_unstable();
+        }
+        boundaries
+    }
+}
+
+fn rates(intervals: &[IntervalSample]) -> Vec<f64> {
+    intervals.iter().filter_map(|interval| interval.ops_per_s).collect()
 }
 
 /// Cuts a run of `seconds` into parts with about the same metrics throughout.
-fn phases(intervals: &[IntervalSample], seconds: f64, record: &Record) -> Vec<Phase> {
-    let rates: Vec<f64> = intervals.iter().filter_map(|interval| interval.ops_per_s).collect();
-    let boundaries = phase_boundaries(intervals, &rates);
+fn phases(intervals: &[IntervalSample], trends: &Trends, seconds: f64, record: &Record) -> Vec<Phase> {
+    let rates = rates(intervals);
+    let boundaries = trends.phase_boundaries();
     let begins = [0].into_iter().chain(boundaries.iter().copied());
     let ends = boundaries.iter().copied().chain([intervals.len()]);
 
@@ -182,7 +197,7 @@ fn median_of(intervals: &[IntervalSample], metric: fn(&IntervalSample) -> Option
 }
 
 /// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
-fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
+fn summary(phases: &[Phase], intervals: &[IntervalSample], trends: &Trends) -> String {
     let Some(last) = phases.last() else { return "nothing was measured".to_owned() };
     let rates = IntervalSample::throughput(intervals, last.until_s);
 
@@ -196,7 +211,7 @@ fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
     let how_often = if collapses == 1 { "once".to_owned() } else { format!("{collapses} times") };
     let collapsed = format!("the throughput fell below half {how_often}");
 
-    let change = gradual_change(phases, intervals).or_else(|| level_shift(phases, last));
+    let change = gradual_change(phases, trends).or_else(|| level_shift(phases, last));
     let text = match (change, collapses) {
         (None, 0) => format!("steady for {}", format_run_duration(last.until_s)),
         (None, _) => format!("not steady: {collapsed}"),
@@ -209,38 +224,14 @@ fn summary(phases: &[Phase], intervals: &[IntervalSample]) -> String {
     format!("{text}; the worst interval, at {}, had {} writes/s", clock(at_s), grouped(ops_per_s, 0))
 }
 
-/// The levels of a metric in the first and the last tenth of a run.
-struct Drift {
-    first: f64,
-    last: f64,
-    /// The higher level divided by the lower one.
-    ratio: f64,
-}
-
-impl Drift {
-    /// Finds a drift of `values` by at least `ratio_min` that the levels of the phases do not explain.
-    fn find(values: &[f64], phase_levels: &[f64], ratio_min: f64) -> Option<Drift> {
-        let (first, last) = drift(values, ratio_min)?;
-        let ratio = first.max(last) / first.min(last).max(0.1);
-
-        let highest = phase_levels.iter().copied().reduce(f64::max)?;
-        let lowest = phase_levels.iter().copied().reduce(f64::min)?;
-        let between_phases = highest / lowest.max(0.1);
-
-        let is_gradual = between_phases < ratio_min || ratio > between_phases * GRADUAL;
-        is_gradual.then_some(Drift { first, last, ratio })
-    }
-}
-
 /// A drift between the first and the last tenth of the run, unless its phases explain it.
-fn gradual_change(phases: &[Phase], intervals: &[IntervalSample]) -> Option<String> {
-    let rates: Vec<f64> = intervals.iter().filter_map(|interval| interval.ops_per_s).collect();
+fn gradual_change(phases: &[Phase], trends: &Trends) -> Option<String> {
     let phase_rates: Vec<f64> = phases.iter().map(|phase| phase.ops_per_s).collect();
-    if let Some(drift) = Drift::find(&rates, &phase_rates, SLOWER) {
+    if let Some(drift) = trends.throughput.gradual_drift(&phase_rates) {
         let direction = if drift.last < drift.first { "slower" } else { "faster" };
         let first = grouped(drift.first, 0);
         let last = grouped(drift.last, 0);
-        return Some(format!("gradually {} times {direction}: from {first} to {last} writes/s", times(drift.ratio)));
+        return Some(format!("gradually {} times {direction}: from {first} to {last} writes/s", times(drift.ratio())));
     }
 
     // A level shift of the throughput matters more than a drift of the p99.
@@ -248,10 +239,10 @@ fn gradual_change(phases: &[Phase], intervals: &[IntervalSample]) -> Option<Stri
         return None;
     }
 
-    let drift = Drift::find(&p99s_us(intervals)?, &[1.0], TAIL_LONGER).filter(|drift| drift.last > drift.first)?;
+    let drift = trends.p99.as_ref()?.drift.filter(|drift| drift.last > drift.first)?;
     let first = grouped(drift.first, 0);
     let last = grouped(drift.last, 0);
-    Some(format!("the p99 gradually became {} times as high: from {first} to {last} us", times(drift.ratio)))
+    Some(format!("the p99 gradually became {} times as high: from {first} to {last} us", times(drift.ratio())))
 }
 
 /// A phase that was worse than an earlier one by `ratio`.
@@ -373,12 +364,12 @@ mod tests {
             max_us: Some(p99_us * 2.0),
         };
         let intervals: Vec<IntervalSample> = figures.into_iter().enumerate().map(moment).collect();
-        (phases(&intervals, intervals.len() as f64 * 10.0, &Record::default()), intervals)
+        (phases(&intervals, &Trends::of(&intervals), intervals.len() as f64 * 10.0, &Record::default()), intervals)
     }
 
     /// The summary without the worst interval.
     fn headline((phases, intervals): &(Vec<Phase>, Vec<IntervalSample>)) -> String {
-        summary(phases, intervals).split("; the worst interval").next().unwrap().to_owned()
+        summary(phases, intervals, &Trends::of(intervals)).split("; the worst interval").next().unwrap().to_owned()
     }
 
     /// This number of equal intervals.
@@ -435,7 +426,7 @@ mod tests {
         };
         let (phases, intervals) = run((0..180).map(|at| (rate(at), 600.0)));
         assert_eq!(
-            summary(&phases, &intervals),
+            summary(&phases, &intervals, &Trends::of(&intervals)),
             "not steady: the throughput fell below half 6 times; the worst interval, at 14:40, had 0 writes/s"
         );
     }
@@ -480,7 +471,7 @@ mod tests {
         let phases = vec![phase(0.0, 725.0, 30_800.0, 0.0), phase(725.0, 1_800.0, 3_850.0, 86.2)];
         let summary_text =
             "after 12 min and 86 GiB 8.0 times slower: 3,850 instead of 30,800 writes/s (origin: device)";
-        assert_eq!(summary(&phases, &[]), summary_text);
+        assert_eq!(summary(&phases, &[], &Trends::of(&[])), summary_text);
         let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
         let intervals = vec![];
         let longest_stalls = vec![];

@@ -6,19 +6,18 @@
 //!
 //! **Invariant**: no I/O, no randomness.
 //!
-//! **Not here**: finding the changes ([`corral_measure::statistics::change_points`],
-//! [`corral_measure::statistics::trends`]).
+//! **Not here**: finding the changes ([`corral_measure::statistics::trends`]).
 
 use corral_measure::load::intervals::IntervalSample;
 use corral_measure::numbers::grouped;
-use corral_measure::statistics::change_points::{SIDE_MIN, change_points};
-use corral_measure::statistics::trends::{collapses, drift};
+use corral_measure::statistics::change_points::SIDE_MIN;
+use corral_measure::statistics::trends::{Trend, collapses};
 use corral_measure::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 
 /// The run is summed up in this number of parts at most.
 const PARTS: usize = 40;
-/// Smaller changes are not worth a word.
+/// Smaller changes are not reported.
 const RATIO_MIN: f64 = 1.2;
 /// In an open loop, the load sets the throughput. There, an interval has collapsed if its mean latency is this many
 /// times the median of all intervals.
@@ -51,14 +50,14 @@ impl Steadiness {
             return None;
         }
 
-        let changes = change_points(&times_us, RATIO_MIN);
-        let change = last_level_shift(&times_us, &changes);
+        let trend = Trend::of(&times_us, RATIO_MIN);
+        let change = last_level_shift(&times_us, &trend.level_shifts);
         let drift = match change {
             Some(_) => None,
-            None => drift(&times_us, RATIO_MIN).map(|(first, last)| rounded_ratio(last, first)),
+            None => trend.drift.map(|drift| rounded_ratio(drift.last, drift.first)),
         };
 
-        let first_steady_part = changes.last().copied().unwrap_or(0);
+        let first_steady_part = trend.level_shifts.last().copied().unwrap_or(0);
         let from_s = means[first_steady_part * part_len].at_s;
         let collapses = if is_closed_loop {
             let since = if change.is_some() { intervals.partition_point(|interval| interval.at_s < from_s) } else { 0 };
