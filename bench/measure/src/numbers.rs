@@ -2,7 +2,7 @@
 //!
 //! **Not here**: the typography of HTML reports (`report::html` in the program).
 
-/// Formats a figure with a comma between thousands; a dash if it does not exist.
+/// Formats a number with a comma between thousands; a dash if it does not exist.
 pub fn cell(value: Option<f64>, decimals: usize) -> String {
     value.map_or_else(|| "-".to_owned(), |value| grouped(value, decimals))
 }

@@ -9,7 +9,7 @@ mod simulation;
 use crate::commands::disks::DisksReport;
 use crate::report::compare;
 use crate::report::model::DisksModel;
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::numbers::time;
 use corral_measure::statistics::histogram::histogram;
 use disk::{Model, truth};
@@ -207,8 +207,8 @@ fn the_intervals_of_percentiles_contain_the_true_value() {
         let rows: Vec<_> = seeds.flat_map(|seed| simulation.run(seed).tables.remove(0).rows).collect();
         for (nth, quantile) in [0.5, 0.99, 0.999].into_iter().enumerate() {
             let truth_us = simulation.population.as_ref().unwrap().value_at_quantile(quantile) as f64 / 1e3;
-            let figures = rows.iter().map(|row| &row.figures);
-            for interval in figures.filter_map(|metrics| {
+            let metrics = rows.iter().map(|row| &row.metrics);
+            for interval in metrics.filter_map(|metrics| {
                 [metrics.p50_interval_us, metrics.p99_interval_us, metrics.p99_9_interval_us][nth]
             }) {
                 errors.count(&format!("{model:?}, {load}, {quantile}"), is_noisy, misses(interval, truth_us));
@@ -229,7 +229,7 @@ fn the_gate_does_not_pass_three_times_its_threshold() {
         for seed in seeds {
             let [before, same, slower, much_slower] = [0, 1, 2, 3].map(|nth| Saved {
                 json: json!({"benchmark": "disks", "command": nth}),
-                figures: Figures::Disks(Box::new(simulations[nth].run(seed + ((nth as u64) << 32)))),
+                body: ReportBody::Disks(Box::new(simulations[nth].run(seed + ((nth as u64) << 32)))),
             });
             for (condition, after) in [
                 ("p50 > 10%", &slower),

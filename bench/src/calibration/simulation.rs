@@ -4,7 +4,7 @@
 //! ranking are those of production.
 
 use super::disk::{Disk, Model, Spec, log_normal};
-use crate::commands::disks::analysis::figures::Round;
+use crate::commands::disks::analysis::metrics::Round;
 use crate::commands::disks::run::comparison::Comparison;
 use crate::commands::disks::run::measurement::Measurement;
 use crate::commands::disks::run::target_dirs::TargetDirs;
@@ -191,7 +191,7 @@ fn the_luckiest_mode_of_a_disk_with_rare_stalls_has_a_caveat() {
     let mut simulation = Simulation::new("--log-dir /a --log-dir /b --load 1x1 --duration 400ms", &specs, true);
     let stalled = (0..5)
         .map(|seed| simulation.run(seed))
-        .filter(|report| report.tables[0].rows.iter().any(|row| row.figures.max_us > 250e3));
+        .filter(|report| report.tables[0].rows.iter().any(|row| row.metrics.max_us > 250e3));
     let are_warned: Vec<bool> =
         stalled.map(|report| super::has_caveat(&report) || report.advice.unwrap().cell >= 6).collect();
     assert!(are_warned.len() >= 3 && !are_warned.contains(&false), "{are_warned:?}");

@@ -50,7 +50,7 @@ pub(crate) fn quoted(argument: &str) -> String {
 mod tests {
     #[test]
     fn the_line_can_be_pasted_into_a_shell_and_has_no_password() {
-        let line = |arguments: &[&str]| super::line(arguments.iter().map(|it| (*it).to_owned()), Some(7));
+        let line = |arguments: &[&str]| super::line(arguments.iter().map(|argument| (*argument).to_owned()), Some(7));
         assert_eq!(line(&["disks", "--rounds", "5"]), "corral-bench disks --rounds 5 --seed 7");
         assert_eq!(line(&["load", "--seed=3", "it's"]), r"corral-bench load --seed=3 'it'\''s'");
         for secret in [&["load", "--auth", "me:secret"][..], &["load", "--auth=me:secret"]] {

@@ -15,8 +15,8 @@ pub(crate) enum Severity {
     /// Commits take longer than they could.
     Slow,
     /// Good to know. It needs no action, or only in special cases. A word of a newer version counts as this.
-    #[serde(other)]
-    Note,
+    #[serde(rename = "note", other)]
+    Info,
 }
 
 /// A part of a commit's time that can be measured by itself.
@@ -100,14 +100,14 @@ pub(crate) fn slow(
     Finding::new(Severity::Slow, id, what, why, remedy)
 }
 
-/// A finding of the severity [`Severity::Note`].
-pub(crate) fn note(
+/// A finding of the severity [`Severity::Info`].
+pub(crate) fn info(
     id: &'static str,
     what: impl Into<String>,
     why: impl Into<String>,
     remedy: impl Into<String>,
 ) -> Finding {
-    Finding::new(Severity::Note, id, what, why, remedy)
+    Finding::new(Severity::Info, id, what, why, remedy)
 }
 
 /// Sorts findings: possible losses first, then by cost. Removes those that two directories share.
@@ -131,7 +131,7 @@ mod tests {
         let finding = |severity, id, cost_us| Finding { cost_us, ..Finding::new(severity, id, "", "", "") };
         let mut found = vec![
             finding(Severity::Slow, "unknown", None),
-            finding(Severity::Note, "note", Some(900.0)),
+            finding(Severity::Info, "note", Some(900.0)),
             finding(Severity::Slow, "cheap", Some(5.0)),
             finding(Severity::Loss, "loss", None),
             finding(Severity::Slow, "dear", Some(50.0)),

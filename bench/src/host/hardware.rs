@@ -8,7 +8,7 @@
 //! **Not here**: the settings of a device, which two runs have in common ([`super::device`]).
 
 use super::cpu::{Cpu, format_list, parse_list};
-use super::finding::{Finding, note, slow};
+use super::finding::{Finding, info, slow};
 use super::storage::Storage;
 use corral_engine::disk::block::{BlockDevice, controllers};
 use corral_measure::host::root::{Root, text};
@@ -148,7 +148,7 @@ impl Hardware {
         }
 
         let why = "under sustained load, the disk may reach the limit and throttle its writes";
-        (celsius >= limit - WARM_MARGIN_CELSIUS).then(|| note("warm-disk", what, why, remedy))
+        (celsius >= limit - WARM_MARGIN_CELSIUS).then(|| info("warm-disk", what, why, remedy))
     }
 }
 
@@ -196,7 +196,7 @@ impl Controller {
         let why = "large group commits and snapshots take longer to transfer";
         Some(match self.slot_link {
             Some(slot) if !link.is_below(max.common(slot)) => {
-                note("slow-slot", what, why, format!("its slot supports only {slot}: use a faster slot"))
+                info("slow-slot", what, why, format!("its slot supports only {slot}: use a faster slot"))
             }
             _ => {
                 slow("degraded-link", what, why, "reseat the device, and check its cable and the slot's BIOS settings")

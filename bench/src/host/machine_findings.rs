@@ -8,7 +8,7 @@
 use super::Host;
 use super::cgroup::Cgroup;
 use super::cpu::Cpu;
-use super::finding::{Finding, Part, note, slow};
+use super::finding::{Finding, Part, info, slow};
 use super::network::NetworkCard;
 use super::storage::Storage;
 use super::system::System;
@@ -103,7 +103,7 @@ fn other_node(cpu: &Cpu, log: &Storage) -> Option<Finding> {
     }
 
     let cores = cpu.nodes.get(&node)?;
-    Some(note(
+    Some(info(
         "numa",
         format!("{disk} belongs to NUMA node {node}, with the cores {cores}"),
         "a server on another node has slightly higher latency for disk requests and their completions",
@@ -165,7 +165,7 @@ fn system(system: &System) -> Vec<Finding> {
     }
 
     if let Some(mib) = system.swap_used_mib.filter(|mib| *mib > 0) {
-        found.push(note(
+        found.push(info(
             "swap",
             format!("{mib} MiB of memory are swapped out"),
             "a request that needs swapped memory waits for the disk",
@@ -174,7 +174,7 @@ fn system(system: &System) -> Vec<Finding> {
     }
 
     if system.huge_pages.as_deref() == Some("always") {
-        found.push(note(
+        found.push(info(
             "huge-pages",
             "transparent huge pages are enabled for all processes",
             "the kernel may stall the server while it compacts memory for a huge page",
@@ -183,7 +183,7 @@ fn system(system: &System) -> Vec<Finding> {
     }
 
     if let Some(files) = system.open_files.filter(|files| *files < OPEN_FILES) {
-        found.push(note(
+        found.push(info(
             "open-files",
             format!("a process may have at most {files} files open"),
             "a server with the same limit refuses clients when its connections reach it",
@@ -196,7 +196,7 @@ fn system(system: &System) -> Vec<Finding> {
 fn network(cards: &[NetworkCard]) -> Vec<Finding> {
     let is_late = |card: &&NetworkCard| card.receive_delay_us >= RECEIVE_DELAY_US && !card.adapts;
     let finding = |NetworkCard { name, receive_delay_us: us, .. }: &NetworkCard| {
-        note(
+        info(
             "network-delay",
             format!("{name} may delay received packets by {us} us (interrupt coalescing)"),
             "in an ensemble, a write is delayed up to four times: as request, proposal, acknowledgement and reply",

@@ -51,7 +51,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use storage::Storage;
 use system::System;
 
-/// The machine and the build of a run. Without them, nobody else can interpret its figures.
+/// The machine and the build of a run. Without them, nobody else can interpret its metrics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Machine {
@@ -67,7 +67,7 @@ pub(crate) struct Machine {
     pub client_version: String,
     /// The commit that it was built from. It ends with `-dirty` if the sources had other changes.
     pub client_commit: Option<String>,
-    /// `release` or `debug`. The figures of a debug build are meaningless.
+    /// `release` or `debug`. The metrics of a debug build are meaningless.
     pub build_profile: String,
     /// When this was looked at, in seconds since 1970.
     pub unix_seconds: u64,

@@ -28,7 +28,7 @@ pub(crate) struct NetworkCard {
 
 // Numbers of linux/netlink.h, linux/genetlink.h and linux/ethtool_netlink.h.
 const REQUEST: u16 = 1;
-/// Asks for all devices.
+/// Requests all devices.
 const DUMP: u16 = 0x300;
 const END: u16 = 3;
 const NESTED: u16 = 0x8000;

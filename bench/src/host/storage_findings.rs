@@ -6,7 +6,7 @@
 //! **Not here**: cores and limits ([`super::machine_findings`]).
 
 use super::device::DeviceSettings;
-use super::finding::{Finding, Part, loss, note, slow};
+use super::finding::{Finding, Part, info, loss, slow};
 use super::storage::Storage;
 use super::zfs::SYNC_DISABLED;
 use corral_engine::disk::block::BlockDevice;
@@ -24,7 +24,7 @@ const ALIGN_BYTES: u64 = 4096;
 /// Findings that matter for log and snapshots: how data can be lost, and missing space.
 pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
     let mut found: Vec<Finding> = storage.stack.risks().into_iter().map(risk_of_loss).collect();
-    found.extend(storage.stack.uninspected().into_iter().map(|part| note(part.id, part.what, part.why, part.remedy)));
+    found.extend(storage.stack.uninspected().into_iter().map(|part| info(part.id, part.what, part.why, part.remedy)));
 
     let device = storage.file_system.as_ref().map_or("the disk", |system| &system.device);
     if storage.durability.volatile == Some(Volatile::Unflushed(SYNC_DISABLED.to_owned())) {
@@ -102,7 +102,7 @@ fn empty_ssd(storage: &Storage, is_virtual: bool) -> Option<Finding> {
         let is_hardware = disk.file.is_none() && !disk.name.starts_with("zram") && !disk.name.starts_with("ram");
         is_hardware && disk.rotational == Some(false) && (!is_virtual || settings.discards == Some(true))
     })?;
-    Some(note(
+    Some(info(
         "empty-ssd",
         format!("{} is an SSD, and more than half of its file system is free", disk.name),
         "an empty SSD needs no garbage collection, so the results may be better than they will be in production",
@@ -203,7 +203,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
         }
 
         if raid.bitmap.as_ref().is_some_and(|location| location != "none") {
-            found.push(note(
+            found.push(info(
                 "raid-bitmap",
                 format!("{name} has a write-intent bitmap"),
                 "after a few idle seconds, a commit must first wait for a bitmap update",
@@ -214,7 +214,7 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
 
     if settings.volume.as_ref().is_some_and(|uuid| uuid.starts_with("CRYPT-")) {
         let volume = device.model.as_deref().unwrap_or("NAME");
-        found.push(note(
+        found.push(info(
             "encrypted",
             format!("{name} is encrypted"),
             "by default, each write waits for kernel worker threads to encrypt it",

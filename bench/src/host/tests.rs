@@ -61,8 +61,8 @@ impl Sample {
 
 /// The findings that need action, and the notes.
 fn ids(found: &[Finding]) -> (Vec<&str>, Vec<&str>) {
-    let ids = |are_notes: bool| {
-        let wanted = found.iter().filter(|finding| (finding.severity == Severity::Note) == are_notes);
+    let ids = |is_info: bool| {
+        let wanted = found.iter().filter(|finding| (finding.severity == Severity::Info) == is_info);
         wanted.map(|finding| finding.id.as_str()).collect()
     };
     (ids(false), ids(true))
@@ -83,8 +83,8 @@ fn a_raid_on_nvme_disks() {
     assert_eq!((settings.firmware.as_deref(), settings.queue_requests), (Some("7.2.22"), Some(1023)));
     assert_eq!((settings.partition_start_bytes, settings.sleep_tolerance_us.as_ref()), (Some(101 << 20), None));
     let found = sample.host.findings(&log, None);
-    let notes = vec!["raid-bitmap", "huge-pages"];
-    assert_eq!(ids(&found), (vec!["volatile-cache", "volatile-cache", "slow-clock"], notes));
+    let informational = vec!["raid-bitmap", "huge-pages"];
+    assert_eq!(ids(&found), (vec!["volatile-cache", "volatile-cache", "slow-clock"], informational));
     assert!(found[0].what.starts_with("nvme0n1 has a volatile write cache"), "{}", found[0].what);
 }
 
@@ -188,7 +188,8 @@ fn a_slow_raid_member_is_named() {
         let stat = format!("10 0 80 1 3000 0 24000 {ms} 0 900 900 0 0 0 0 0 0");
         fs::write(root.path(&format!("/sys/class/block/{member}/stat")), stat).unwrap();
     }
-    let found: Vec<String> = raid::slow_members(&before.writes_since()).into_iter().map(|it| it.what).collect();
+    let found: Vec<String> =
+        raid::slow_members(&before.writes_since()).into_iter().map(|finding| finding.what).collect();
     assert_eq!(found, ["nvme1n1 took 400 us per write, and the other members of md0 took 30 us"]);
     let idle = MemberCounters::read(&root, &sample.storage("/srv/log", "9:0"));
     assert_eq!(idle.writes_since(), []);
@@ -302,7 +303,7 @@ fn a_network_card_that_holds_packets_back() {
     let found = host.findings(&Storage::default(), None);
     let late: Vec<&Finding> = found.iter().filter(|one| one.id == "network-delay").collect();
     assert!(late.len() == 1, "{late:?}");
-    assert!(late[0].severity == Severity::Note, "{late:?}");
+    assert!(late[0].severity == Severity::Info, "{late:?}");
     assert!(late[0].what.starts_with("eth2 "), "{late:?}");
 }
 

@@ -53,11 +53,11 @@ fn code(text: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::saved::{Figures, Saved};
+    use crate::report::saved::{ReportBody, Saved};
     use serde_json::{Value, json};
 
     fn of(report: &Value) -> Result<String, String> {
-        let Figures::Disks(disks) = Saved::parse(report.to_string().as_bytes())?.figures else { panic!() };
+        let ReportBody::Disks(disks) = Saved::parse(report.to_string().as_bytes())?.body else { panic!() };
         Best::of(&crate::report::model::DisksModel::new(&disks, corral_measure::numbers::time)).map(|best| row(&best))
     }
 

@@ -1,4 +1,4 @@
-//! Runs `corral-bench compare` on copies of a saved report, some of them changed or damaged.
+//! Runs `corral-bench compare` on copies of a saved report, some of them changed or corrupted.
 
 use corral_testkit::temp_dir;
 use serde_json::{Value, json};
@@ -45,7 +45,8 @@ fn compare_groups(dir: &Path, conditions: &[&str], before: &[String], after: &[S
 fn workloads_are_compared_in_a_table_and_a_chart() {
     let dir = temp_dir();
     let side = |name: &str, ops_per_s: &[(&str, f64)]| -> Vec<String> {
-        let runs = ops_per_s.iter().flat_map(|it| [0.9, 1.0, 1.0, 1.1].map(|factor| (it.0, it.1 * factor)));
+        let runs =
+            ops_per_s.iter().flat_map(|&(workload, rate)| [0.9, 1.0, 1.0, 1.1].map(|factor| (workload, rate * factor)));
         let write = |(nth, (workload, ops_per_s)): (usize, (&str, f64))| {
             let mut report = REPORT.clone();
             let file = format!("{name}{nth}.json");
@@ -72,7 +73,7 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
     assert!(table.lines().zip(rows).all(|(line, row)| line.starts_with(row)), "{table}");
     let chart = fs::read_to_string(dir.path().join("c.svg")).unwrap();
     assert!(
-        [">4.0×<", ">0.5×<", "&lt;b&gt;", "width=\"360.0\"", "width=\"45.0\""].iter().all(|it| chart.contains(it)),
+        [">4.0×<", ">0.5×<", "&lt;b&gt;", "width=\"360.0\"", "width=\"45.0\""].iter().all(|part| chart.contains(part)),
         "{chart}"
     );
     for (words, why) in [
@@ -258,7 +259,9 @@ fn the_disk_of_the_server_is_compared_or_called_unknown() {
         write(name, &|server| *server = json!({"environment": {}, "refused_words": ["envi", "conf"]}));
     }
     write("old", &|server| drop(server.as_object_mut().unwrap().remove("environment")));
-    write("apache", &|it| it["environment"].as_object_mut().unwrap().retain(|name, _| !name.starts_with("log_")));
+    write("apache", &|server| {
+        server["environment"].as_object_mut().unwrap().retain(|name, _| !name.starts_with("log_"))
+    });
     for (files, line) in [
         (["ext4", "xfs"], "DIFFERENT  server 1: log file system: ext4 before, xfs after"),
         (["closed", "closed2"], "UNKNOWN    on both sides: the server's host, disk and settings (add envi,conf to 4lw"),

@@ -18,7 +18,7 @@ fn powercut(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs it to its end. Returns the exit code and everything that it said.
+/// Runs it to its end. Returns the exit code and everything that it printed.
 fn run(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let output = powercut(dir, arguments).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
@@ -33,7 +33,7 @@ fn witness(dir: &Path) -> (Process, String) {
     (witness, line.trim_end().rsplit(' ').next().unwrap().to_owned())
 }
 
-/// Starts a writer, and waits until the witness has noted enough. Also returns the rest of its messages.
+/// Starts a writer, and waits until the witness has recorded enough. Also returns the rest of its messages.
 fn write(dir: &Path, witness: &str, arguments: &[&str]) -> (Process, BufReader<ChildStderr>) {
     let mut command = powercut(dir, &[arguments, &["--size", "8", "--witness", witness]].concat());
     let mut writer = Process::spawn(command.stderr(Stdio::piped()));
@@ -45,7 +45,7 @@ fn write(dir: &Path, witness: &str, arguments: &[&str]) -> (Process, BufReader<C
     (writer, messages)
 }
 
-/// Writes to `disk` with these options until the witness has noted enough, and is killed then.
+/// Writes to `disk` with these options until the witness has recorded enough, and is killed then.
 fn write_and_die(dir: &Path, witness: &str, options: &[&str]) {
     write(dir, witness, &[&["disk"], options].concat());
 }

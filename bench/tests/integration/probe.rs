@@ -75,7 +75,7 @@ fn several_disks_are_compared_in_the_same_rounds() {
     let report: Value = serde_json::from_slice(&done.stdout).unwrap();
     for (at, name) in ["a", "b"].into_iter().enumerate() {
         let floor = &report["places"][at]["floor"];
-        let compared = report["floors"].as_array().unwrap().iter().find(|it| it["dir"] == name).unwrap();
+        let compared = report["floors"].as_array().unwrap().iter().find(|floor| floor["dir"] == name).unwrap();
         assert_eq!((floor["rounds_p50_us"].as_array().unwrap().len(), &floor["p50_us"]), (10, &compared["p50_us"]));
         assert_eq!(fs::read_dir(dir.path().join(name)).unwrap().count(), 0);
     }
@@ -126,7 +126,8 @@ fn measured_hosts_and_links_give_a_prediction() {
     assert!(done.status.success(), "{text}{}", stderr(&done));
     assert!(text.contains("3 servers, led by a"), "{text}{}", stderr(&done));
     let report = read("out.json");
-    let leaders: Vec<&Value> = report["predictions"].as_array().unwrap().iter().map(|it| &it["leader"]).collect();
+    let leaders: Vec<&Value> =
+        report["predictions"].as_array().unwrap().iter().map(|prediction| &prediction["leader"]).collect();
     assert_eq!(leaders, ["a", "b", "c"]);
     for prediction in report["predictions"].as_array().unwrap() {
         let p50 = prediction["rows"][0]["p50_us"].as_f64().unwrap();

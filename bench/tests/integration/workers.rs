@@ -23,8 +23,11 @@ fn all_workers_report_the_result_of_all() {
         for same in ["requests", "latency_us", "latency_by_operation_us", "intervals", "longest_silence_ms"] {
             assert_eq!(own[same], reports[0][same], "{same}");
         }
-        let replies =
-            own["intervals"].as_array().unwrap().iter().map(|it| it["ops_per_s"].as_f64().unwrap_or(0.0) / 2.0);
+        let replies = own["intervals"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|interval| interval["ops_per_s"].as_f64().unwrap_or(0.0) / 2.0);
         assert!((replies.sum::<f64>() - own["ops"].as_f64().unwrap()).abs() < 1.0, "{own:#}");
     }
     assert_eq!(children(&server, "/"), ["zookeeper"]);

@@ -23,7 +23,8 @@ fn apaches_server_is_measured_in_the_same_rounds() {
     assert!(headline.starts_with("Corral is "), "{table}");
     assert!(headline.contains(" as ZooKeeper at 1x1 and "), "{table}");
     assert!(headline.contains(" times as fast at 4x8, on "), "{table}");
-    let count = |name: &str| table.lines().filter(|line| line.get(2..).is_some_and(|it| it.starts_with(name))).count();
+    let count =
+        |name: &str| table.lines().filter(|line| line.get(2..).is_some_and(|rest| rest.starts_with(name))).count();
     assert_eq!([count("Corral  "), count("ZooKeeper  ")], [2, 2], "{table}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();
     assert!(rows.len() == 2, "{table}");

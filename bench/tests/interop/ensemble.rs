@@ -21,7 +21,7 @@ fn the_hosts_clean_up_however_the_run_ends() {
         let mut bench = lab.bench(HOSTS);
         bench.arg(lab.awkward()).args(["--load", "20/s", "--duration", "10m", "--ssh-timeout", timeout]);
         let mut driver = Process::spawn(&mut bench);
-        let has_servers = || lab.leftovers().iter().filter(|it| it.contains("serve\0--dir")).count() == 3;
+        let has_servers = || lab.leftovers().iter().filter(|leftover| leftover.contains("serve\0--dir")).count() == 3;
         lab.wait_until("the servers run", || {
             driver.try_wait().unwrap().is_some() || has_servers() && lab.listens(3, 22181)
         });

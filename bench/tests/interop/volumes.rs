@@ -14,7 +14,7 @@ fn zookeeper_is_found_on_its_volume_only() {
     let data = format!("dataDir={}", image.path().join("data").display());
     let server = Standalone::start(Release::V3_9, &other.path().join("zoo"), &data, &[]);
     let [beside, elsewhere] = [&image, &other]
-        .map(|it| text(&bench("load -o preAllocSize=65536 --dir").arg(it.path()).output().unwrap().stderr));
+        .map(|volume| text(&bench("load -o preAllocSize=65536 --dir").arg(volume.path()).output().unwrap().stderr));
     assert!(beside.contains(WARNING), "{beside}");
     assert!(beside.contains(&format!("ZooKeeper (pid {})", server.process.id())), "{beside}");
     assert!(!elsewhere.contains(WARNING), "{elsewhere}");

@@ -76,13 +76,13 @@ fn the_intervals_show_when_the_server_stalled() {
     let stub = Stub::start(&[(400, 700, Fault::Stall)]);
     let (_, report, _) = measure(&[&stub], "--duration 1s --connections 2 --interval 100ms");
     let intervals = report["intervals"].as_array().unwrap();
-    let figure = |at: usize, name: &str| intervals[at][name].as_f64();
-    assert_eq!((figure(5, "at_s"), figure(5, "ops_per_s"), figure(5, "p50_us")), (Some(0.5), Some(0.0), None));
-    assert!(figure(2, "ops_per_s") > Some(100.0));
-    assert!(figure(2, "p99_us") < Some(1e5));
-    let longest = (6..8).filter_map(|at| figure(at, "max_us")).fold(0.0, f64::max);
+    let metric = |at: usize, name: &str| intervals[at][name].as_f64();
+    assert_eq!((metric(5, "at_s"), metric(5, "ops_per_s"), metric(5, "p50_us")), (Some(0.5), Some(0.0), None));
+    assert!(metric(2, "ops_per_s") > Some(100.0));
+    assert!(metric(2, "p99_us") < Some(1e5));
+    let longest = (6..8).filter_map(|at| metric(at, "max_us")).fold(0.0, f64::max);
     assert!(longest > 2.8e5, "the requests of the stall end with it: {longest} us");
-    let sum: f64 = (0..10).filter_map(|at| figure(at, "ops_per_s")).sum();
+    let sum: f64 = (0..10).filter_map(|at| metric(at, "ops_per_s")).sum();
     assert!((sum / 10.0 - report["ops"].as_f64().unwrap()).abs() < 1.0, "{report:#}");
 }
 

@@ -125,6 +125,7 @@ fn test_fsync(program: &Path, dir: &Path) -> f64 {
     drop(process);
     // For example `fdatasync  9876.543 ops/sec  101 usecs/op`.
     let line = line.expect("it tests fdatasync");
-    let per_s: f64 = line.split_whitespace().nth(1).and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("{line}"));
+    let per_s: f64 =
+        line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).unwrap_or_else(|| panic!("{line}"));
     1e6 / per_s
 }

@@ -38,7 +38,7 @@ fn the_stages_of_the_server_leave_the_warm_up_out() {
 
 #[test]
 fn idle_connections_stay_alive() {
-    // The client asks for 30 s, and the server grants one.
+    // The client requests 30 s, and the server grants one.
     let (server, _dir) = server(&["maxSessionTimeout=1000"]);
     let arguments = "--duration 2500ms --rate 1 --connections 4 --json -";
     let run = Process::spawn(&mut load_at(&[server.address], arguments));

@@ -96,7 +96,12 @@ fn a_writer_on_the_disk_of_two_members_is_a_neighbour() {
     wait_until("the members serve", || members.iter().all(Member::is_serving));
     let list = |of: fn(&Member) -> String| members.iter().map(of).collect::<Vec<_>>().join(",");
     let mut load = bench("load");
-    load.args(["--hosts", &list(|it| it.address.to_string()), "--server-pid", &list(|it| it.child.id().to_string())]);
+    load.args([
+        "--hosts",
+        &list(|server| server.address.to_string()),
+        "--server-pid",
+        &list(|server| server.child.id().to_string()),
+    ]);
     assert_origin(&stalls(&mut load, || write_burst(&file)), "neighbour", &["queue", "discard"]);
 }
 

@@ -11,7 +11,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the records have a time")]
 
-use super::tap::{Book, Tap};
+use super::tap::{Recorder, Tap};
 use corral_net::Endpoint;
 use corral_net::tls::{ServerConfig, Stream};
 use mio::net::{TcpListener, TcpStream};
@@ -73,7 +73,7 @@ pub struct Proxy {
     busy: Vec<usize>,
     start: Instant,
     scratch: Vec<u8>,
-    pub book: Book,
+    pub recorder: Recorder,
 }
 
 impl Proxy {
@@ -82,7 +82,7 @@ impl Proxy {
         mut listener: TcpListener,
         tls: Option<Arc<ServerConfig>>,
         servers: Vec<Endpoint>,
-        book: Book,
+        recorder: Recorder,
     ) -> io::Result<Proxy> {
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
@@ -97,7 +97,7 @@ impl Proxy {
             busy: Vec::new(),
             start: Instant::now(),
             scratch: vec![0; SCRATCH],
-            book,
+            recorder,
         })
     }
 
@@ -124,7 +124,7 @@ impl Proxy {
 
             if self.start.elapsed() >= next_tick {
                 next_tick = self.start.elapsed() + TICK;
-                self.book.log.flush();
+                self.recorder.log.flush();
                 // If there were no descriptors left, connections wait without a new event.
                 self.accept();
             }
@@ -159,7 +159,7 @@ impl Proxy {
 
     /// Forwards what a socket has sent, and what has waited for it.
     fn serve(&mut self, token: usize) {
-        let Proxy { links, busy, scratch, book, start, .. } = self;
+        let Proxy { links, busy, scratch, recorder, start, .. } = self;
         let key = token / 2;
         let is_client = token.is_multiple_of(2);
         // An event may come after the end of its link.
@@ -170,7 +170,7 @@ impl Proxy {
 
         let mut failed = false;
         if is_client || !requests.waiting.is_empty() {
-            match forward(client, server, requests, scratch, |bytes| tap.sent(bytes, now(), book)) {
+            match forward(client, server, requests, scratch, |bytes| tap.sent(bytes, now(), recorder)) {
                 Ok(may_have_more) if may_have_more => busy.push(2 * key),
                 Ok(_) => {}
                 Err(_) => failed = true,
@@ -179,7 +179,7 @@ impl Proxy {
 
         // A server that has closed the connection may have sent its last replies just before.
         if !is_client || !replies.waiting.is_empty() || failed {
-            match forward(server, client, replies, scratch, |bytes| tap.received(bytes, now(), book)) {
+            match forward(server, client, replies, scratch, |bytes| tap.received(bytes, now(), recorder)) {
                 Ok(may_have_more) if may_have_more => busy.push(2 * key + 1),
                 Ok(_) => {}
                 Err(_) => failed = true,
@@ -187,7 +187,7 @@ impl Proxy {
         }
 
         if failed || replies.is_over {
-            links.remove(key).tap.ended(now(), book);
+            links.remove(key).tap.ended(now(), recorder);
         } else if was_handshaking && !link.is_handshaking() {
             // What has waited for this has no event of its own.
             busy.extend([2 * key, 2 * key + 1]);
@@ -279,7 +279,7 @@ mod tests {
     /// A proxy on a free port.
     fn proxy(file: &Path, tls: Option<Arc<ServerConfig>>, server: Endpoint) -> (Proxy, SocketAddr) {
         let log = Log::create(file, 1 << 20).unwrap();
-        let book = Book {
+        let recorder = Recorder {
             log,
             key: None,
             numbers: BTreeMap::new(),
@@ -290,7 +290,7 @@ mod tests {
         };
         let listener = listen("127.0.0.1:0".parse().unwrap(), false, -1).unwrap();
         let address = listener.local_addr().unwrap();
-        (Proxy::new(listener, tls, vec![server], book).unwrap(), address)
+        (Proxy::new(listener, tls, vec![server], recorder).unwrap(), address)
     }
 
     /// Two proxies, one behind the other. Only between them the streams are encrypted.
@@ -343,7 +343,7 @@ mod tests {
         });
         for proxy in [inner, outer] {
             assert!(proxy.links.is_empty(), "nothing is left of ended connections");
-            assert!(proxy.book.kept == 0, "nothing is left of ended connections");
+            assert!(proxy.recorder.kept == 0, "nothing is left of ended connections");
         }
     }
 }

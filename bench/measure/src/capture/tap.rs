@@ -31,7 +31,7 @@ const UNNAMED_MAX: usize = 100_000;
 
 /// What all connections of a capture share.
 #[derive(Debug)]
-pub struct Book {
+pub struct Recorder {
     pub log: Log,
     /// The key with which names are hashed, if they are.
     pub key: Option<[u8; 32]>,
@@ -77,61 +77,61 @@ impl Tap {
     }
 
     /// The client has sent `bytes`.
-    pub(crate) fn sent(&mut self, bytes: &[u8], at_us: u64, book: &mut Book) {
-        if book.log.has_ended() {
+    pub(crate) fn sent(&mut self, bytes: &[u8], at_us: u64, recorder: &mut Recorder) {
+        if recorder.log.has_ended() {
             return;
         }
 
         let Some(mut frames) = self.requests.take() else { return };
-        let result = feed(&mut frames, bytes, book, |frame, book| self.on_request(frame, at_us, book));
+        let result = feed(&mut frames, bytes, recorder, |frame, recorder| self.on_request(frame, at_us, recorder));
         match result {
             Ok(()) => self.requests = Some(frames),
             // A four-letter word has no session. The server closes the connection after its reply.
             Err(len) => {
                 let is_word = self.number == 0 && len.to_be_bytes().iter().all(u8::is_ascii_lowercase);
-                book.unreadable += u64::from(!is_word);
-                self.ignore_replies(book);
+                recorder.unreadable += u64::from(!is_word);
+                self.ignore_replies(recorder);
             }
         }
     }
 
     /// The server has sent `bytes`.
-    pub(crate) fn received(&mut self, bytes: &[u8], at_us: u64, book: &mut Book) {
-        if book.log.has_ended() {
+    pub(crate) fn received(&mut self, bytes: &[u8], at_us: u64, recorder: &mut Recorder) {
+        if recorder.log.has_ended() {
             return;
         }
 
         let Some(mut frames) = self.replies.take() else { return };
-        if feed(&mut frames, bytes, book, |frame, book| self.on_reply(frame, at_us, book)).is_ok() {
+        if feed(&mut frames, bytes, recorder, |frame, recorder| self.on_reply(frame, at_us, recorder)).is_ok() {
             self.replies = Some(frames);
         }
     }
 
     /// The connection has ended.
-    pub(crate) fn ended(&self, at_us: u64, book: &mut Book) {
+    pub(crate) fn ended(&self, at_us: u64, recorder: &mut Recorder) {
         for frames in self.requests.iter().chain(&self.replies) {
-            book.kept -= frames.kept().len();
+            recorder.kept -= frames.kept().len();
         }
-        book.replies.on_close(&self.pending);
+        recorder.replies.on_close(&self.pending);
         if self.number > 0 {
-            book.log.put(&Record { at_us, session: self.number, what: What::Disconnect });
+            recorder.log.put(&Record { at_us, session: self.number, what: What::Disconnect });
         }
     }
 
-    fn ignore_replies(&mut self, book: &mut Book) {
+    fn ignore_replies(&mut self, recorder: &mut Recorder) {
         if let Some(frames) = self.replies.take() {
-            book.kept -= frames.kept().len();
+            recorder.kept -= frames.kept().len();
         }
         self.unnamed = VecDeque::new();
     }
 
-    fn on_request(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
+    fn on_request(&mut self, frame: &[u8], at_us: u64, recorder: &mut Recorder) -> Option<()> {
         if self.number == 0 {
             let handshake = ConnectRequest::decode(frame).ok()?;
-            self.number = book.numbers.get(&handshake.session_id).copied().unwrap_or(book.sessions + 1);
-            book.sessions = book.sessions.max(self.number);
+            self.number = recorder.numbers.get(&handshake.session_id).copied().unwrap_or(recorder.sessions + 1);
+            recorder.sessions = recorder.sessions.max(self.number);
             let what = What::Connect { timeout_ms: handshake.timeout_ms };
-            book.log.put(&Record { at_us, session: self.number, what });
+            recorder.log.put(&Record { at_us, session: self.number, what });
             return Some(());
         }
 
@@ -147,7 +147,7 @@ impl Tap {
             match request.op() {
                 OpCode::CloseSession => {
                     if let Some(id) = &self.granted {
-                        book.numbers.remove(id);
+                        recorder.numbers.remove(id);
                     }
                 }
                 // The flags of an addWatch are not those of a create, but never sequential.
@@ -156,35 +156,35 @@ impl Tap {
             }
         }
         if self.unnamed.len() > UNNAMED_MAX {
-            self.ignore_replies(book);
+            self.ignore_replies(recorder);
         }
 
-        let key = book.key.as_ref();
+        let key = recorder.key.as_ref();
         let op = hide(key, op);
         let parts: Vec<_> = parts.into_iter().map(|part| hide(key, part)).collect();
         if self.replies.is_some() {
-            book.replies.on_request(&mut self.pending, header.xid, &op, &parts);
+            recorder.replies.on_request(&mut self.pending, header.xid, &op, &parts);
         }
 
         let what = What::Request(op, parts);
-        book.log.put(&Record { at_us, session: self.number, what });
+        recorder.log.put(&Record { at_us, session: self.number, what });
         Some(())
     }
 
-    fn on_reply(&mut self, frame: &[u8], at_us: u64, book: &mut Book) -> Option<()> {
+    fn on_reply(&mut self, frame: &[u8], at_us: u64, recorder: &mut Recorder) -> Option<()> {
         if self.granted.is_none() {
             let response = ConnectResponse::decode(frame).ok()?;
             self.granted = Some(response.session_id);
             if response.timeout_ms > 0 {
-                book.numbers.insert(response.session_id, self.number);
+                recorder.numbers.insert(response.session_id, self.number);
             }
             return Some(());
         }
 
         let mut decoder = Decoder::new(frame);
         let header = ReplyHeader::decode(&mut decoder).ok()?;
-        for (path, observation) in book.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
-            book.log.put(&Record { at_us, session: self.number, what: What::Reply(path.into(), observation) });
+        for (path, observation) in recorder.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
+            recorder.log.put(&Record { at_us, session: self.number, what: What::Reply(path.into(), observation) });
         }
 
         let Some((_, op)) = self.unnamed.pop_front_if(|(xid, _)| *xid == header.xid) else { return Some(()) };
@@ -198,8 +198,8 @@ impl Tap {
             _ => Vec::new(),
         };
 
-        let names = names.into_iter().map(|path| hidden(book.key.as_ref(), path.into())).collect();
-        book.log.put(&Record { at_us, session: self.number, what: What::Named(names) });
+        let names = names.into_iter().map(|path| hidden(recorder.key.as_ref(), path.into())).collect();
+        recorder.log.put(&Record { at_us, session: self.number, what: What::Named(names) });
         Some(())
     }
 }
@@ -208,17 +208,17 @@ impl Tap {
 fn feed(
     frames: &mut Frames,
     bytes: &[u8],
-    book: &mut Book,
-    mut each: impl FnMut(&[u8], &mut Book) -> Option<()>,
+    recorder: &mut Recorder,
+    mut each: impl FnMut(&[u8], &mut Recorder) -> Option<()>,
 ) -> Result<(), i32> {
-    book.kept -= frames.kept().len();
-    let result = frames.feed(bytes, |frame| match each(frame, book) {
+    recorder.kept -= frames.kept().len();
+    let result = frames.feed(bytes, |frame| match each(frame, recorder) {
         Some(()) => ControlFlow::Continue(()),
         None => ControlFlow::Break(()),
     });
     match result {
-        Ok(ControlFlow::Continue(())) if book.kept + frames.kept().len() <= KEPT_MAX => {
-            book.kept += frames.kept().len();
+        Ok(ControlFlow::Continue(())) if recorder.kept + frames.kept().len() <= KEPT_MAX => {
+            recorder.kept += frames.kept().len();
             Ok(())
         }
         Err(FrameError { len, .. }) => Err(len),

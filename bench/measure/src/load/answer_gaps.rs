@@ -18,20 +18,22 @@ const MS: u64 = 1_000_000;
 pub struct Silence {
     from: u64,
     end: u64,
-    record_reply: Vec<u64>,
+    /// One bit per millisecond since `from`, set if a reply arrived in it.
+    #[serde(rename = "record_reply")]
+    bitmap: Vec<u64>,
 }
 
 impl Silence {
     /// For the time from `from` to `end`, in ns.
     pub fn new(from: u64, end: u64) -> Silence {
         let ms = end.saturating_sub(from).div_ceil(MS) as usize;
-        Silence { from, end, record_reply: vec![0; ms.div_ceil(64)] }
+        Silence { from, end, bitmap: vec![0; ms.div_ceil(64)] }
     }
 
     /// Records a reply at `now`. A reply after the end is ignored.
     pub fn on_reply(&mut self, now: u64) {
         let ms = now.saturating_sub(self.from) / MS;
-        if let Some(word) = self.record_reply.get_mut(ms as usize / 64) {
+        if let Some(word) = self.bitmap.get_mut(ms as usize / 64) {
             *word |= 1 << (ms % 64);
         }
     }
@@ -46,7 +48,7 @@ impl Silence {
     pub fn add(&mut self, other: &Silence) {
         // Other workers have clocks of their own.
         self.end = self.end.min(self.from + other.end.saturating_sub(other.from));
-        for (mine, theirs) in self.record_reply.iter_mut().zip(&other.record_reply) {
+        for (mine, theirs) in self.bitmap.iter_mut().zip(&other.bitmap) {
             *mine |= theirs;
         }
     }
@@ -56,7 +58,7 @@ impl Silence {
         let mut longest = 0;
         let mut current = 0;
         for ms in 0..self.end.saturating_sub(self.from) / MS {
-            let has_reply = self.record_reply[ms as usize / 64] >> (ms % 64) & 1 == 1;
+            let has_reply = self.bitmap[ms as usize / 64] >> (ms % 64) & 1 == 1;
             current = if has_reply { 0 } else { current + 1 };
             longest = current.max(longest);
         }
@@ -78,7 +80,7 @@ impl Unresponsiveness {
     /// For the time from `from` to `end`, in ns.
     pub fn new(from: u64, end: u64) -> Unresponsiveness {
         let replies = Silence::new(from, end);
-        Unresponsiveness { in_flight: vec![0; replies.record_reply.len()], replies, longest_ping_ms: 0 }
+        Unresponsiveness { in_flight: vec![0; replies.bitmap.len()], replies, longest_ping_ms: 0 }
     }
 
     /// Records a reply at `now`.
@@ -126,7 +128,7 @@ impl Unresponsiveness {
     /// The longest unresponsive period, in ms.
     pub fn longest_ms(&self) -> u64 {
         let mut responsive = self.replies.clone();
-        for (word, in_flight) in responsive.record_reply.iter_mut().zip(&self.in_flight) {
+        for (word, in_flight) in responsive.bitmap.iter_mut().zip(&self.in_flight) {
             *word |= !in_flight;
         }
         responsive.longest_ms().max(self.longest_ping_ms)

@@ -93,7 +93,7 @@ impl Pipeline {
         self.in_flight.is_empty() && self.recipe.as_ref().is_none_or(Recipe::awaits_lock)
     }
 
-    /// Records that the connection is ready at `now`. If there is room, further delay is the generator's lateness.
+    /// Records that the connection is ready at `now`. If it has capacity, further delay is the generator's lateness.
     pub fn resume(&mut self, now: u64, context: &Context) {
         if self.has_capacity(context) {
             self.free_since = self.free_since.min(now);

@@ -220,9 +220,15 @@ mod tests {
         assert!(one.into_iter().all(|interval| merger.add(interval).is_none()));
         let merged: Vec<_> = other.into_iter().filter_map(|interval| merger.add(interval)).collect();
         assert_eq!(
-            merged.iter().map(|it| (it.from, it.replies, it.latencies.len())).collect::<Vec<_>>(),
+            merged
+                .iter()
+                .map(|interval| (interval.from, interval.replies, interval.latencies.len()))
+                .collect::<Vec<_>>(),
             [(0, 11, 2), (100, 11, 2)]
         );
-        assert_eq!(merger.rest().iter().map(|it| (it.from, it.replies)).collect::<Vec<_>>(), [(200, 1)]);
+        assert_eq!(
+            merger.rest().iter().map(|interval| (interval.from, interval.replies)).collect::<Vec<_>>(),
+            [(200, 1)]
+        );
     }
 }

@@ -53,7 +53,7 @@ mod tests {
     use crate::statistics::histogram::histogram;
 
     #[test]
-    fn figures_without_enough_latencies_do_not_exist() {
+    fn metrics_without_enough_latencies_do_not_exist() {
         let mut latencies = histogram();
         let json = |latencies: &_| serde_json::to_value(Latency::of(latencies)).unwrap();
         assert!(json(&latencies)["p50"].is_null());

@@ -51,6 +51,14 @@ const CLOSE_TIMEOUT_NS: u64 = 1_000_000_000;
 /// One of several servers is pinged if it has sent nothing for this long.
 const PROBE_NS: u64 = 100_000_000;
 
+/// The arrival process of an open loop.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct OpenLoop {
+    /// Arrivals per second of all threads together.
+    pub rate: f64,
+    pub arrivals: Arrivals,
+}
+
 /// The work of one thread. Clients are numbered across all threads.
 #[derive(Clone, Debug)]
 pub struct Job {
@@ -61,8 +69,8 @@ pub struct Job {
     pub hosts: Hosts,
     pub session_timeout: Duration,
     pub outstanding: usize,
-    /// Arrivals per second of all threads together, and their distribution; `None` for a closed loop.
-    pub rate: Option<(f64, Arrivals)>,
+    /// `None` for a closed loop.
+    pub open_loop: Option<OpenLoop>,
     pub workload: Arc<Workload>,
     pub seed: u64,
     pub clock: Clock,
@@ -88,9 +96,9 @@ impl Job {
             return Source::Idle;
         }
 
-        let plan = match self.rate {
+        let plan = match self.open_loop {
             None => Plan::Closed,
-            Some((rate, arrivals)) => {
+            Some(OpenLoop { rate, arrivals }) => {
                 // The complement keeps these seeds apart from those for the choice of requests, which
                 // count up from the seed of the run.
                 let seed = !self.seed.wrapping_add(index as u64);
@@ -178,7 +186,7 @@ impl Worker {
             outstanding: job.outstanding,
             workload: job.workload.clone(),
             window,
-            tally: Tally::new(window, job.rate.is_some(), u64::MAX),
+            tally: Tally::new(window, job.open_loop.is_some(), u64::MAX),
             scratch: vec![0; SCRATCH],
         };
 
@@ -215,7 +223,7 @@ impl Worker {
     fn load(&mut self, job: &Job, window: Window, events: &mut Events) -> Result<(), WorkerError> {
         self.failures_max = usize::MAX;
         self.context.window = window;
-        self.context.tally = Tally::new(window, job.rate.is_some(), job.interval);
+        self.context.tally = Tally::new(window, job.open_loop.is_some(), job.interval);
         for (slot, index) in job.clients.clone().enumerate() {
             self.clients[slot].set_source(job.source(index, window.begin));
             self.arrivals.set(slot, window.begin);

@@ -136,7 +136,7 @@ impl Lane {
         self.0.borrow().pieces.front().map_or(u64::MAX, |(at, _)| *at)
     }
 
-    /// Reads what has arrived, as far as there is room. Reading nothing costs nothing.
+    /// Reads what has arrived, up to the size of the buffer. Reading nothing costs nothing.
     pub(super) fn receive(&self, into: &mut [u8], clock: &Clock, costs: &Costs) -> usize {
         let pieces = &mut self.0.borrow_mut().pieces;
         let now = clock.now();

@@ -222,7 +222,7 @@ impl<'a> Files<'a> {
 
     /// Waits for postponed work, such as the removal of files, so that it does not slow down the next cell.
     pub fn settle(&self) {
-        // A disk that other programs keep busy shows in the figures, as noise.
+        // A disk that other programs keep busy shows in the metrics, as noise.
         let _ = self.disks.settle(&[]);
     }
 }

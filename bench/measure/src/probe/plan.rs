@@ -192,7 +192,8 @@ impl Plan {
 
     /// The final between `cells`, with what the report compares them with.
     pub fn last(extent: Extent, cells: &[Cell]) -> Plan {
-        let direct = one_at_a_time(MAIN[0], FLOOR_BYTES);
+        let (io, sync) = MAIN[0];
+        let direct = one_at_a_time(io, sync, FLOOR_BYTES);
         let others = [Cell::baseline(FLOOR_BYTES), direct, Cell { sync: LogSync::None, ..direct }];
         let others = others.into_iter().filter(|cell| !cells.contains(cell)).map(Item::Commits);
         let rest = others.chain([Item::Flush, Item::Echo, Item::Engine]);
@@ -202,14 +203,14 @@ impl Plan {
 
     /// One round for the floor alone: all modes that `log.io=auto` may pick, at one size, and an echo.
     pub fn floor(bytes: usize) -> Plan {
-        let cells: Vec<Cell> = trial::modes().iter().map(|mode| one_at_a_time(*mode, bytes)).collect();
+        let cells: Vec<Cell> = trial::modes().iter().map(|&(io, sync)| one_at_a_time(io, sync, bytes)).collect();
         let items = with_paced(&cells).chain([Item::Echo]).collect();
         Plan { items, rounds: 1, time: Duration::from_millis(50) }
     }
 
     /// Every mode and the baseline at one size.
     pub fn all_modes(bytes: usize) -> Plan {
-        let cells = modes().map(|mode| one_at_a_time(mode, bytes)).chain([Cell::baseline(bytes)]);
+        let cells = modes().map(|(io, sync)| one_at_a_time(io, sync, bytes)).chain([Cell::baseline(bytes)]);
         Plan { items: cells.map(Item::Commits).collect(), rounds: 7, time: Extent::Quick.time() }
     }
 
@@ -219,8 +220,12 @@ impl Plan {
     }
 
     /// Uninterrupted commits in this mode. Short measurements can all fall between a disk's periodic stalls.
-    pub fn sustained(mode: (LogIo, LogSync)) -> Plan {
-        Plan { items: vec![Item::Commits(one_at_a_time(mode, FLOOR_BYTES))], rounds: 1, time: Duration::from_secs(3) }
+    pub fn sustained(io: LogIo, sync: LogSync) -> Plan {
+        Plan {
+            items: vec![Item::Commits(one_at_a_time(io, sync, FLOOR_BYTES))],
+            rounds: 1,
+            time: Duration::from_secs(3),
+        }
     }
 
     /// Also measures these items.
@@ -271,8 +276,7 @@ impl Extent {
 }
 
 /// The cell of a server's log: the blocks of its segments were written before.
-pub fn one_at_a_time(mode: (LogIo, LogSync), bytes: usize) -> Cell {
-    let (io, sync) = mode;
+pub fn one_at_a_time(io: LogIo, sync: LogSync, bytes: usize) -> Cell {
     Cell { io, sync, state: State::Zeroed, bytes, depth: 1 }
 }
 
@@ -332,8 +336,8 @@ mod tests {
             for cell in &cells {
                 assert!(cells.contains(&Cell::baseline(cell.bytes)), "{extent:?}: no baseline for {cell}");
             }
-            for mode in MAIN {
-                let floor = one_at_a_time(mode, FLOOR_BYTES);
+            for (io, sync) in MAIN {
+                let floor = one_at_a_time(io, sync, FLOOR_BYTES);
                 assert!(cells.contains(&floor));
                 assert!(cells.contains(&Cell { state: State::Recycled, ..floor }));
             }

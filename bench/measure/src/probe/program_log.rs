@@ -64,7 +64,7 @@ impl<'a> Writer<'a> {
         }
 
         let mode = files.log_mode()?;
-        let cell = one_at_a_time((mode.io, mode.sync), mode.block.bytes());
+        let cell = one_at_a_time(mode.io, mode.sync, mode.block.bytes());
         let mut target = files.target(&cell)?;
         let committer = Box::new(Committer::warmed_up(&cell, &mut target, Duration::ZERO, stop)?);
         let description = format!("{} B with {}", cell.bytes, cell.mode());
@@ -178,7 +178,7 @@ impl Log {
     /// Makes one change durable.
     fn change(&mut self) -> io::Result<()> {
         let size = self.buffer.len() as u64;
-        // A page may have room for more than one change.
+        // A page may have space for more than one change.
         let page = self.at / size * size;
         let inside = (self.at % size) as usize;
         self.buffer[inside..inside + 8].copy_from_slice(&self.at.to_be_bytes());

@@ -31,8 +31,15 @@ pub struct Needs {
     /// The same in words.
     pub writes: &'static str,
     pub writes_in: Source,
-    /// The published limit for the p99 latency of a sync, and where it is published.
-    pub limit: Option<(Duration, Source)>,
+    /// `None` if the program publishes no limit.
+    pub limit: Option<PublishedLimit>,
+}
+
+/// A limit for the p99 latency of a sync, and where it is published.
+#[derive(Clone, Copy, Debug)]
+pub struct PublishedLimit {
+    pub p99: Duration,
+    pub source: Source,
 }
 
 /// How a program writes its log.
@@ -108,7 +115,7 @@ impl Program {
                 }),
                 writes: "appends to a preallocated segment of 64 MB, and calls fdatasync",
                 writes_in: Source(ETCD, "server/storage/wal/wal.go"),
-                limit: Some((Duration::from_millis(10), Source(ETCD_DOCS, "faq.md"))),
+                limit: Some(PublishedLimit { p99: Duration::from_millis(10), source: Source(ETCD_DOCS, "faq.md") }),
             },
             Program::Postgres => Needs {
                 name: "PostgreSQL",

@@ -186,7 +186,7 @@ mod tests {
     const ROUND: Duration = Duration::from_millis(16);
 
     /// Measures a host that answers after `handshake`, for so many messages.
-    fn ask(handshake: &'static [u8], messages: u64) -> Result<Vec<Latencies>, String> {
+    fn measure_against(handshake: &'static [u8], messages: u64) -> Result<Vec<Latencies>, String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let host = listener.local_addr().unwrap().to_string();
         thread::scope(|scope| {
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn every_size_and_the_rate_are_measured() {
-        let latencies = ask(b"corral-probe\0\x01", u64::MAX).unwrap();
+        let latencies = measure_against(b"corral-probe\0\x01", u64::MAX).unwrap();
         assert_eq!(latencies.len(), ITEMS.len());
         for latencies in &latencies {
             assert!(latencies.count >= ROUNDS as u64 * ROUND_TRIPS_MIN);
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_host_that_is_something_else_or_goes_away_is_one_clear_line() {
-        let refused = |handshake, messages| ask(handshake, messages).err().unwrap();
+        let refused = |handshake, messages| measure_against(handshake, messages).err().unwrap();
         let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         for (why, words) in [
             (refused(b"HTTP/1.1 400 Bad", 0), "does not speak the protocol of `corral-bench probe`. It should run "),

@@ -4,7 +4,7 @@
 //! each side           corral-probe, version (u16)
 //! listening side      length (u32), the facts about its host as JSON
 //! any number of times
-//!   asking side       length of what follows (u32), number (u64), filling
+//!   initiating side   length of what follows (u32), number (u64), filling
 //!   listening side    the same number (u64), filling: 20 bytes, as long as an acknowledgement between servers
 //! ```
 //!
@@ -93,7 +93,7 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
     if answer.starts_with(&number.to_be_bytes()) { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked
+/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is called
 /// before each.
 pub(super) fn answer(
     from: &mut impl Read,

@@ -16,7 +16,7 @@ const WIDE_DEVIATIONS: f64 = 2.576;
 /// More repeats than this would add nothing but time.
 const REPEATS_MAX: usize = 1000;
 
-/// A figure after a change, divided by the figure before it.
+/// A metric after a change, divided by the metric before it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Change {
     /// The estimate.
@@ -28,7 +28,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// Compares the repeats of both sides. Figures that are not above 0 do not count. `None` if one side has no other.
+    /// Compares the repeats of both sides. Values that are not above 0 do not count. `None` if one side has no other.
     pub fn between(before: &[f64], after: &[f64]) -> Option<Change> {
         let logs = |repeats: &[f64]| -> Vec<f64> {
             repeats.iter().filter(|value| **value > 0.0).take(REPEATS_MAX).map(|value| value.ln()).collect()
@@ -47,7 +47,7 @@ impl Change {
         Some(Change { ratio: median(ratios).exp(), interval, wide_interval })
     }
 
-    /// True if the repeats show that the figure changed, in whichever direction.
+    /// True if the repeats show that the metric changed, in whichever direction.
     pub fn is_certain(&self) -> bool {
         self.interval.is_some_and(|(low, high)| low > 1.0 || high < 1.0)
     }
@@ -78,11 +78,11 @@ mod tests {
         }
     }
 
-    /// Repeats of a figure with noise. One in ten is disturbed and up to three times as high.
-    fn repeats(figure: f64, count: usize, random: &mut SmallRng) -> Vec<f64> {
+    /// Repeats of a metric with noise. One in ten is disturbed and up to three times as high.
+    fn repeats(metric: f64, count: usize, random: &mut SmallRng) -> Vec<f64> {
         let mut repeat = || {
             let disturbed = if random.random_bool(0.1) { random.random_range(1.0..3.0) } else { 1.0 };
-            figure * random.random_range(0.95..1.05) * disturbed
+            metric * random.random_range(0.95..1.05) * disturbed
         };
         (0..count).map(|_| repeat()).collect()
     }

@@ -1,4 +1,4 @@
-//! `corral-bench capture`: a proxy that records what clients ask of a service, for `corral-bench replay`.
+//! `corral-bench capture`: a proxy that records the requests of clients, for `corral-bench replay`.
 //!
 //! ```text
 //! client ── proxy ── server
@@ -18,7 +18,7 @@ use clap::Args;
 use corral_measure::capture::log::Log;
 use corral_measure::capture::proxy::Proxy;
 use corral_measure::capture::replies;
-use corral_measure::capture::tap::Book;
+use corral_measure::capture::tap::Recorder;
 use corral_measure::load::hosts::find;
 use corral_measure::numbers::grouped;
 use corral_net::ClientSecurity;
@@ -118,7 +118,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     if let Some(key) = &mut key {
         OsRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
     }
-    let book = Book {
+    let recorder = Recorder {
         log,
         key,
         numbers: BTreeMap::new(),
@@ -129,11 +129,11 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     };
 
     let failed = |error| format!("cannot wait for connections: {error}");
-    let mut proxy = Proxy::new(listener, certificates.to_clients, servers, book).map_err(failed)?;
+    let mut proxy = Proxy::new(listener, certificates.to_clients, servers, recorder).map_err(failed)?;
     output::print(&format!("{address} forwards to {}\n", options.to.join(", ")))?;
     let ran = proxy.run(&stop, options.duration);
 
-    let Book { log, sessions, unreadable, .. } = proxy.book;
+    let Recorder { log, sessions, unreadable, .. } = proxy.recorder;
     let written = log.finish()?;
     let file = options.file.display();
     let mut lines = format!("{file} has {} records of {sessions} sessions\n", grouped(written.records as f64, 0));

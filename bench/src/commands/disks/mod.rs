@@ -18,8 +18,8 @@ pub(crate) mod run;
 
 pub(crate) use analysis::advice::Advice;
 pub(crate) use analysis::directory::DirReport;
-pub(crate) use analysis::figures::{Figures, NO_ROLLOVER, Row};
 pub(crate) use analysis::hosts::{HostReport, MemberReport, members};
+pub(crate) use analysis::metrics::{CellMetrics, NO_ROLLOVER, Row};
 pub(crate) use analysis::ranking::{Standing, Table};
 pub(crate) use analysis::report::DisksReport;
 #[cfg(test)]
@@ -113,7 +113,7 @@ pub(crate) fn run(
 
     // If every cell failed for the same reason, the error message is enough and no report is printed.
     let has_one_reason = report.failures.windows(2).all(|two| two[0].why == two[1].why);
-    let prints_report = report.has_figures() || report.interrupted || !has_one_reason;
+    let prints_report = report.has_metrics() || report.interrupted || !has_one_reason;
     let written = write_page(options, page, &report);
     let page = written.as_ref().ok().and_then(Option::as_deref);
     let text = if prints_report { render(&report, options.verbose, page) } else { String::new() };
@@ -123,7 +123,7 @@ pub(crate) fn run(
     if let Some(why) = why_lost {
         return Err(why);
     }
-    if report.has_figures() {
+    if report.has_metrics() {
         return Ok(());
     }
     if report.interrupted {
@@ -138,7 +138,7 @@ pub(crate) fn run(
 /// Writes the HTML report and returns its path. Without `--html`, a failure to create the default file is only printed,
 /// so that the run does not fail.
 fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksReport) -> Result<Option<PathBuf>, String> {
-    if options.no_html || !report.has_figures() {
+    if options.no_html || !report.has_metrics() {
         return Ok(None);
     }
 

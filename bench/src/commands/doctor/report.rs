@@ -51,7 +51,7 @@ pub(crate) struct DoctorReport {
 impl DoctorReport {
     /// Returns true if a finding needs action.
     pub(crate) fn is_serious(&self) -> bool {
-        self.findings.iter().any(|finding| finding.severity != Severity::Note)
+        self.findings.iter().any(|finding| finding.severity != Severity::Info)
     }
 
     /// The report for people.
@@ -173,7 +173,7 @@ impl DoctorReport {
             let severity = match severity {
                 Severity::Loss => "LOSS",
                 Severity::Slow => "slow",
-                Severity::Note => "note",
+                Severity::Info => "note",
             };
             let cost = cost_us.map_or(String::new(), |us| format!("{us:+.1} us"));
             writeln!(out, "\n{severity} {cost:>11}  {id}: {what}\n{:18}{why}\n{:18}-> {remedy}", "", "")
@@ -226,13 +226,13 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
 mod tests {
     use super::super::verdict::tests::measured;
     use super::*;
-    use crate::host::finding::{loss, note, slow};
+    use crate::host::finding::{info, loss, slow};
 
     fn report() -> DoctorReport {
         let findings = vec![
             loss("no-barriers", "it has none", "data is lost", "mount again"),
             slow("shared-disk", "one disk", "commits wait", "use two").costing(80.04),
-            note("swap", "some", "it waits", "more memory"),
+            info("swap", "some", "it waits", "more memory"),
         ];
         DoctorReport {
             benchmark: "doctor".into(),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_facts_figures_and_findings() {
+    fn the_table_has_facts_metrics_and_findings() {
         let table = report().table();
         for part in [
             "snapshots  in the same directory\n",

@@ -1,11 +1,11 @@
 //! Weighs the findings with what was measured: sets their costs, and adds what only a measurement shows.
 //!
-//! **Invariants**: no I/O. A finding whose measured cost is no more than noise becomes a note. Possible losses stay
+//! **Invariants**: no I/O. A finding whose measured cost is no more than noise is informational. Possible losses stay
 //! what they are.
 
 use super::other_writers::OtherWriters;
 use crate::commands::probe::diagnostics::Diagnostics;
-use crate::host::finding::{Finding, Part, Severity, loss, note, slow, sort};
+use crate::host::finding::{Finding, Part, Severity, info, loss, slow, sort};
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::{LogSync, WriteMode};
 use serde::{Deserialize, Serialize};
@@ -92,7 +92,7 @@ fn free_flush(volatile_cache: &Finding) -> Finding {
 fn with_cost(finding: Finding, measured: &Measured) -> Finding {
     let Some(cost) = finding.part.and_then(|part| measured.cost_us(part)) else { return finding };
     let is_noise = finding.severity == Severity::Slow && measured.is_noise(cost);
-    let severity = if is_noise { Severity::Note } else { finding.severity };
+    let severity = if is_noise { Severity::Info } else { finding.severity };
     // By chance, a commit can be faster with the cause than without.
     Finding { severity, ..finding }.costing(cost.max(0.0))
 }
@@ -196,7 +196,7 @@ fn growing_file(measured: &Measured) -> Option<Finding> {
         return None;
     }
 
-    let finding = note(
+    let finding = info(
         "growing-file",
         "appending to a growing file is slower than overwriting preallocated, zero-filled blocks",
         "each commit also writes the metadata of the file system",
@@ -273,7 +273,7 @@ pub(crate) mod tests {
 
     #[test]
     fn findings_are_ordered_by_their_measured_cost() {
-        use Severity::{Note, Slow};
+        use Severity::{Info, Slow};
         let expected =
             [("shared-disk", Slow, Some(80.0)), ("volatile-cache", Slow, Some(50.0)), ("deep-sleep", Slow, Some(30.0))];
         assert_eq!(costs(&by_default(known(), &measured())), expected);
@@ -281,11 +281,11 @@ pub(crate) mod tests {
         noisy.diagnostics.floor_range_us.0 = 60.0;
         assert_eq!(
             costs(&by_default(known(), &noisy))[2],
-            ("deep-sleep", Note, Some(30.0)),
+            ("deep-sleep", Info, Some(30.0)),
             "the repeats differ by 40"
         );
         noisy.beside_snapshots_us = Some((87.5, None));
-        assert_eq!(costs(&by_default(known(), &noisy))[2], ("shared-disk", Note, Some(0.0)), "nothing costs less");
+        assert_eq!(costs(&by_default(known(), &noisy))[2], ("shared-disk", Info, Some(0.0)), "nothing costs less");
     }
 
     #[test]
@@ -351,7 +351,7 @@ pub(crate) mod tests {
         let expected = [
             ("slow-after-pause", Severity::Slow, Some(350.0)),
             ("other-writers", Severity::Slow, Some(2.0)),
-            ("growing-file", Severity::Note, Some(100.0)),
+            ("growing-file", Severity::Info, Some(100.0)),
         ];
         assert_eq!(costs(&found), expected);
         assert!(

@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn the_parts_add_up_to_the_mean() {
         let parts = parts(130.0, &inside(1000));
-        let names: Vec<_> = parts.iter().map(|it| (it.part.as_str(), it.us)).collect();
+        let names: Vec<_> = parts.iter().map(|entry| (entry.part.as_str(), entry.us)).collect();
         assert_eq!(
             names,
             [
@@ -86,7 +86,7 @@ mod tests {
                 ("device_flush", 60.0)
             ]
         );
-        assert_eq!(parts.iter().map(|it| it.us).sum::<f64>(), 130.0);
+        assert_eq!(parts.iter().map(|entry| entry.us).sum::<f64>(), 130.0);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `corral-bench load` and `corral-bench replay`: put a server under load and measure it.
 //!
-//! The load threads share no changing data. The main thread prepares the nodes, follows the threads, and asks
+//! The load threads share no changing data. The main thread prepares the nodes, follows the threads, and queries
 //! the servers for their metrics before and after the measured window.
 //!
 //! ```text

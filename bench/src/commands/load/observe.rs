@@ -58,7 +58,7 @@ pub(crate) struct Server {
     pub final_mode: Option<String>,
     /// All its settings, as it resolved them. Empty if it does not tell.
     pub settings: BTreeMap<String, String>,
-    /// Its host and the storage of its log. `None` in reports of versions that did not ask.
+    /// Its host and the storage of its log. `None` in reports of versions that did not query them.
     pub environment: Option<ServerEnvironment>,
     /// The four-letter words that it refused because they are not in its whitelist.
     pub refused_words: Vec<String>,
@@ -152,7 +152,7 @@ fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
     Some(Duration::from_secs_f64((user + system) as f64 / ticks_per_second as f64))
 }
 
-/// Asks a server for its version, mode, settings and environment.
+/// Queries a server for its version, mode, settings and environment.
 pub(crate) fn identify(host: &Endpoint) -> Server {
     let srvr = Srvr::query(host, TIMEOUT).unwrap_or_default();
     // Corral and Apache ZooKeeper begin this line with different names.
@@ -171,7 +171,7 @@ pub(crate) fn identify(host: &Endpoint) -> Server {
     }
 }
 
-/// Asks the servers for their modes again after a run, which reveals a leader change.
+/// Queries the servers for their modes again after a run, which reveals a leader change.
 pub(crate) fn read_final_modes(hosts: &[Endpoint], servers: &mut [Server]) {
     thread::scope(|scope| {
         for (host, server) in hosts.iter().zip(servers).filter(|(_, server)| server.mode.is_some()) {

@@ -11,6 +11,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use corral_measure::load::plan::Arrivals;
 use corral_measure::load::replay::Recording;
+use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::layout::Layout;
 use corral_measure::load::workload::model::{KeyChoice, MULTI_SIZE, MULTI_SIZE_MAX};
 use corral_measure::load::workload::values::ValueSizes;
@@ -404,8 +405,8 @@ impl LoadOptions {
     }
 
     /// Rate (requests per second) and distribution of an open loop; `None` for a closed loop.
-    pub(crate) fn open_loop(&self) -> Option<(f64, Arrivals)> {
-        self.rate.map(|rate| (rate, self.arrivals.unwrap_or(Arrivals::Constant)))
+    pub(crate) fn open_loop(&self) -> Option<OpenLoop> {
+        self.rate.map(|rate| OpenLoop { rate, arrivals: self.arrivals.unwrap_or(Arrivals::Constant) })
     }
 }
 

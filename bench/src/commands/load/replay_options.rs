@@ -81,7 +81,7 @@ impl ReplayOptions {
             rate: Some(facts.requests as f64 / duration.as_secs_f64()),
             duration,
             warmup: Duration::ZERO,
-            value_size: ValueSizes::between(recording.sizes.0, recording.sizes.1),
+            value_size: ValueSizes::between(*recording.sizes.start(), *recording.sizes.end()),
             keys: 0,
             auth: self.auth.clone(),
             recording: Some(Arc::new(recording)),

@@ -5,10 +5,10 @@
 //!                      start      ask servers ask servers
 //! ```
 //!
-//! The servers are asked for their metrics as late before the window as they need to answer. What they count is then
+//! The servers are queried for their metrics as late before the window as they need to answer. What they count is then
 //! what the client measures, except for the requests of about a millisecond.
 //!
-//! **Invariants**: the load starts when all connections are open and all nodes exist. Nobody asks the servers
+//! **Invariants**: the load starts when all connections are open and all nodes exist. Nothing queries the servers
 //! for metrics during the window. Only the machine's counters are read ([`corral_measure::host::origin`]). The nodes
 //! that a run created are removed at the end, also after an error, unless `--keep` is set, or `--reuse` is set and the
 //! tree is complete.
@@ -55,7 +55,7 @@ use std::time::Duration;
 
 /// Time between the start signal and the first request, so that every thread gets the signal in time.
 const LEAD_NS: u64 = 10_000_000;
-/// How long before the window the servers are asked for their metrics for the first time. That shows how long they
+/// How long before the window the servers are queried for their metrics for the first time. That shows how long they
 /// take.
 const OBSERVE_NS: u64 = 400_000_000;
 /// The second time, which counts, begins this much earlier than the answers need. If they need too long, the first one
@@ -280,7 +280,7 @@ impl Prepared<'_> {
             hosts: Hosts::clone(hosts),
             session_timeout: options.run.session_timeout,
             outstanding: options.outstanding(),
-            rate: options.open_loop(),
+            open_loop: options.open_loop(),
             workload: self.workload.clone(),
             seed: options.seed,
             clock,

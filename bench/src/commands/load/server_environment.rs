@@ -4,7 +4,7 @@
 //!
 //! **Invariant**: a fact that the server does not report is `None`, and is shown as unknown.
 //!
-//! **Not here**: asking the server, and why it does not tell ([`super::observe`]).
+//! **Not here**: querying the server, and why it may refuse ([`super::observe`]).
 
 use serde::{Deserialize, Serialize};
 

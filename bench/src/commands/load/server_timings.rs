@@ -170,7 +170,7 @@ mod tests {
         let after =
             parse("zk_stage_log_ns\t90000:3 1000000:500\nzk_stage_apply_ns\t80:3\nzk_log_batch_records\t1:10 2:2\n");
         let inside = ServerTimings::between(&before, &after);
-        let names: Vec<_> = inside.stages.iter().map(|it| (it.name.as_str(), it.count)).collect();
+        let names: Vec<_> = inside.stages.iter().map(|stage| (stage.name.as_str(), stage.count)).collect();
         assert_eq!(names, [("stage_log", 3), ("stage_apply", 3)], "in the order of the stages");
         assert!((inside.stages[0].p50 / 90.0 - 1.0).abs() < 0.01, "{inside:?}");
         assert_eq!(inside.stages[1].p50, 0.08, "sub-microsecond stages are not rounded away");

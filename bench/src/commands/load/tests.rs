@@ -19,6 +19,7 @@ use corral_measure::load::latency::Latency;
 use corral_measure::load::measure::{Requests, Tally};
 use corral_measure::load::plan::{Plan, Schedule};
 use corral_measure::load::source::Source;
+use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::Workload;
 use corral_measure::load::workload::generator::RequestGenerator;
 use corral_measure::statistics::histogram::histogram;
@@ -74,7 +75,8 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     };
 
     let client = |index| {
-        let open = |(rate, arrivals)| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
+        let open =
+            |OpenLoop { rate, arrivals }| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
         let plan = options.open_loop().map_or(Plan::Closed, open);
         (Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, 0)), &context), VecDeque::new())
     };
@@ -115,8 +117,8 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         servers: Vec::new(),
         interval_samples: intervals
             .iter()
-            .filter(|it| window.contains(it.from))
-            .map(|it| IntervalSample::of(it, &window))
+            .filter(|interval| window.contains(interval.from))
+            .map(|interval| IntervalSample::of(interval, &window))
             .collect(),
         events: Vec::new(),
         began: Timestamp::UNIX_EPOCH,

@@ -39,7 +39,7 @@ const EXTENDED_LEN: usize = 80;
 /// Limits the file to 32 MiB, whoever connects to the witness.
 const RUNS_MAX: u64 = 4096;
 
-/// What the witness has noted of a run.
+/// What the witness has recorded of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RunRecord {
     /// 0 if there was no run yet.
@@ -251,8 +251,8 @@ mod tests {
         RunRecord { run: RunId(run), writes: Acknowledged { low, above: 2 } }
     }
 
-    fn note(notes: &mut AckLog, recorded: RunRecord) {
-        notes.update(recorded.run, |record| record.recorded = recorded).unwrap();
+    fn store(ack_log: &mut AckLog, recorded: RunRecord) {
+        ack_log.update(recorded.run, |record| record.recorded = recorded).unwrap();
     }
 
     #[test]
@@ -260,16 +260,16 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let path = dir.path().join("notes");
         let read = || Runs::read(&path).map(|runs| runs.of(RunId(9)));
-        let mut notes = AckLog::open(&path).unwrap();
-        assert_eq!((read(), notes.runs.find(HERE)), (Ok(RunRecord::default()), None));
+        let mut ack_log = AckLog::open(&path).unwrap();
+        assert_eq!((read(), ack_log.runs.find(HERE)), (Ok(RunRecord::default()), None));
         assert!(AckLog::open(&path).unwrap_err().contains("another witness"));
-        notes.begin(RunId(9), HERE).unwrap().unwrap();
+        ack_log.begin(RunId(9), HERE).unwrap().unwrap();
         for low in 1..6 {
-            note(&mut notes, recorded(9, low));
+            store(&mut ack_log, recorded(9, low));
             assert_eq!(read(), Ok(recorded(9, low)));
         }
-        let newest = notes.runs.0[0].number % 2 * PAGE;
-        drop(notes);
+        let newest = ack_log.runs.0[0].number % 2 * PAGE;
+        drop(ack_log);
         let good = fs::read(&path).unwrap();
         for at in 0..LEN + 4 {
             let mut torn = good.clone();
@@ -293,14 +293,14 @@ mod tests {
         released.extend(crc32c::crc32c(&released).to_be_bytes());
         released.resize(8192, 0);
         fs::write(&path, released).unwrap();
-        let mut notes = AckLog::open(&path).unwrap();
-        assert_eq!(notes.runs.find(HERE), Some(Record { recorded: recorded(7, 500), ..Record::default() }));
+        let mut ack_log = AckLog::open(&path).unwrap();
+        assert_eq!(ack_log.runs.find(HERE), Some(Record { recorded: recorded(7, 500), ..Record::default() }));
         let elsewhere = Location { dir: 3, ..HERE };
         for (run, location) in [(8, HERE), (9, HERE), (10, elsewhere)] {
-            notes.begin(RunId(run), location).unwrap().unwrap();
-            note(&mut notes, recorded(run, run * 10));
+            ack_log.begin(RunId(run), location).unwrap().unwrap();
+            store(&mut ack_log, recorded(run, run * 10));
         }
-        assert!(notes.begin(RunId(8), HERE).unwrap().is_err(), "a repeated message must not reset a run");
+        assert!(ack_log.begin(RunId(8), HERE).unwrap().is_err(), "a repeated message must not reset a run");
         let runs = Runs::read(&path).unwrap();
         assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [recorded(7, 500), recorded(8, 80), recorded(9, 90)]);
         assert_eq!(runs.find(HERE), Some(Record { recorded: recorded(9, 90), location: HERE, is_cancelled: false }));

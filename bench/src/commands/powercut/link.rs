@@ -49,12 +49,12 @@ impl Link {
         }
     }
 
-    /// Asks for the notes of this run. A witness that does not know it answers with those of its latest run.
+    /// Requests the notes of this run. A witness that does not know it answers with those of its latest run.
     pub(super) fn query(witness: &str, run: RunId) -> Result<RunRecord, String> {
-        Link::open(witness, Message { kind: Kind::Ask, run, writes: Acknowledged::default() })?.wait()
+        Link::open(witness, Message { kind: Kind::Query, run, writes: Acknowledged::default() })?.wait()
     }
 
-    /// Asks for the latest run at a location.
+    /// Requests the latest run at a location.
     pub(super) fn find(witness: &str, location: Location) -> Result<Lookup, String> {
         let mut link = Link::open(witness, Message::with_location(Kind::Find, RunId::default(), location))?;
         let answer @ Message { kind, run, writes } = link.receive()?;
@@ -108,7 +108,7 @@ impl Link {
         self.send(Kind::Written, writes)
     }
 
-    /// Tells the witness that the files of the run will be removed, and waits until it has noted that.
+    /// Tells the witness that the files of the run will be removed, and waits until it has recorded that.
     pub(super) fn cancel(mut self) -> Result<(), String> {
         self.send(Kind::Cancel, Acknowledged::default())?;
         // Each report in flight may still get its answer.
@@ -120,7 +120,7 @@ impl Link {
         Err(self.failed("it did not confirm the end of the run"))
     }
 
-    /// Waits until the witness has noted something.
+    /// Waits until the witness has recorded something.
     pub(super) fn wait(&mut self) -> Result<RunRecord, String> {
         match self.receive()? {
             Message { kind: Kind::RunRecord, run, writes } => Ok(RunRecord { run, writes }),
@@ -139,7 +139,7 @@ impl Link {
         }
     }
 
-    /// What the witness has noted since the last call, if anything.
+    /// What the witness has recorded since the last call, if anything.
     pub(super) fn poll(&mut self) -> Result<Option<RunRecord>, String> {
         let mut byte = [0];
         self.stream.set_nonblocking(true).map_err(|error| self.failed(error))?;

@@ -1,4 +1,4 @@
-//! The options of `powercut`, and which of its three parts they ask for.
+//! The options of `powercut`, and which of its three parts they select.
 //!
 //! **Not here**: doing it.
 
@@ -61,7 +61,7 @@ pub(crate) struct PowercutOptions {
 /// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
-    /// Note what a writer reports.
+    /// Record what a writer reports.
     Witness { listen: &'a str, notes: &'a Path },
     /// Write until the power is cut.
     Write { dirs: &'a [PathBuf], witness: &'a str },
@@ -77,7 +77,7 @@ pub(super) enum Source<'a> {
 }
 
 impl PowercutOptions {
-    /// The part that these options ask for.
+    /// The part that these options select.
     ///
     /// # Errors
     /// One line: something is missing, or a directory is named twice.

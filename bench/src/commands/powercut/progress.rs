@@ -10,7 +10,7 @@ use std::fmt;
 /// A write begins only when all but the last `SPAN - 1` writes before it are acknowledged.
 pub(super) const SPAN: u64 = 64;
 
-/// A write begins only when the witness has noted all but the last `AHEAD - 1` writes before it.
+/// A write begins only when the witness has recorded all but the last `AHEAD - 1` writes before it.
 pub(super) const AHEAD: u64 = 1024;
 
 /// A set of writes: all before `low`, and some of the next [`SPAN`].

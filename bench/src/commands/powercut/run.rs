@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
-/// The user is told to pull the plug when this number of writes is noted for every directory.
+/// The user is told to pull the plug when this number of writes is recorded for every directory.
 const READY: u64 = 500;
 
 /// How a run writes.
@@ -43,11 +43,11 @@ pub(super) struct Load {
 struct Runs<'a> {
     dirs: &'a [PathBuf],
     witness: &'a str,
-    /// A single-run witness cannot note that a run is cancelled.
+    /// A single-run witness cannot record that a run is cancelled.
     is_single_run: bool,
     load: Load,
     stop: &'a AtomicBool,
-    /// The number of runs that have [`READY`] noted writes.
+    /// The number of runs that have [`READY`] recorded writes.
     ready: AtomicUsize,
 }
 
@@ -104,7 +104,7 @@ impl Runs<'_> {
         is_ok
     }
 
-    /// Returns the number of noted writes.
+    /// Returns the number of recorded writes.
     fn write_in(&self, dir: &Path, claim: Claim) -> Result<u64, String> {
         let run_dir = RunDir::of(dir);
         let (writer, link) = self.begin(&run_dir, dir)?;
@@ -138,7 +138,7 @@ impl Runs<'_> {
         Ok((Writer::new(device, &run, files, self.load.depth), link))
     }
 
-    /// Writes until the stop, and then cancels the run. Returns the number of noted writes.
+    /// Writes until the stop, and then cancels the run. Returns the number of recorded writes.
     fn write_until_stopped(&self, mut writer: Writer<Device>, mut link: Link) -> Result<u64, String> {
         let mut recorded = 0;
         while !self.stop.load(Relaxed) {

@@ -355,11 +355,11 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let run_dir = RunDir::of(dir.path());
         let claim = run_dir.claim(&RealFiles).unwrap();
-        let notes = run_dir.path().join("notes.txt");
-        fs::write(&notes, "mine").unwrap();
+        let user_file = run_dir.path().join("notes.txt");
+        fs::write(&user_file, "mine").unwrap();
         std::os::unix::fs::symlink("notes.txt", run_dir.path().join(CHECKED)).unwrap();
         assert!(run_dir.mark_checked().is_err());
         drop(claim);
-        assert_eq!(fs::read(notes).unwrap(), b"mine");
+        assert_eq!(fs::read(user_file).unwrap(), b"mine");
     }
 }

@@ -1,4 +1,4 @@
-//! Compares what the witness has noted with what is on the disk after a power cut.
+//! Compares what the witness has recorded with what is on the disk after a power cut.
 //!
 //! The files are written as a ring, so a block holds only the last write to it. A write is *checked* if the witness has
 //! recorded it and no later write to the same block can have started: it must then be on the disk. An unfinished write
@@ -31,7 +31,7 @@ pub(super) struct Check {
 /// What a power cut has done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// Number of writes that the witness has noted.
+    /// Number of writes that the witness has recorded.
     pub(super) recorded: u64,
     /// Number of those that must be there.
     pub(super) checked: u64,

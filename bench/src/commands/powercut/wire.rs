@@ -8,7 +8,7 @@
 //! | 16–23 | run |
 //! | 24–39 | acknowledged writes: the first one that is not, and a bit for each after it. In `Begin`, `Find` and `Found`: a [`Location`] |
 //!
-//! A message says everything that the ones before it have said. So only the newest one counts, however many have come.
+//! Messages are cumulative. So only the newest one counts, however many have come.
 //!
 //! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `RunRecord` for its
 //! only run.
@@ -33,9 +33,9 @@ pub(super) enum Kind {
     Begin = 1,
     /// To the witness: the disk has acknowledged these writes.
     Written = 2,
-    /// To the witness: what is noted of this run? If it is unknown, the answer is about the latest run.
-    Ask = 3,
-    /// From the witness: these writes are noted.
+    /// To the witness: what is recorded of this run? If it is unknown, the answer is about the latest run.
+    Query = 3,
+    /// From the witness: these writes are recorded.
     RunRecord = 4,
     /// To the witness: which is the latest run at this location?
     Find = 5,
@@ -51,7 +51,7 @@ impl Kind {
     const ALL: [Kind; 8] = [
         Kind::Begin,
         Kind::Written,
-        Kind::Ask,
+        Kind::Query,
         Kind::RunRecord,
         Kind::Find,
         Kind::Found,
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_newest_message_counts_however_the_bytes_arrive() {
-        let all = [Kind::Begin, Kind::Written, Kind::Ask, Kind::RunRecord].map(|kind| message(kind, kind as u64));
+        let all = [Kind::Begin, Kind::Written, Kind::Query, Kind::RunRecord].map(|kind| message(kind, kind as u64));
         let bytes: Vec<u8> = all.iter().flat_map(|message| message.encode()).collect();
         for piece in [1, 39, 40, 41, 100, 160] {
             let mut from = Pieces(&bytes, piece);

@@ -80,7 +80,7 @@ fn accept(listener: &TcpListener, ack_log: &Arc<Mutex<AckLog>>, fatal: &Sender<S
 /// Serves a connection to its end. Returns what happened.
 ///
 /// # Errors
-/// One line: nothing can be noted any more.
+/// One line: nothing can be recorded any more.
 fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<String, String> {
     let ready = stream
         .set_nodelay(true)
@@ -98,7 +98,7 @@ fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<St
     };
 
     let answer = match first.kind {
-        Kind::Ask => record_message(ack_log.lock().runs().of(first.run)),
+        Kind::Query => record_message(ack_log.lock().runs().of(first.run)),
         Kind::Find => {
             let record = ack_log.lock().runs().find(first.location()).unwrap_or_default();
             let kind = if record.is_cancelled { Kind::Cancelled } else { Kind::Found };
@@ -123,7 +123,7 @@ fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<St
     })
 }
 
-/// Notes the writes of a run that has begun, until its connection ends.
+/// Records the writes of a run that has begun, until its connection ends.
 fn record_run(
     mut stream: TcpStream,
     mut incoming: Incoming,

@@ -81,7 +81,7 @@ impl<D: Disk> Writer<D> {
         Ok(self.acknowledged)
     }
 
-    /// The witness has noted these writes.
+    /// The witness has recorded these writes.
     ///
     /// # Errors
     /// One line: the disk has not acknowledged all of them.

@@ -274,10 +274,11 @@ mod tests {
     #[test]
     fn a_ratio_that_contradicts_the_medians_is_explained() {
         let floor = |p50_us, us| Floor { p50_us, rounds_p50_us: vec![us; 8], ..Floor::default() };
-        let note = |a: Floor, b: Floor| ratio_explanation(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
-        let found = note(floor(1_013.0, 800.0), floor(755.0, 896.0)).unwrap();
+        let explanation =
+            |a: Floor, b: Floor| ratio_explanation(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
+        let found = explanation(floor(1_013.0, 800.0), floor(755.0, 896.0)).unwrap();
         assert!(found.ends_with("b has the lower p50 over all rounds, but a was faster within rounds"), "{found}");
-        assert_eq!(note(floor(800.0, 800.0), floor(896.0, 896.0)), None);
+        assert_eq!(explanation(floor(800.0, 800.0), floor(896.0, 896.0)), None);
     }
 
     /// Regression: one of two equal disks was called the fastest if a third one was slower.

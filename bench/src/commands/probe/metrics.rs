@@ -131,11 +131,11 @@ pub(crate) struct Floor {
 
 /// The cells for the final: the mode that a server picks here, and the fastest durable ones of the survey. One of a few
 /// results is low by luck, so the survey does not decide more than this.
-pub(crate) fn finalists(survey: &[Measured], auto: (LogIo, LogSync)) -> Vec<Cell> {
+pub(crate) fn finalists(survey: &[Measured], auto_io: LogIo, auto_sync: LogSync) -> Vec<Cell> {
     let fits = |cell: &Cell| cell.is_durable() && (cell.bytes, cell.depth) == (FLOOR_BYTES, 1);
     let mut fit: Vec<&Measured> = survey.iter().filter(|measured| fits(&measured.cell)).collect();
     fit.sort_by(|a, b| {
-        let is_other = |measured: &Measured| measured.cell != one_at_a_time(auto, FLOOR_BYTES);
+        let is_other = |measured: &Measured| measured.cell != one_at_a_time(auto_io, auto_sync, FLOOR_BYTES);
         is_other(a).cmp(&is_other(b)).then(a.metrics.p50_us.total_cmp(&b.metrics.p50_us))
     });
     fit.iter().take(FINALISTS).map(|measured| measured.cell).collect()
@@ -160,7 +160,7 @@ pub(crate) fn find(measured: &[Measured], cell: Cell) -> Option<&Metrics> {
 /// The metrics of a direct write without a sync: the part of the floor that is not the flush. (A buffered
 /// write would not reach the disk.)
 pub(crate) fn write_only(measured: &[Measured], bytes: usize) -> Option<&Metrics> {
-    find(measured, one_at_a_time((LogIo::UringDirect, LogSync::None), bytes))
+    find(measured, one_at_a_time(LogIo::UringDirect, LogSync::None, bytes))
 }
 
 #[cfg(test)]
@@ -220,14 +220,14 @@ pub(crate) mod tests {
             measured(LogIo::Pwrite, LogSync::Fsync, State::Zeroed, 110.0, 40.0),
             measured(LogIo::Pwrite, LogSync::Dsync, State::Zeroed, 120.0, 40.0),
         ];
-        let picked = finalists(&survey, (LogIo::UringDirect, LogSync::Dsync));
+        let picked = finalists(&survey, LogIo::UringDirect, LogSync::Dsync);
         assert_eq!(picked, [2, 3, 1].map(|at| survey[at].cell));
         assert_eq!(write_only(&survey, FLOOR_BYTES).unwrap().p50_us, 50.0);
     }
 
     #[test]
     fn the_fastest_is_the_best_and_no_mode_is_preferred() {
-        let cell = |io, sync| one_at_a_time((io, sync), FLOOR_BYTES);
+        let cell = |io, sync| one_at_a_time(io, sync, FLOOR_BYTES);
         let default = cell(LogIo::UringDirect, LogSync::Dsync);
         let other = cell(LogIo::Pwrite, LogSync::Fsync);
         let slower = repeats(&[102; 8], 9);

@@ -150,8 +150,8 @@ impl FloorRounds {
 pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<ServiceTimes, String> {
     let mut files = Files::make(dir, seed, stop)?;
     let auto = files.log_mode()?;
-    let plan = Plan::short(model_input::items((auto.io, auto.sync)));
-    let sustained = Plan::sustained((auto.io, auto.sync));
+    let plan = Plan::short(model_input::items(auto.io, auto.sync));
+    let sustained = Plan::sustained(auto.io, auto.sync);
 
     let bar = progress(plan.len() + sustained.len());
     let quota = QuotaMeter::start();
@@ -162,7 +162,7 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     if stop.load(Relaxed) {
         return Err("interrupted before everything was measured".into());
     }
-    let Some(mut times) = model_input::service_times(&results, (auto.io, auto.sync)) else {
+    let Some(mut times) = model_input::service_times(&results, auto.io, auto.sync) else {
         return Err(why_no_floor(&results, dir));
     };
 
@@ -203,14 +203,13 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
     let auto = files.log_mode()?;
-    let mode = (auto.io, auto.sync);
 
     let bar = progress(survey_plan.len());
     let quota = QuotaMeter::start();
     let first = Results::of(&survey_plan, seed, &mut files, stop, &bar);
 
-    let finalists = finalists(&first.measured(), mode);
-    let final_plan = Plan::last(extent, &finalists).with(model_input::items(mode));
+    let finalists = finalists(&first.measured(), auto.io, auto.sync);
+    let final_plan = Plan::last(extent, &finalists).with(model_input::items(auto.io, auto.sync));
     bar.inc_length(final_plan.len() as u64);
     let results = Results::of(&final_plan, seed, &mut files, stop, &bar);
     let limit = quota.exhausted();
@@ -225,7 +224,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
 
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
-    let service_times = if limit.is_none() { model_input::service_times(&results, mode) } else { None };
+    let service_times = if limit.is_none() { model_input::service_times(&results, auto.io, auto.sync) } else { None };
     let survey = first.measured();
     let mut last = results.measured();
     last.retain(|Measured { cell, .. }| cell.bytes == FLOOR_BYTES && cell.depth == 1);

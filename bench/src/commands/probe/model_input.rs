@@ -9,14 +9,13 @@ use corral_measure::probe::service_times::{REQUEST_US, ServiceTimes, TURN_US, Wa
 use corral_measure::statistics::omission::StalledTime;
 
 /// The items that must be measured for a server with this log mode.
-pub(super) fn items(mode: (LogIo, LogSync)) -> Vec<Item> {
-    let cell = one_at_a_time(mode, FLOOR_BYTES);
+pub(super) fn items(io: LogIo, sync: LogSync) -> Vec<Item> {
+    let cell = one_at_a_time(io, sync, FLOOR_BYTES);
     let large = Item::Commits(Cell { bytes: LARGE_BYTES, ..cell });
     let commits = [Item::Commits(cell), Item::Paced(cell), Item::Rested(cell), large];
     let messages = [Item::Echo, Item::EchoAfter(NAP), Item::EchoAfter(REST), Item::Message];
 
     let mut items = [commits, messages].concat();
-    let (io, _) = mode;
     if io != LogIo::Pwrite {
         items.push(Item::Commits(Cell { depth: 2, ..cell }));
     }
@@ -24,8 +23,8 @@ pub(super) fn items(mode: (LogIo, LogSync)) -> Vec<Item> {
 }
 
 /// Takes the times from the results of a plan with these items. `None` if one of them could not be measured.
-pub(super) fn service_times(results: &Results, mode: (LogIo, LogSync)) -> Option<ServiceTimes> {
-    let cell = one_at_a_time(mode, FLOOR_BYTES);
+pub(super) fn service_times(results: &Results, io: LogIo, sync: LogSync) -> Option<ServiceTimes> {
+    let cell = one_at_a_time(io, sync, FLOOR_BYTES);
     let p50 = |item| results.metrics(item).map(|metrics| Time(metrics.p50_us));
     // Both threads wake up.
     let wake = |pause| Some(Time((p50(Item::EchoAfter(pause))?.0 - p50(Item::Echo)?.0).max(0.0) / 2.0));

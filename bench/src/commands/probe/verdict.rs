@@ -47,7 +47,8 @@ impl Facts<'_> {
 
     /// The cost of the sync of a direct write in µs, if it was measured and is more than noise.
     fn sync_us(&self) -> Option<f64> {
-        let durable = find(self.last, one_at_a_time(MAIN[0], FLOOR_BYTES))?;
+        let (io, sync) = MAIN[0];
+        let durable = find(self.last, one_at_a_time(io, sync, FLOOR_BYTES))?;
         let write = write_only(self.last, FLOOR_BYTES)?;
         let sync_us = durable.p50_us - write.p50_us;
         let noise_us = FREE_US.max(write.p50_us / 2.0);
@@ -276,7 +277,7 @@ mod tests {
         let flush = metrics(52.0, 1.0);
         cells[0].metrics.p50_us_high = 300.0;
         let device = stack_of(BlockDevice { fua: Some(true), ..BlockDevice::default() });
-        let auto = one_at_a_time((LogIo::Pwrite, LogSync::Fdatasync), FLOOR_BYTES);
+        let auto = one_at_a_time(LogIo::Pwrite, LogSync::Fdatasync, FLOOR_BYTES);
         let ratio = |interval| [(auto, Ratio { ratio: 1.5, interval: Some(interval) })];
         let verdict_for = |ratios: &[(Cell, Ratio)]| {
             text(&Facts { auto: "pwrite/fdatasync", ratios, ..facts(&cells, &flush, &device) })

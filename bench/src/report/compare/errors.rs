@@ -5,7 +5,7 @@
 //!
 //! **Invariant**: invalid runs count too, because their errors may be what made them invalid.
 
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::numbers::short;
 
 /// Without a condition on errors, a rise by more than these percentage points keeps the gate from passing.
@@ -37,7 +37,7 @@ fn error_percent<T>(reports: &[(T, Saved)]) -> Option<f64> {
     let mut failed = 0.0;
     let mut due = 0.0;
     for (_, report) in reports {
-        let Figures::Load(load) = &report.figures else { return None };
+        let ReportBody::Load(load) = &report.body else { return None };
         failed += load.errors.total as f64;
         due += load.requests.due as f64;
     }

@@ -8,7 +8,7 @@ use super::errors::ErrorRates;
 use super::inputs;
 use crate::commands::disks::DisksReport;
 use crate::commands::load::report::members;
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use std::path::Path;
 
 /// The reports of both sides that can be compared, and a line about each other one.
@@ -38,13 +38,13 @@ impl Fit {
             let (_, report) = &all[at];
             let same = all[..at].iter().find(|(_, other)| other.json == report.json);
             let same = same.map(|(name, _)| format!("is the same run as {}", name.display()));
-            same.or_else(|| why_unfit(&report.figures))
+            same.or_else(|| why_unfit(&report.body))
         };
         let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
 
         for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
             let name = name.display();
-            if let Some(why) = why_unfit(&report.figures).or_else(|| why_incomplete(&report.figures)) {
+            if let Some(why) = why_unfit(&report.body).or_else(|| why_incomplete(&report.body)) {
                 fit.omissions.push(format!("{name} {why}"));
             }
             if let Some(why) = why {
@@ -72,24 +72,24 @@ impl Fit {
     }
 }
 
-/// Why the figures of a run are not those that its options ask for.
-fn why_unfit(figures: &Figures) -> Option<String> {
-    match figures {
-        Figures::Load(load) if load.interrupted => Some(format!("was interrupted after {} s", load.seconds)),
-        Figures::Load(load) => load.problems.first().map(|problem| format!("is not valid: {}", problem.why)),
-        Figures::Sweep(sweep) if sweep.interrupted => Some("was interrupted before its search finished".to_owned()),
-        Figures::Sweep(sweep) => sweep.why_not_valid().map(|why| format!("is not valid: {why}")),
+/// Why the metrics of a run are not those that its options select.
+fn why_unfit(body: &ReportBody) -> Option<String> {
+    match body {
+        ReportBody::Load(load) if load.interrupted => Some(format!("was interrupted after {} s", load.seconds)),
+        ReportBody::Load(load) => load.problems.first().map(|problem| format!("is not valid: {}", problem.why)),
+        ReportBody::Sweep(sweep) if sweep.interrupted => Some("was interrupted before its search finished".to_owned()),
+        ReportBody::Sweep(sweep) => sweep.why_not_valid().map(|why| format!("is not valid: {why}")),
         // Only complete rounds are in the report, also after an interrupt.
-        Figures::Disks(_) => None,
+        ReportBody::Disks(_) => None,
     }
 }
 
 /// Why a run lacks a valid result for some of its members or cells.
-fn why_incomplete(figures: &Figures) -> Option<String> {
-    match figures {
-        Figures::Disks(disks) => why_cells_are_incomplete(disks),
-        Figures::Load(load) => members::down(&load.by_server).map(|down| format!("is incomplete: {down}")),
-        Figures::Sweep(_) => None,
+fn why_incomplete(body: &ReportBody) -> Option<String> {
+    match body {
+        ReportBody::Disks(disks) => why_cells_are_incomplete(disks),
+        ReportBody::Load(load) => members::down(&load.by_server).map(|down| format!("is incomplete: {down}")),
+        ReportBody::Sweep(_) => None,
     }
 }
 
@@ -109,12 +109,12 @@ fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {
 }
 
 fn warnings(report: &Saved) -> Vec<String> {
-    match &report.figures {
-        Figures::Disks(disks) => disks.warnings.clone(),
-        Figures::Load(load) => {
+    match &report.body {
+        ReportBody::Disks(disks) => disks.warnings.clone(),
+        ReportBody::Load(load) => {
             let slow = members::slow(&load.by_server).map(|slowness| slowness.why);
             members::down(&load.by_server).into_iter().chain(slow).chain(load.omission_warning()).collect()
         }
-        Figures::Sweep(_) => Vec::new(),
+        ReportBody::Sweep(_) => Vec::new(),
     }
 }

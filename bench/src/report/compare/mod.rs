@@ -339,8 +339,8 @@ mod tests {
     fn one_old_run_with_a_stall_does_not_excuse_stalls_in_all_new_ones() {
         let runs = |p50_us, stalled| {
             let mut runs = vec![measured(&[in_dir("/a")], &[("1x1", &[(p50_us, 200.0)])]); 4];
-            for it in runs.iter_mut().take(stalled) {
-                it.tables[0].rows[0].figures.corrected_p99_us = Some(5e5);
+            for report in runs.iter_mut().take(stalled) {
+                report.tables[0].rows[0].metrics.corrected_p99_us = Some(5e5);
             }
             runs
         };
@@ -352,7 +352,7 @@ mod tests {
     #[test]
     fn the_maximum_in_a_report_of_an_earlier_version_does_not_excuse_stalls() {
         let [mut old, new] = [100e3, 250e3].map(|us| measured(&[in_dir("/a")], &[("1x1", &[(100.0, us)])]));
-        old.tables[0].rows[0].figures.corrected_p99_us = None;
+        old.tables[0].rows[0].metrics.corrected_p99_us = None;
         let found = gate(vec![old], vec![new]);
         assert!(found.contains("record the baseline again"), "{found}");
     }
@@ -360,19 +360,22 @@ mod tests {
     #[test]
     fn the_gate_passes_only_if_it_has_evaluated_every_cell() {
         let same = (201.0, 300.0);
-        let no_p99 = |report: &mut DisksReport| report.tables[0].rows[1].figures.p99_us = None;
+        let no_p99 = |report: &mut DisksReport| report.tables[0].rows[1].metrics.p99_us = None;
         for (found, start) in [
             (verdict(same, |_| ()), "Pass"),
             (verdict((54_000.0, 60_000.0), no_p99), "Fail(\"p99 > 100% holds: at least +2"),
             (verdict((200.0, 250_000.0), |_| ()), "Fail(\"p99 > 100% holds: +"),
             (
-                verdict(same, |it| it.tables[0].rows[1].figures.corrected_p99_us = Some(5e5)),
+                verdict(same, |report| report.tables[0].rows[1].metrics.corrected_p99_us = Some(5e5)),
                 "Undecided(\"p99 > 100% in 1x1: /b: stalls changed",
             ),
             (verdict(same, no_p99), "Undecided(\"p99 > 100% in 1x1: /b: a run has no p99"),
-            (verdict(same, |it| it.tables[0].rows.truncate(1)), "Undecided(\"a cell was measured only before: 1x1: /b"),
             (
-                verdict(same, |it| it.tables[0].rows[1].figures.errors = 999),
+                verdict(same, |report| report.tables[0].rows.truncate(1)),
+                "Undecided(\"a cell was measured only before: 1x1: /b",
+            ),
+            (
+                verdict(same, |report| report.tables[0].rows[1].metrics.errors = 999),
                 "Undecided(\"new has a failed measurement of /b",
             ),
         ] {

@@ -7,7 +7,7 @@
 
 use crate::cli::condition::Metric;
 use crate::commands::disks::{DisksReport, Table};
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::load::latency::Latency;
 use corral_measure::load::workload::Operation;
 use corral_measure::statistics::change::Change;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// A metric on one side.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Side {
-    /// The figure of each file, as its report shows it.
+    /// The metric of each file, as its report shows it.
     pub shown: Vec<f64>,
     /// What is compared: the same, or the rounds of the only file.
     pub repeats: Vec<f64>,
@@ -90,7 +90,7 @@ pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)
 fn operation_metrics(operation: Operation, files: &[Saved]) -> Metrics {
     let mut metrics = Metrics::new();
     for file in files {
-        let Figures::Load(load) = &file.figures else { continue };
+        let ReportBody::Load(load) = &file.body else { continue };
         let Some(latency) = load.latency_by_operation_us.get(operation.name()) else { continue };
 
         for (metric, value) in latency_metrics(latency, load.corrected_p99_of(Some(operation))) {
@@ -124,14 +124,14 @@ struct Measurement {
 
 fn measurements(file: &Saved) -> Vec<Measurement> {
     let single = |metric, shown| Measurement { subject: String::new(), metric, shown, rounds: Vec::new() };
-    match &file.figures {
-        Figures::Load(load) => {
+    match &file.body {
+        ReportBody::Load(load) => {
             let latencies = latency_metrics(&load.latency_us, load.corrected_p99_us);
             let all = latencies.into_iter().chain([(Metric::Ops, Some(load.ops_per_s))]);
             all.map(|(metric, shown)| single(metric, shown)).collect()
         }
-        Figures::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
-        Figures::Disks(disks) => disk_measurements(disks),
+        ReportBody::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
+        ReportBody::Disks(disks) => disk_measurements(disks),
     }
 }
 
@@ -143,12 +143,12 @@ fn disk_measurements(disks: &DisksReport) -> Vec<Measurement> {
             // Short rounds have no p99.
             let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
             let metrics = [
-                (Metric::P50, Some(row.figures.p50_us), row.rounds.p50_us.clone()),
-                (Metric::P99, row.figures.p99_us, p99s_us.unwrap_or_default()),
-                (Metric::CorrectedP99, row.figures.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
-                (Metric::Max, Some(row.figures.max_us), Vec::new()),
-                (Metric::P99_9, row.figures.p99_9_us, Vec::new()),
-                (Metric::Ops, Some(row.figures.ops_per_s), row.rounds.ops_per_s.clone()),
+                (Metric::P50, Some(row.metrics.p50_us), row.rounds.p50_us.clone()),
+                (Metric::P99, row.metrics.p99_us, p99s_us.unwrap_or_default()),
+                (Metric::CorrectedP99, row.metrics.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
+                (Metric::Max, Some(row.metrics.max_us), Vec::new()),
+                (Metric::P99_9, row.metrics.p99_9_us, Vec::new()),
+                (Metric::Ops, Some(row.metrics.ops_per_s), row.rounds.ops_per_s.clone()),
             ];
 
             for (metric, shown, rounds) in metrics {

@@ -6,7 +6,7 @@
 
 use crate::commands::load::report::LoadReport;
 use crate::report::html::card::{STYLE, plain};
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::load::workload::layout::Layout;
 use corral_measure::numbers::{cell, grouped, rate};
 use corral_measure::statistics::change::Change;
@@ -40,7 +40,7 @@ impl<'a> Workload<'a> {
         let mut groups: Vec<(String, [Vec<&LoadReport>; 2])> = Vec::new();
         for (side, files) in sides.into_iter().enumerate() {
             for saved in files {
-                let Figures::Load(report) = &saved.figures else {
+                let ReportBody::Load(report) = &saved.body else {
                     return Err("--svg needs reports of `load` without --sweep".to_owned());
                 };
                 let name = name(report);

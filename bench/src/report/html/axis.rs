@@ -1,13 +1,20 @@
 //! The axes of charts: the position of a value, from 0 to 1, and the values that get a label.
 //!
 //! **Invariants**: every value has a position, also zero and numbers too large for the axis. The labels are round
-//! numbers, and there are never more of them than asked for.
+//! numbers, and there are never more of them than requested.
 //!
 //! **Not here**: drawing.
 
 /// The axes cover at most these values, whatever a report says.
 const LEAST: f64 = 1e-3;
 const MOST: f64 = 1e15;
+
+/// A text that belongs to a value on an axis.
+#[derive(Clone, Debug)]
+pub(crate) struct Annotation {
+    pub value: f64,
+    pub label: String,
+}
 
 /// An axis from `low` to `high`.
 #[derive(Clone, Copy, Debug)]

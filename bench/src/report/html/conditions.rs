@@ -1,6 +1,6 @@
 //! The charts of `--fail-if`: each measured value against its limit.
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::numbers::{short, time};
 use super::page::Section;
 use super::rows::{self, Rank, Row, Spread};
@@ -18,9 +18,9 @@ pub(super) fn of_run(checks: &[Check]) -> Option<Section> {
 pub(super) fn of_sweep(points: &[Point]) -> Option<Section> {
     let mut charts = Vec::new();
     for (index, check) in points.first()?.conditions.iter().enumerate() {
-        let rates = points.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).map(|steps| {
+        let rates = points.chunk_by(|a, b| a.target_per_s == b.target_per_s).map(|steps| {
             let checks = steps.iter().filter_map(|step| step.conditions.get(index)).collect();
-            (format!("{}/s", short(steps[0].asked_per_s)), checks)
+            (format!("{}/s", short(steps[0].target_per_s)), checks)
         });
         charts.push(chart(&check.condition, check, rates.collect()));
     }
@@ -55,7 +55,7 @@ fn chart(title: &str, condition: &Check, groups: Vec<(String, Vec<&Check>)>) -> 
     let rows: Vec<_> = groups.into_iter().filter_map(row).collect();
     let values = rows.iter().flat_map(|row| [row.marks[0].low, row.marks[0].high]).chain([condition.limit]);
     let axis = if condition.unit == Unit::Us && rows.len() > 1 { Axis::log(values) } else { Axis::linear(values) };
-    let limit = (condition.limit, format!("limit: {}", format(condition.limit)));
+    let limit = Annotation { value: condition.limit, label: format!("limit: {}", format(condition.limit)) };
 
     html! {
         p { b { (title) } }

@@ -5,14 +5,14 @@
 //!
 //! **Not here**: where the curve ends ([`corral_measure::statistics::percentiles`]).
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::lines::{Chart, Line};
 use super::numbers::{percentile, time};
 use super::page::Section;
 use super::table::{Table, number};
 use maud::{Markup, html};
 
-/// Room for a label such as `99.99 %`, as a part of a picture's width.
+/// Space for a label such as `99.99 %`, as a part of a picture's width.
 const LABEL_WIDTH: f64 = 0.26;
 
 pub(crate) struct Curve {
@@ -61,10 +61,13 @@ fn panel(curves: &[Curve], nth: usize, x: Axis, y: Axis) -> Markup {
     let others = others.map(|(_, curve)| Line { name: "", css_class: "other", points: curve.points.clone() });
     let own = Line { name: "", css_class: "own", points: points.clone() };
 
-    let value = |(one_in, us): &(f64, f64)| (*one_in, format!("{} within {}", percentile(*one_in), time(*us)));
+    let value = |(one_in, us): &(f64, f64)| Annotation {
+        value: *one_in,
+        label: format!("{} within {}", percentile(*one_in), time(*us)),
+    };
     let chart = Chart {
         title: format!("Percentiles: {name}"),
-        description: points.iter().map(|point| value(point).1).collect::<Vec<_>>().join(", "),
+        description: points.iter().map(|point| value(point).label).collect::<Vec<_>>().join(", "),
         x,
         x_ticks: &ticks(&x),
         x_unit: percentile,

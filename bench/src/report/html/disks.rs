@@ -7,15 +7,15 @@
 //!
 //! **Not here**: drawing; what the result means ([`crate::report::model`]).
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::numbers::{SPACE, per_second, percentile, sentence, short, time};
-use super::page::{KeyFigure, Lead, Page, Section};
+use super::page::{KeyMetric, Lead, Page, Section};
 use super::rows::{self, Rank, Row, Spread};
 use super::table::{NONE, Table, number};
 use super::{budget, curves, environment, matrix, rates, slow_writes, stalls, time_series};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::plan::{Criterion, noise};
-use crate::commands::disks::{self, DirReport, DisksReport, Figures, NO_ROLLOVER, Phase, TimeSeries};
+use crate::commands::disks::{self, CellMetrics, DirReport, DisksReport, NO_ROLLOVER, Phase, TimeSeries};
 use crate::commands::load::events::Event;
 use crate::report::model::{Conclusion, DisksModel, snapshots};
 use corral_measure::numbers::{counted, grouped};
@@ -163,7 +163,7 @@ impl Comparison<'_> {
     fn throughput_chart(&self, charted: &[&disks::Row]) -> (Markup, Markup) {
         let mut rows = Vec::new();
         for row in charted {
-            let mark = spread(row.figures.ops_per_s, &row.rounds.ops_per_s);
+            let mark = spread(row.metrics.ops_per_s, &row.rounds.ops_per_s);
             let text = format!("{} writes/s ({} to {})", short(mark.middle), short(mark.low), short(mark.high));
             rows.push(Row { name: self.disks.full_name(row.cell), rank: self.rank(row), text, marks: vec![mark] });
         }
@@ -185,7 +185,7 @@ impl Comparison<'_> {
         let names: Vec<&str> = latencies.map(|(name, ..)| name).collect();
 
         let floor = self.floor_line();
-        let axis = Axis::log(extremes(&rows).chain(floor.as_ref().map(|(us, _)| *us)));
+        let axis = Axis::log(extremes(&rows).chain(floor.as_ref().map(|floor| floor.value)));
 
         let about = html! {
             "Write latency over " (self.rounds()) ". The number is the " (names.first().unwrap_or(&"p50"))
@@ -212,7 +212,7 @@ impl Comparison<'_> {
     }
 
     /// The lower bound for one write at a time in µs, with its label. `None` for other loads.
-    fn floor_line(&self) -> Option<(f64, String)> {
+    fn floor_line(&self) -> Option<Annotation> {
         if self.table.closed() != Some((1, 1)) {
             return None;
         }
@@ -222,7 +222,7 @@ impl Comparison<'_> {
         let floors: Vec<f64> = durable.filter_map(floor).map(|(append, echo)| append + echo).collect();
         let name = if floors.len() > 1 { "lowest floor + echo" } else { "floor + echo" };
         let us = floors.into_iter().reduce(f64::min)?;
-        Some((us, format!("{name} {}", time(us))))
+        Some(Annotation { value: us, label: format!("{name} {}", time(us)) })
     }
 
     /// The number and the length of the rounds in words.
@@ -246,7 +246,7 @@ impl Comparison<'_> {
 
         let row = |row: &disks::Row| {
             let stalls = |stalls: Option<u64>| number(stalls.map(|stalls| stalls as f64), 0);
-            let metrics = &row.figures;
+            let metrics = &row.metrics;
             let cells = vec![
                 self.disks.full_name(row.cell),
                 number(Some(metrics.p50_us), 1),
@@ -263,8 +263,8 @@ impl Comparison<'_> {
             (self.is_winner(row), cells)
         };
 
-        let with_unit = |name: &str, interval: fn(&Figures) -> Option<(f64, f64)>| {
-            let has_interval = self.table.rows.iter().any(|row| interval(&row.figures).is_some());
+        let with_unit = |name: &str, interval: fn(&CellMetrics) -> Option<(f64, f64)>| {
+            let has_interval = self.table.rows.iter().any(|row| interval(&row.metrics).is_some());
             format!("{name} µs{}", if has_interval { " (95% CI)" } else { "" })
         };
         // What decides comes first, because the end of a wide table is out of sight.
@@ -287,7 +287,7 @@ impl Comparison<'_> {
             0 => String::new(),
             count => format!(" ({count} slowest omitted)"),
         };
-        let is_short = self.table.rows.iter().any(|row| row.figures.missed_rollover());
+        let is_short = self.table.rows.iter().any(|row| row.metrics.missed_rollover());
         let too_short = if is_short { format!(". {}", sentence(NO_ROLLOVER)) } else { String::new() };
         Table {
             caption: format!("{}{left_out}{too_short}", self.load()),
@@ -306,7 +306,7 @@ impl Comparison<'_> {
             let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
             matrix::Item {
                 settings: dirs.chain(settings).collect(),
-                latency_us: row.figures.p50_us,
+                latency_us: row.metrics.p50_us,
                 is_best: self.is_winner(row),
             }
         };
@@ -340,17 +340,17 @@ impl Comparison<'_> {
         let curve = |row: &disks::Row| curves::Curve {
             name: self.disks.full_name(row.cell),
             is_main: self.is_winner(row),
-            points: points(&row.figures.percentiles_us),
+            points: points(&row.metrics.percentiles_us),
         };
         curves::section("Tail latency", about, self.pictured().into_iter().map(curve).collect(), PICTURES)
     }
 
     fn budget(&self) -> Option<Section> {
-        let rows = self.table.rows.iter().take(CHARTED).filter(|row| !row.figures.budget.is_empty());
+        let rows = self.table.rows.iter().take(CHARTED).filter(|row| !row.metrics.budget.is_empty());
         let bar = |row: &disks::Row| budget::Bar {
             name: self.disks.full_name(row.cell),
             rank: self.rank(row),
-            parts: row.figures.budget.clone(),
+            parts: row.metrics.budget.clone(),
         };
         let bars: Vec<_> = rows.map(bar).collect();
 
@@ -368,7 +368,7 @@ impl Comparison<'_> {
     fn slowest_writes(&self) -> Option<Section> {
         let best = self.table.rows.iter().find(|row| self.is_winner(row))?;
         let whose = format!("{}, with {}. ", self.load(), self.disks.full_name(best.cell));
-        slow_writes::section(&whose, &best.figures.slowest_writes)
+        slow_writes::section(&whose, &best.metrics.slowest_writes)
     }
 }
 
@@ -387,13 +387,13 @@ fn extremes(rows: &[Row<Vec<Spread>>]) -> impl Iterator<Item = f64> {
 
 /// A metric of a row: its name, its value in µs, and its value in each round.
 fn latency(row: &disks::Row, metric: Criterion) -> Option<(&'static str, f64, &[f64])> {
-    let disks::Row { figures, rounds, .. } = row;
-    Some(match (metric, figures.corrected_p99_us) {
-        (Criterion::Median, _) => ("p50", figures.p50_us, &rounds.p50_us),
-        (Criterion::Mean, _) => ("corrected mean", figures.corrected_mean_us?, &rounds.corrected_mean_us),
+    let disks::Row { metrics, rounds, .. } = row;
+    Some(match (metric, metrics.corrected_p99_us) {
+        (Criterion::Median, _) => ("p50", metrics.p50_us, &rounds.p50_us),
+        (Criterion::Mean, _) => ("corrected mean", metrics.corrected_mean_us?, &rounds.corrected_mean_us),
         (Criterion::P99, Some(us)) => ("corrected p99", us, &rounds.corrected_p99_us),
         // Reports of earlier versions have no corrected latencies.
-        (Criterion::P99, None) => ("p99", figures.p99_us?, &[]),
+        (Criterion::P99, None) => ("p99", metrics.p99_us?, &[]),
     })
 }
 
@@ -418,8 +418,8 @@ fn lead(model: &DisksModel<'_>) -> Lead {
     let summary = if recommendation.is_some() { format!("{headline}.") } else { String::new() };
     let remarks = [("Summary", summary), ("Caveat", caveats.join(" ")), ("Result", details.join(" "))];
     let remarks = remarks.into_iter().filter(|(_, text)| !text.is_empty()).chain(model.remarks.clone()).collect();
-    let Some((_, disks::Row { cell, figures: metrics, .. })) = model.subject else {
-        return Lead { figures: Vec::new(), remarks };
+    let Some((_, disks::Row { cell, metrics, .. })) = model.subject else {
+        return Lead { metrics: Vec::new(), remarks };
     };
 
     let mut times = vec![
@@ -432,17 +432,17 @@ fn lead(model: &DisksModel<'_>) -> Lead {
     }
     let times = times.into_iter().filter_map(|(name, us, interval)| {
         let caption = interval.map(|(low, high)| format!("{} to {}", time(low), time(high)));
-        Some(KeyFigure { name, value: time(us?), caption: caption.unwrap_or_default() })
+        Some(KeyMetric { name, value: time(us?), caption: caption.unwrap_or_default() })
     });
 
     let dir_report =
         model.report.dir_reports.iter().find(|report| model.report.cells[*cell].log_dirs == [report.dir.as_path()]);
-    let floor = dir_report.and_then(floor).map(|(append, _)| KeyFigure {
+    let floor = dir_report.and_then(floor).map(|(append, _)| KeyMetric {
         name: "The disk alone".to_owned(),
         value: time(append),
         caption: format!("4{SPACE}KiB, durable"),
     });
-    Lead { figures: times.chain(floor).collect(), remarks }
+    Lead { metrics: times.chain(floor).collect(), remarks }
 }
 
 /// The floor of a directory: the durable append and the TCP echo, in µs.
@@ -476,7 +476,7 @@ fn throughput(comparisons: &[Comparison<'_>]) -> Option<Section> {
     let curve = |row: &disks::Row| {
         let point = |other: &Comparison<'_>| {
             let found = other.table.rows.iter().find(|candidate| candidate.cell == row.cell)?;
-            let Figures { ops_per_s, p50_us, p99_us, .. } = found.figures;
+            let CellMetrics { ops_per_s, p50_us, p99_us, .. } = found.metrics;
             Some(rates::Point { load: other.table.load.clone(), ops_per_s, p50_us, p99_us })
         };
         rates::Curve {

@@ -60,7 +60,7 @@ pub(crate) fn findings(machine: &Machine) -> Option<Section> {
     let name = |severity: Severity| match severity {
         Severity::Loss => "Writes can be lost",
         Severity::Slow => "Commits are slower",
-        Severity::Note => "Good to know",
+        Severity::Info => "Good to know",
     };
     let entry = |finding: &Finding| {
         html! {

@@ -8,14 +8,14 @@
 //!
 //! **Not here**: the text of the page, and what the lines mean.
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::rows::{anchor, percent};
 use maud::{Markup, html};
 
 const HEIGHT: f64 = 130.0;
 /// A line with at most this number of points has a mark at each.
 const MARKED: usize = 12;
-/// Room for the label of an event, as a part of the width.
+/// Space for the label of an event, as a part of the width.
 const EVENT_WIDTH: f64 = 0.25;
 /// Least distance between the names of two lines.
 const NAME_HEIGHT: f64 = 14.0;
@@ -36,11 +36,11 @@ pub(crate) struct Chart<'a> {
     pub y_unit: fn(f64) -> String,
     pub lines: Vec<Line<'a>>,
     /// A limit, with its label.
-    pub bound: Option<(f64, String)>,
+    pub bound: Option<Annotation>,
     /// Moments with their labels.
-    pub events: Vec<(f64, String)>,
+    pub events: Vec<Annotation>,
     /// Texts that appear when the pointer is near these places on the horizontal axis.
-    pub values: Vec<(f64, String)>,
+    pub values: Vec<Annotation>,
 }
 
 /// A line of a chart.
@@ -70,7 +70,7 @@ impl Chart<'_> {
                 @for tick in *x_ticks {
                     text x=(percent(x, *tick)) y=(HEIGHT + 17.0) text-anchor=(anchor(x.at(*tick))) { (x_unit(*tick)) }
                 }
-                @if let Some((value, label)) = &self.bound {
+                @if let Some(Annotation { value, label }) = &self.bound {
                     line.floor x2="100%" y1=(down(*value)) y2=(down(*value)) {}
                     text.floor x="0" y=(down(*value)) dy="-5" { (label) }
                 }
@@ -102,7 +102,7 @@ impl Chart<'_> {
     fn events(&self) -> Vec<(f64, &str)> {
         let mut free_from = 0.0;
         let mut events = Vec::new();
-        for (value, label) in &self.events {
+        for Annotation { value, label } in &self.events {
             let position = self.x.at(*value);
             let label = if position < free_from { "" } else { label };
             if !label.is_empty() {
@@ -136,10 +136,10 @@ impl Chart<'_> {
 
     /// Invisible columns that show their text when the pointer is over them.
     fn pointer(&self) -> Markup {
-        let positions: Vec<f64> = self.values.iter().map(|(value, _)| self.x.at(*value) * 100.0).collect();
+        let positions: Vec<f64> = self.values.iter().map(|tooltip| self.x.at(tooltip.value) * 100.0).collect();
         let between = |a: usize| (positions[a] + positions[a + 1]) / 2.0;
         html! {
-            @for (nth, (_, text)) in self.values.iter().enumerate() {
+            @for (nth, Annotation { label: text, .. }) in self.values.iter().enumerate() {
                 @let begin = if nth == 0 { 0.0 } else { between(nth - 1) };
                 @let end = if nth + 1 == positions.len() { 100.0 } else { between(nth) };
                 @let x = format!("{:.2}%", positions[nth]);
@@ -170,8 +170,14 @@ mod tests {
             y_unit: time,
             lines: ends.iter().map(line).collect(),
             bound: None,
-            events: vec![(5.0, "<election>".into()), (5.1, "too close".into())],
-            values: vec![(0.0, "first".into()), (10.0, "second".into())],
+            events: vec![
+                Annotation { value: 5.0, label: "<election>".into() },
+                Annotation { value: 5.1, label: "too close".into() },
+            ],
+            values: vec![
+                Annotation { value: 0.0, label: "first".into() },
+                Annotation { value: 10.0, label: "second".into() },
+            ],
         }
     }
 

@@ -189,7 +189,7 @@ pub(super) fn servers(servers: &[Server], environment: &Environment) -> Vec<(Str
 #[cfg(test)]
 mod tests {
     use crate::commands::load::report::tests::report;
-    use crate::report::saved::{Figures, Saved};
+    use crate::report::saved::{ReportBody, Saved};
     use serde_json::{Value, json};
 
     fn headline(change: impl FnOnce(&mut Value)) -> String {
@@ -198,16 +198,16 @@ mod tests {
         report["problems"] = json!([]);
         report["environment"]["storage"] = json!(null);
         change(&mut report);
-        let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
+        let ReportBody::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().body else { panic!() };
         super::page(&load, &report).verdict.replace('\u{202f}', " ")
     }
 
     #[test]
-    fn a_server_that_failed_has_valid_figures() {
+    fn a_server_that_failed_has_valid_metrics() {
         let mut report = serde_json::to_value(report(Some(500.0), |_| ())).unwrap();
         let problem = |kind: &str| json!({ "kind": kind, "why": "no reply" });
         report["problems"] = json!([problem("outage"), problem("generator_busy")]);
-        let Figures::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().figures else { panic!() };
+        let ReportBody::Load(load) = Saved::parse(report.to_string().as_bytes()).unwrap().body else { panic!() };
         let warnings = super::page(&load, &report).warnings;
         assert_eq!(warnings[..2], ["The server failed: no reply.", "These results are not valid: no reply."]);
     }

@@ -43,7 +43,7 @@ use super::model::{DisksModel, best::Best};
 use crate::cli::output::{Draw, PageFile, create, overwrite, print};
 use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::messages::{cannot_write, print_stderr};
 use serde::Serialize;
 use serde_json::Value;
@@ -78,7 +78,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     }
 
     let file = options.file.display();
-    let Figures::Disks(disks) = &saved.figures else {
+    let ReportBody::Disks(disks) = &saved.body else {
         return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
     let model = DisksModel::new(disks, corral_measure::numbers::time);
@@ -89,7 +89,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
         return Err(format!("{file} {why}"));
     }
 
-    // Neither a row nor a picture has room for them.
+    // Neither a row nor a picture has space for them.
     for warning in model.conclusion.caveats.iter().chain(&model.risks).chain(&model.warnings) {
         print_stderr(&format!("WARNING: {warning}"));
     }
@@ -131,10 +131,10 @@ fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
 
 impl Draw for Saved {
     fn draw(&self) -> String {
-        let page = match &self.figures {
-            Figures::Disks(report) => disks::page(report, &self.json),
-            Figures::Load(report) => load::page(report, &self.json),
-            Figures::Sweep(report) => sweep::page(report, &self.json),
+        let page = match &self.body {
+            ReportBody::Disks(report) => disks::page(report, &self.json),
+            ReportBody::Load(report) => load::page(report, &self.json),
+            ReportBody::Sweep(report) => sweep::page(report, &self.json),
         };
         page.document()
     }

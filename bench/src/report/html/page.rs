@@ -20,7 +20,7 @@ pub(crate) struct Page {
     pub lead: Lead,
     /// What else is worth knowing, as paragraphs.
     pub summary: Vec<String>,
-    /// What makes the figures misleading.
+    /// What makes the metrics misleading.
     pub warnings: Vec<String>,
     pub sections: Vec<Section>,
     /// The command that repeats the run; empty if the report does not have it.
@@ -30,14 +30,14 @@ pub(crate) struct Page {
 /// What a reader gets at a glance, below the verdict.
 #[derive(Debug, Default)]
 pub(crate) struct Lead {
-    pub figures: Vec<KeyFigure>,
+    pub metrics: Vec<KeyMetric>,
     /// A few sentences for each of some topics.
     pub remarks: Vec<(&'static str, String)>,
 }
 
 /// A number in large print.
 #[derive(Debug)]
-pub(crate) struct KeyFigure {
+pub(crate) struct KeyMetric {
     pub name: String,
     pub value: String,
     /// Its interval, or what was measured.
@@ -47,10 +47,10 @@ pub(crate) struct KeyFigure {
 impl Lead {
     fn draw(&self) -> Markup {
         html! {
-            @if !self.figures.is_empty() {
+            @if !self.metrics.is_empty() {
                 dl.figures {
-                    @for figure in &self.figures {
-                        div { dt { (figure.name) } dd { b { (figure.value) } " " (figure.caption) } }
+                    @for metric in &self.metrics {
+                        div { dt { (metric.name) } dd { b { (metric.value) } " " (metric.caption) } }
                     }
                 }
             }

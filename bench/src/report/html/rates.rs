@@ -2,7 +2,7 @@
 //!
 //! **Not here**: choosing the loads.
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::lines::{Chart, Line};
 use super::numbers::{per_second, short, time};
 use super::page::Section;
@@ -44,7 +44,7 @@ pub(crate) fn section(mut curves: Vec<Curve>, bound_us: Option<f64>) -> Option<S
     let is_wide = rates().fold(0.0, f64::max) > rates().fold(f64::INFINITY, f64::min) * WIDE;
     let x = if is_wide { Axis::log(rates()) } else { Axis::linear(rates()) };
     let y = Axis::log(points().flat_map(|point| [Some(point.p50_us), point.p99_us]).flatten().chain(bound_us));
-    // Small pictures side by side have room for two labels.
+    // Small pictures side by side have space for two labels.
     let ticks = x.ticks(if curves.len() == 1 { 5 } else { 2 });
 
     let mut rows = Vec::new();
@@ -92,9 +92,9 @@ fn panel(curve: &Curve, x: Axis, x_ticks: &[f64], y: Axis, bound_us: Option<f64>
         y,
         y_unit: time,
         lines: vec![line("p99", |point| point.p99_us), line("p50", |point| Some(point.p50_us))],
-        bound: bound_us.map(|us| (us, format!("p99 limit: {}", time(us)))),
+        bound: bound_us.map(|us| Annotation { value: us, label: format!("p99 limit: {}", time(us)) }),
         events: vec![],
-        values: points.iter().map(|point| (point.ops_per_s, describe(point))).collect(),
+        values: points.iter().map(|point| Annotation { value: point.ops_per_s, label: describe(point) }).collect(),
     };
     html! { div.panel { h3.main[*is_main] { (name) } (chart.draw()) } }
 }

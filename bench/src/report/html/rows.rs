@@ -6,13 +6,13 @@
 //!
 //! **Not here**: the text of the page, and which rows there are.
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use crate::commands::disks::Standing;
 use maud::{Markup, html};
 
 /// Labels on an axis. More would touch each other on a phone.
 const TICKS: usize = 5;
-/// Room for the label of a mark, as a part of the width of a phone.
+/// Space for the label of a mark, as a part of the width of a phone.
 const LABEL_WIDTH: f64 = 0.17;
 /// A label that is centred further right would leave the page.
 const LABEL_POSITION_MAX: f64 = 0.92;
@@ -65,7 +65,7 @@ pub(crate) struct Row<T> {
     pub name: String,
     /// What it is.
     pub rank: Rank,
-    /// Its figures in words, for those who cannot see the marks or want exact values.
+    /// Its metrics in words, for those who cannot see the marks or want exact values.
     pub text: String,
     /// What is drawn.
     pub marks: T,
@@ -79,7 +79,7 @@ pub(crate) fn dots(
     names: &[&str],
     axis: &Axis,
     unit: fn(f64) -> String,
-    floor: Option<(f64, String)>,
+    floor: Option<Annotation>,
 ) -> Markup {
     let track = |nth: usize, row: &Row<Vec<Spread>>| {
         let top = if nth == 0 && !names.is_empty() { LABEL_HEIGHT } else { 0 };
@@ -89,7 +89,9 @@ pub(crate) fn dots(
             svg class={ "track " (row.rank.css_class()) } role="img" width="100%" height=(height) {
                 title { (row.name) ": " (row.text) }
                 (grid(axis))
-                @if let Some((value, _)) = &floor { line.floor x1=(percent(axis, *value)) x2=(percent(axis, *value)) y2=(height) {} }
+                @if let Some(Annotation { value, .. }) = &floor {
+                    line.floor x1=(percent(axis, *value)) x2=(percent(axis, *value)) y2=(height) {}
+                }
                 @for (nth, mark) in row.marks.iter().enumerate().filter(|(_, mark)| mark.low < mark.high) {
                     line class={ "spread s" (nth) } x1=(percent(axis, mark.low)) x2=(percent(axis, mark.high)) y1=(middle) y2=(middle) {}
                 }
@@ -107,7 +109,7 @@ pub(crate) fn dots(
 
     html! {
         div.rows.dots {
-            @if let Some((value, label)) = &floor {
+            @if let Some(Annotation { value, label }) = &floor {
                 svg.track aria-hidden="true" width="100%" height="16" {
                     text.floor x=(percent(axis, *value)) y="12" text-anchor=(side(axis.at(*value))) { (label) }
                 }
@@ -227,7 +229,7 @@ pub(crate) fn percent(axis: &Axis, value: f64) -> String {
     format!("{:.2}%", axis.at(value) * 100.0)
 }
 
-/// Puts a long label on the side of its place where there is more room.
+/// Puts a long label on the side of its place where there is more space.
 fn side(position: f64) -> &'static str {
     if position < 0.5 { "start" } else { "end" }
 }
@@ -254,7 +256,8 @@ mod tests {
     fn dots_stand_where_their_values_are() {
         let axis = Axis::log([10.0, 1000.0]);
         let marks = vec![Spread { middle: 100.0, low: 10.0, high: 1000.0 }];
-        let chart = dots(&[row(marks)], &["p50"], &axis, time, Some((10.0, "floor".into()))).into_string();
+        let chart = dots(&[row(marks)], &["p50"], &axis, time, Some(Annotation { value: 10.0, label: "floor".into() }))
+            .into_string();
         assert!(chart.contains("cx=\"50.00%\""), "{chart}");
         assert!(chart.contains("x1=\"0.00%\" x2=\"100.00%\""), "{chart}");
         assert!(chart.contains("<text x=\"50.00%\" y=\"12\" text-anchor=\"middle\">p50</text>"), "{chart}");

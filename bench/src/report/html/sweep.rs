@@ -30,11 +30,11 @@ pub(crate) fn page(sweep: &SweepReport, json: &Value) -> Page {
     let summary = format!("Found with {loads} over {connections}, on {}.", parameters.tree_in_words());
 
     let mut loads = sweep.points.clone();
-    loads.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
-    let points = loads.chunk_by(|a, b| a.asked_per_s == b.asked_per_s).filter_map(median_point);
+    loads.sort_by(|a, b| a.target_per_s.total_cmp(&b.target_per_s));
+    let points = loads.chunk_by(|a, b| a.target_per_s == b.target_per_s).filter_map(median_point);
     let curves = vec![rates::Curve { name: subject, is_main: true, points: points.collect() }];
     let servers = sweep.limiting_step().and_then(|step| {
-        members::section(format!("Servers at {} per second", short(step.asked_per_s)), &step.by_server, false)
+        members::section(format!("Servers at {} per second", short(step.target_per_s)), &step.by_server, false)
     });
     let sections = [
         conditions::of_sweep(&loads),
@@ -78,7 +78,7 @@ fn median_point(loads: &[Point]) -> Option<rates::Point> {
         (!values.is_empty()).then(|| median(values))
     };
     Some(rates::Point {
-        load: format!("{}/s", short(loads[0].asked_per_s)),
+        load: format!("{}/s", short(loads[0].target_per_s)),
         ops_per_s: median_of(|load| Some(load.ops_per_s))?,
         p50_us: median_of(|load| load.latency_us.p50)?,
         p99_us: median_of(|load| load.latency_us.p99),

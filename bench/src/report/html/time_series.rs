@@ -4,7 +4,7 @@
 //!
 //! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]).
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::lines::{Chart, Line};
 use super::numbers::{per_second, short, time};
 use super::page::Section;
@@ -68,7 +68,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
     let text = |sample: &IntervalSample| {
         let us = LATENCIES.iter().rev().filter_map(|(name, pick)| Some(format!("{name} {}", time(pick(sample)?))));
         let at = sample.at_s / unit_s;
-        (at, format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")))
+        Annotation { value: at, label: format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")) }
     };
     let latency = Chart {
         title: "Latency over time".into(),
@@ -83,7 +83,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
         events: events
             .iter()
             .filter(|event| event.at_s >= 0.0)
-            .map(|event| (event.at_s / unit_s, event.what.clone()))
+            .map(|event| Annotation { value: event.at_s / unit_s, label: event.what.clone() })
             .collect(),
         values: intervals.iter().map(text).collect(),
     };
@@ -98,7 +98,10 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
         x_unit: moment,
         y: Axis::linear(rates.iter().map(|(_, rate)| *rate)),
         y_unit: per_second,
-        values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),
+        values: rates
+            .iter()
+            .map(|(at, rate)| Annotation { value: *at, label: format!("{}: {} per second", moment(*at), short(*rate)) })
+            .collect(),
         lines: vec![Line { name: "", css_class: "own", points: rates }],
         bound: None,
         events: vec![],

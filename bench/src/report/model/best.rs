@@ -60,7 +60,7 @@ impl Best<'_> {
             let winner = table.row(subject.cell);
             Some((table, winner.into_iter().chain(&table.rows).find(is_fit)?))
         });
-        let (table, Row { cell, figures, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
+        let (table, Row { cell, metrics, .. }) = best.ok_or("has no measurement of a durable Corral server")?;
 
         let cell = &disks.cells[*cell];
         let dir_report =
@@ -76,9 +76,9 @@ impl Best<'_> {
             mode: cell.picked.as_ref().unwrap_or(&cell.mode),
             load: table.load.clone(),
             unlike_others: unlike_others(disks, table),
-            p50: Percentile { us: Some(figures.p50_us), interval: figures.p50_interval_us },
-            p99: Percentile { us: figures.p99_us, interval: figures.p99_interval_us },
-            p99_9: Percentile { us: figures.p99_9_us, interval: figures.p99_9_interval_us },
+            p50: Percentile { us: Some(metrics.p50_us), interval: metrics.p50_interval_us },
+            p99: Percentile { us: metrics.p99_us, interval: metrics.p99_interval_us },
+            p99_9: Percentile { us: metrics.p99_9_us, interval: metrics.p99_9_interval_us },
             floor_us: dir_report.and_then(|dir_report| dir_report.floor.as_ref()).map(|floor| floor.p50_us),
             version: &disks.environment.client_version,
         })

@@ -38,13 +38,13 @@ impl Conclusion {
         let mut conclusion = match (&report.why_no_advice, subject) {
             (Some(why), _) => only(&format!("There is no recommendation, because {why}")),
             (None, Some((table, row))) => writer.conclusion(table, row),
-            (None, None) if report.has_figures() => only("No durable configuration was measured"),
+            (None, None) if report.has_metrics() => only("No durable configuration was measured"),
             (None, None) => only("Nothing was measured"),
         };
 
         let details = &mut conclusion.details;
         if subject.is_none() {
-            if report.has_figures()
+            if report.has_metrics()
                 && report.hosts.is_empty()
                 && let Some(names) = recommendation::devices(report)
             {
@@ -160,7 +160,7 @@ impl Writer<'_> {
         }
 
         let on_disk = main.rows.iter().filter(|other| self.shares_dirs(other, row));
-        let seconds = on_disk.map(|row| row.figures.seconds).sum::<Option<f64>>()?;
+        let seconds = on_disk.map(|row| row.metrics.seconds).sum::<Option<f64>>()?;
         let seconds = short(seconds.ceil());
         Some(format!("Stalls and throttling that do not occur within {seconds} s of load need --steady."))
     }
@@ -326,8 +326,8 @@ impl Writer<'_> {
             Reservation::LongStall(own, other) => format!(
                 "The slowest write of {} took {}, against {} for {}.",
                 self.name(own.cell),
-                (self.time)(own.figures.max_us),
-                (self.time)(other.figures.max_us),
+                (self.time)(own.metrics.max_us),
+                (self.time)(other.metrics.max_us),
                 self.name(other.cell)
             ),
             Reservation::Slower(table, other, ratio) => format!(
@@ -383,7 +383,7 @@ impl Writer<'_> {
 
     /// What a cell achieves, as a predicate.
     fn commits(&self, table: &Table, row: &Row) -> String {
-        let metrics = &row.figures;
+        let metrics = &row.metrics;
         let mut tails = Vec::new();
         if let Some(us) = metrics.p99_us {
             tails.push(format!("p99 {}", (self.time)(us)));
@@ -443,23 +443,23 @@ impl Writer<'_> {
     }
 
     fn worse_tail(&self, table: &Table, winner: &Row) -> Option<String> {
-        let rows = table.lower_p99_9.iter().filter_map(|cell| Some((*cell, table.row(*cell)?.figures.p99_9_us?)));
+        let rows = table.lower_p99_9.iter().filter_map(|cell| Some((*cell, table.row(*cell)?.metrics.p99_9_us?)));
         let (other, its_us) = rows.min_by(|a, b| a.1.total_cmp(&b.1))?;
         Some(format!(
             "At {}, {} has a significantly worse p99.9 than the equally fast {}: {} against {}.",
             table.title(),
             self.name(winner.cell),
             self.name(other),
-            (self.time)(winner.figures.p99_9_us?),
+            (self.time)(winner.metrics.p99_9_us?),
             (self.time)(its_us)
         ))
     }
 
     fn value(&self, table: &Table, row: &Row) -> String {
         if table.compares_throughput() {
-            format!("{} writes/s", short(row.figures.ops_per_s))
+            format!("{} writes/s", short(row.metrics.ops_per_s))
         } else {
-            (self.time)(row.figures.p50_us)
+            (self.time)(row.metrics.p50_us)
         }
     }
 

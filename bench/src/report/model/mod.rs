@@ -141,7 +141,7 @@ fn remarks(report: &DisksReport, table: &Table, row: &Row, time: fn(f64) -> Stri
 
 fn tail_remarks(report: &DisksReport, table: &Table, time: fn(f64) -> String) -> Vec<String> {
     let Some(cell) = table.best_tail else { return Vec::new() };
-    let Some(us) = table.row(cell).and_then(|row| row.figures.corrected_p99_us) else { return Vec::new() };
+    let Some(us) = table.row(cell).and_then(|row| row.metrics.corrected_p99_us) else { return Vec::new() };
 
     let mut sentences = vec![format!("{} has the lowest corrected p99, {}.", report.full_name(cell), time(us))];
     if !table.tail_as_good.is_empty() {
@@ -154,12 +154,12 @@ fn tail_remarks(report: &DisksReport, table: &Table, time: fn(f64) -> String) ->
 fn stall_remarks(row: &Row) -> Vec<String> {
     let mut sentences = Vec::new();
     let origins: Vec<_> =
-        row.figures.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect();
+        row.metrics.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect();
     if !origins.is_empty() {
         sentences.push(format!("The longest stalls of each round, by origin: {}.", listed(&origins)));
     }
 
-    if let Some(stalls) = row.figures.p99_stalls
+    if let Some(stalls) = row.metrics.p99_stalls
         && stalls < ENOUGH
     {
         let stalls = counted(stalls as usize, "separate stall", "separate stalls");

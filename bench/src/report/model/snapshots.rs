@@ -13,7 +13,7 @@ pub(crate) fn coverage(report: &DisksReport, table: &Table) -> Vec<String> {
     let sentence = |subject: &str, is_zookeeper: bool| {
         let rows =
             table.rows.iter().filter(|row| report.cells[row.cell].zookeeper_settings().is_some() == is_zookeeper);
-        let activities = rows.filter_map(|row| row.figures.snapshots);
+        let activities = rows.filter_map(|row| row.metrics.snapshots);
         let percent = range(activities.clone().map(|activity| f64::from(activity.coverage_percent())))?;
         let megabytes = range(activities.filter_map(|activity| Some(activity.bytes? as f64 / 1e6)));
         let written = megabytes.map(|megabytes| format!(" and wrote {megabytes} MB per configuration"));

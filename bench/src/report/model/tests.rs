@@ -1,8 +1,8 @@
 //! Tests the conclusions that are drawn from given latencies.
 
 use super::{Conclusion, DisksModel};
-use crate::commands::disks::analysis::figures::{Series, tests::round};
 use crate::commands::disks::analysis::hosts::tests::{add_members, hosts};
+use crate::commands::disks::analysis::metrics::{Series, tests::round};
 use crate::commands::disks::analysis::ranking::CellReport;
 use crate::commands::disks::analysis::report::Failure;
 use crate::commands::disks::analysis::report::tests::{cell, report};
@@ -156,7 +156,7 @@ fn a_disk_that_freezes_on_one_host_is_ruled_out_if_that_recurs() {
     let single = with([1e3, 250e3, 1e3, 1e3]);
     assert!(text(&recurring).contains(&format!("/a is ruled out: {stall}")), "{}", text(&recurring));
     assert!(text(&single).contains(&format!("Even with this choice, {stall}")), "{}", text(&single));
-    assert_eq!([recurring, single].map(|it| it.advice.unwrap().cell), [1, 0]);
+    assert_eq!([recurring, single].map(|report| report.advice.unwrap().cell), [1, 0]);
 }
 
 #[test]
@@ -166,12 +166,12 @@ fn one_stall_on_the_other_disk_does_not_excuse_stalls_in_most_modes() {
         let mut report =
             unranked(&cells, &[("1x1", &[100.0, 100.0, 100.0, 130.0, 130.0, 130.0].map(|us| (us, 200.0)))]);
         for row in &mut report.tables[0].rows {
-            row.figures.max_us = f64::from(maxima_ms[row.cell]) * 1e3;
+            row.metrics.max_us = f64::from(maxima_ms[row.cell]) * 1e3;
         }
         text(&report.concluded())
     };
     let cases = [[1, 900, 900, 1, 1, 900], [1, 1, 900, 1, 1, 900], [1, 300, 300, 1, 1, 5_000]];
-    assert_eq!(cases.map(|it| with(it).contains("The slowest write of")), [true, false, false]);
+    assert_eq!(cases.map(|case| with(case).contains("The slowest write of")), [true, false, false]);
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn corral_is_compared_with_zookeeper_on_the_same_disk() {
 #[test]
 fn one_long_stall_is_a_caveat() {
     let mut report = two_disks([(100.0, 200.0), (50_000.0, 60_000.0)]);
-    report.tables[0].rows[0].figures.max_us = 500_000.0;
+    report.tables[0].rows[0].metrics.max_us = 500_000.0;
     assert!(text(&report.concluded()).contains("|The slowest write of /a took 500 ms, against 60 ms for /b.|"));
 }
 
@@ -248,11 +248,11 @@ fn the_first_sentence_names_the_choice_and_its_device() {
 #[test]
 fn a_few_failed_writes_are_a_caveat_and_many_prevent_a_verdict() {
     let mut report = two_disks([(100.0, 200.0), (900.0, 999.0)]);
-    report.tables[0].rows[0].figures.errors = 3;
+    report.tables[0].rows[0].metrics.errors = 3;
     let few = text(&report.clone().concluded());
     assert!(few.contains("|At 1x1, 3 writes failed with /a"), "{few}");
 
-    report.tables[0].rows[0].figures.errors = 300;
+    report.tables[0].rows[0].metrics.errors = 300;
     assert_concludes(report, None, "There is no recommendation, because /a was not measured completely (300 writes");
 }
 

@@ -91,7 +91,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn facts_have_readable_names_and_no_figures() {
+    fn facts_have_readable_names_and_no_metrics() {
         let report = json!({
             "winner": 3,
             "environment": {"cpu_model": "Fast", "kernel": null, "parameters": {"keys": 5}, "servers": [{"mode": "leader"}]},

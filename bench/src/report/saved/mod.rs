@@ -28,13 +28,13 @@ pub(crate) struct Saved {
     /// All of it, for the list of facts.
     pub json: Value,
     /// The report itself.
-    pub figures: Figures,
+    pub body: ReportBody,
 }
 
 /// The report of a command.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are those of the commands")]
-pub(crate) enum Figures {
+pub(crate) enum ReportBody {
     Disks(Box<disks::DisksReport>),
     Load(Box<LoadReport>),
     Sweep(Box<SweepReport>),
@@ -52,21 +52,21 @@ impl Saved {
     /// Describes the tree as far as it decides whether reports are comparable. The size of a flat tree is an ordinary
     /// setting, and `disks` has a table for each size.
     pub(crate) fn tree(&self) -> String {
-        let (layout, keys) = match &self.figures {
-            Figures::Disks(disks) => (disks.parameters.tree, 0),
-            Figures::Load(load) => (load.environment.parameters.tree, load.environment.parameters.keys),
-            Figures::Sweep(sweep) => (sweep.environment.parameters.tree, sweep.environment.parameters.keys),
+        let (layout, keys) = match &self.body {
+            ReportBody::Disks(disks) => (disks.parameters.tree, 0),
+            ReportBody::Load(load) => (load.environment.parameters.tree, load.environment.parameters.keys),
+            ReportBody::Sweep(sweep) => (sweep.environment.parameters.tree, sweep.environment.parameters.keys),
         };
         layout.in_words(if layout == Layout::Deep { keys } else { 0 })
     }
 
     /// The servers that a load has measured. A sweep that did not record them has one about which nothing is known.
     pub(crate) fn servers(&self) -> Vec<Server> {
-        match &self.figures {
-            Figures::Disks(_) => Vec::new(),
-            Figures::Load(load) => load.servers.clone(),
-            Figures::Sweep(sweep) if sweep.servers.is_empty() => vec![Server::default()],
-            Figures::Sweep(sweep) => sweep.servers.clone(),
+        match &self.body {
+            ReportBody::Disks(_) => Vec::new(),
+            ReportBody::Load(load) => load.servers.clone(),
+            ReportBody::Sweep(sweep) if sweep.servers.is_empty() => vec![Server::default()],
+            ReportBody::Sweep(sweep) => sweep.servers.clone(),
         }
     }
 
@@ -82,16 +82,16 @@ impl Saved {
         }
         check_schema(&json)?;
 
-        let figures = match kind {
+        let body = match kind {
             "disks" => {
                 let disks: disks::DisksReport = typed(&json)?;
                 disks.check()?;
-                Figures::Disks(Box::new(disks))
+                ReportBody::Disks(Box::new(disks))
             }
-            "load" => Figures::Load(Box::new(typed(&json)?)),
-            _ => Figures::Sweep(Box::new(typed(&json)?)),
+            "load" => ReportBody::Load(Box::new(typed(&json)?)),
+            _ => ReportBody::Sweep(Box::new(typed(&json)?)),
         };
-        Ok(Saved { json, figures })
+        Ok(Saved { json, body })
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: what the report says ([`crate::report::model`]); the default output ([`super::summary`]).
 
-use crate::commands::disks::analysis::figures::{Figures, NO_ROLLOVER};
+use crate::commands::disks::analysis::metrics::{CellMetrics, NO_ROLLOVER};
 use crate::commands::disks::analysis::modes;
 use crate::commands::disks::analysis::names::letter;
 use crate::commands::disks::analysis::steady::{TimeSeries, format_run_duration};
@@ -93,10 +93,10 @@ impl DisksModel<'_> {
                 ],
             );
 
-            for row @ Row { figures, .. } in &table.rows {
-                let cells = latencies(figures).into_iter().chain([
-                    grouped(figures.ops_per_s, 0),
-                    cell(figures.cpu_us_per_op, 2),
+            for row @ Row { metrics, .. } in &table.rows {
+                let cells = latencies(metrics).into_iter().chain([
+                    grouped(metrics.ops_per_s, 0),
+                    cell(metrics.cpu_us_per_op, 2),
                     cell(row.to_floor, 2),
                     table.versus_best(row, '-').unwrap_or_default(),
                 ]);
@@ -110,7 +110,7 @@ impl DisksModel<'_> {
     /// How far the high percentiles can be trusted: their intervals, and the stalls that they are based on.
     fn tails(&self) -> corral_table::Table {
         let mut text = corral_table::Table::new();
-        let is_known = |row: &Row| row.figures.p99_interval_us.is_some();
+        let is_known = |row: &Row| row.metrics.p99_interval_us.is_some();
         for table in self.report.tables.iter().filter(|table| table.rows.iter().any(is_known)) {
             text.blank_row();
             text.row(
@@ -119,7 +119,7 @@ impl DisksModel<'_> {
             );
 
             for row in &table.rows {
-                let metrics = &row.figures;
+                let metrics = &row.metrics;
                 let cells = [
                     with_interval(metrics.p99_us, metrics.p99_interval_us),
                     cell(metrics.p99_stalls.map(|count| count as f64), 0),
@@ -136,8 +136,8 @@ impl DisksModel<'_> {
     fn put_slowest_writes(&self, out: &mut String) {
         let Some(table) = self.report.tables.first() else { return };
         let Some(winner) = table.winner else { return };
-        if let Some(row) = table.row(winner).filter(|row| !row.figures.slowest_writes.is_empty()) {
-            let writes = slow_writes::table(&row.figures.slowest_writes);
+        if let Some(row) = table.row(winner).filter(|row| !row.metrics.slowest_writes.is_empty()) {
+            let writes = slow_writes::table(&row.metrics.slowest_writes);
             write!(out, "\n{}: {}\n{writes}", table.title(), self.report.name(winner)).expect("a string grows");
         }
     }
@@ -158,7 +158,7 @@ impl DisksModel<'_> {
         }
 
         put_line(out, "corr p99", CORRECTED);
-        if self.report.tables.iter().flat_map(|table| &table.rows).any(|row| row.figures.missed_rollover()) {
+        if self.report.tables.iter().flat_map(|table| &table.rows).any(|row| row.metrics.missed_rollover()) {
             put_line(out, "rollover", NO_ROLLOVER);
         }
     }
@@ -170,16 +170,16 @@ impl DisksModel<'_> {
 
         let is_alone = |table: &Table| table.rows.len() == 1 && !self.report.time_series.is_empty();
         for table in self.report.tables.iter().filter(|table| !is_alone(table)) {
-            let Some(Row { cell: winner, figures, .. }) = table.winner.and_then(|cell| table.row(cell)) else {
+            let Some(Row { cell: winner, metrics, .. }) = table.winner.and_then(|cell| table.row(cell)) else {
                 continue;
             };
             let what = if table.compares_throughput() {
-                format!("{} writes/s", grouped(figures.ops_per_s, 0))
+                format!("{} writes/s", grouped(metrics.ops_per_s, 0))
             } else {
                 let part = |us: Option<f64>, who| us.map_or(String::new(), |us| format!(", {who} {us:.1} us"));
-                let log = part(figures.log_p50_us, "log");
-                let device = part(figures.device_p50_us, "device");
-                format!("{:.1} us{log}{device}", figures.p50_us)
+                let log = part(metrics.log_p50_us, "log");
+                let device = part(metrics.device_p50_us, "device");
+                format!("{:.1} us{log}{device}", metrics.p50_us)
             };
             let label = if table.is_contested(&self.report.cells) { "winner (*)" } else { "result" };
             put_line(out, label, format!("{}: {} ({what})", table.title(), self.report.name(*winner)));
@@ -206,7 +206,7 @@ impl DisksModel<'_> {
             && let Some(option) = self.report.longer_run()
         {
             let rows = self.report.tables.iter().flat_map(|table| &table.rows);
-            let mut stalls = rows.flat_map(|row| [row.figures.p99_stalls, row.figures.p99_9_stalls]);
+            let mut stalls = rows.flat_map(|row| [row.metrics.p99_stalls, row.metrics.p99_9_stalls]);
             let (mark, what) = if stalls.any(|count| reliability_mark(count) == DOUBTFUL) {
                 (DOUBTFUL, "based on only a few separate stalls, so the next run may differ")
             } else {
@@ -225,16 +225,16 @@ fn put_line(out: &mut String, label: &str, text: impl Display) {
     writeln!(out, "{label:<10} {text}").expect("a string grows");
 }
 
-/// The head of a table: its title, and the kind of loop that its figures come from.
+/// The head of a table: its title, and the kind of loop that its metrics come from.
 pub(super) fn head(table: &Table) -> String {
     let kind = if table.rate().is_some() { "open" } else { "closed" };
     format!("{} ({kind} loop)", table.title())
 }
 
-/// True if a row behind the winner has the better figure over all rounds.
+/// True if a row behind the winner has the better metric over all rounds.
 fn has_surprise(table: &Table) -> bool {
     let Ok(load) = table.load.parse::<Load>() else { return false };
-    let time_us = |row: &Row| row.figures.time_us(load);
+    let time_us = |row: &Row| row.metrics.time_us(load);
     let mut rows = table.rows.iter().skip_while(|row| Some(row.cell) != table.winner);
     rows.next().is_some_and(|winner| rows.any(|row| time_us(row) < time_us(winner)))
 }
@@ -251,7 +251,7 @@ fn with_interval(us: Option<f64>, interval: Option<(f64, f64)>) -> String {
 }
 
 /// The p50, p99, corrected p99, p99.9 and maximum of a row.
-pub(super) fn latencies(metrics: &Figures) -> [String; 5] {
+pub(super) fn latencies(metrics: &CellMetrics) -> [String; 5] {
     [
         grouped(metrics.p50_us, usize::from(metrics.p50_us < 1_000.0)),
         cell(metrics.p99_us, 0) + reliability_mark(metrics.p99_stalls),

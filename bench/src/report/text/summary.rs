@@ -17,7 +17,7 @@ use corral_table::{elided, printable};
 
 pub(super) const LINES_MAX: usize = 30;
 const WIDTH: usize = 100;
-/// The most lines of each part. Together they leave room for a table of [`ROWS_MIN`] rows.
+/// The most lines of each part. Together they leave space for a table of [`ROWS_MIN`] rows.
 const CONCLUSION_MAX: usize = 7;
 const ADVICE_MAX: usize = 4;
 const LEGEND_MAX: usize = 4;
@@ -83,8 +83,8 @@ impl DisksModel<'_> {
             text.row(&table_stub(table), ["p50 us", "p99 us", "corr p99", "p99.9 us", "max us", "writes/s", ratio]);
             for row in rows {
                 let name = if has_letters { names.lettered(row.cell) } else { names.plain(row.cell) };
-                let rest = [grouped(row.figures.ops_per_s, 0), table.versus_best(row, '-').unwrap_or_default()];
-                let cells = latencies(&row.figures).into_iter().chain(rest);
+                let rest = [grouped(row.metrics.ops_per_s, 0), table.versus_best(row, '-').unwrap_or_default()];
+                let cells = latencies(&row.metrics).into_iter().chain(rest);
                 text.row(&format!("{} {name}", table.standing(row.cell, &self.report.cells).legend().0), cells);
             }
         }
@@ -142,7 +142,7 @@ impl DisksModel<'_> {
         let marks = marks.into_iter().filter(|(mark, _)| *mark != ' ');
         let mut legend: Vec<String> = marks.map(|(mark, meaning)| format!("{mark} {meaning}")).collect();
 
-        let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.figures)).collect();
+        let cells: Vec<String> = rows().flat_map(|(_, row)| latencies(&row.metrics)).collect();
         if cells.iter().any(|cell| cell.ends_with(DOUBTFUL)) {
             legend.push(format!("{DOUBTFUL} based on few stalls"));
         }

@@ -155,8 +155,8 @@ impl Server {
 
         // The kernel's times have 32 bits, and wrap around.
         let delta = |counter: fn(&DiskStat) -> f64| (counter(&now) - counter(&before)).max(0.0);
-        let writes = self.writes.book(delta(|stat| stat.written_kib), written, now.is_idle);
-        let reads = self.reads.book(delta(|stat| stat.read_kib), read, now.is_idle);
+        let writes = self.writes.account(delta(|stat| stat.written_kib), written, now.is_idle);
+        let reads = self.reads.account(delta(|stat| stat.read_kib), read, now.is_idle);
 
         let sum = &mut self.sum;
         sum.disk_busy_ms += delta(|stat| stat.busy_ms);

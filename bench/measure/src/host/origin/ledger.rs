@@ -41,8 +41,8 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Books the time between two samples. `is_idle` says that the disk had no request in flight at its end.
-    pub(super) fn book(&mut self, completed_kib: f64, submitted: Submitted, is_idle: bool) -> Foreign {
+    /// Accounts for the I/O between two samples. `is_idle` says that the disk had no request in flight at its end.
+    pub(super) fn account(&mut self, completed_kib: f64, submitted: Submitted, is_idle: bool) -> Foreign {
         self.synchronous += submitted.synchronous;
         self.background += submitted.background;
         self.writeback[1] += submitted.uncertain;
@@ -90,35 +90,35 @@ mod tests {
     #[test]
     fn a_request_that_is_long_in_flight_stays_the_servers() {
         let mut ledger = Ledger::default();
-        ledger.book(0.0, Submitted { synchronous: 4.0, background: 1024.0, ..NOTHING }, false);
+        ledger.account(0.0, Submitted { synchronous: 4.0, background: 1024.0, ..NOTHING }, false);
         for _ in 0..100 {
-            _ = ledger.book(0.0, NOTHING, false);
+            ledger.account(0.0, NOTHING, false);
         }
-        assert_eq!(ledger.book(1058.0, NOTHING, true), foreign(30.0, 0.0));
+        assert_eq!(ledger.account(1058.0, NOTHING, true), foreign(30.0, 0.0));
     }
 
     #[test]
     fn log_bytes_that_never_reach_the_disk_hide_no_neighbour() {
         let mut ledger = Ledger::default();
         for _ in 0..100 {
-            _ = ledger.book(4.0, Submitted { synchronous: 64.0, ..NOTHING }, true);
+            ledger.account(4.0, Submitted { synchronous: 64.0, ..NOTHING }, true);
         }
-        assert_eq!(ledger.book(1024.0, NOTHING, true), foreign(960.0, 0.0));
+        assert_eq!(ledger.account(1024.0, NOTHING, true), foreign(960.0, 0.0));
     }
 
     #[test]
     fn possible_writeback_is_unattributed_until_its_credit_expires() {
         for submitted in [Submitted { background: 500.0, ..NOTHING }, Submitted { uncertain: 500.0, ..NOTHING }] {
             let mut ledger = Ledger::default();
-            ledger.book(0.0, submitted, true);
+            ledger.account(0.0, submitted, true);
             for _ in 0..3_500 {
-                _ = ledger.book(0.0, NOTHING, true);
+                ledger.account(0.0, NOTHING, true);
             }
-            assert_eq!(ledger.book(200.0, NOTHING, true), foreign(0.0, 200.0));
+            assert_eq!(ledger.account(200.0, NOTHING, true), foreign(0.0, 200.0));
             for _ in 0..WRITEBACK_SAMPLES * 2 {
-                _ = ledger.book(0.0, NOTHING, true);
+                ledger.account(0.0, NOTHING, true);
             }
-            assert_eq!(ledger.book(200.0, NOTHING, true), foreign(200.0, 0.0));
+            assert_eq!(ledger.account(200.0, NOTHING, true), foreign(200.0, 0.0));
         }
     }
 }

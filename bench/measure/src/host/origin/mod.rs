@@ -22,6 +22,7 @@ pub mod watch;
 use crate::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// A server on this machine.
@@ -315,9 +316,10 @@ impl Readings {
         (origin(seconds * 1e3, &found, &self.usual().times(seconds)), found)
     }
 
-    fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
-        let per_second =
-            |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
+    fn why_slower(&self, before: &Range<f64>, slow: &Range<f64>, ratio: f64) -> Origin {
+        let per_second = |period: &Range<f64>| {
+            Some(self.between(period.start, period.end)?.times(1.0 / (period.end - period.start).max(1e-3)))
+        };
         let Some((before, slow)) = per_second(before).zip(per_second(slow)) else { return Origin::Unknown };
 
         // The disk is busy all the time, also when it is fast.
@@ -374,8 +376,8 @@ impl Record {
         common_origin(&self.servers.iter().map(|server| server.origin(from_s, until_s)).collect::<Vec<_>>())
     }
 
-    /// Why everything took `ratio` times as long in the time `slow` as in the time `before`. Both are two moments.
-    pub fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
+    /// Why everything took `ratio` times as long in the period `slow` as in the period `before`.
+    pub fn why_slower(&self, before: &Range<f64>, slow: &Range<f64>, ratio: f64) -> Origin {
         let origins = self.servers.iter().map(|server| (server.why_slower(before, slow, ratio), Counts::default()));
         common_origin(&origins.collect::<Vec<_>>()).0
     }
@@ -532,7 +534,7 @@ mod tests {
                 (f64::from(nth) * 10.0 * MS, sum)
             });
             let record = Record::new(readings.collect());
-            record.why_slower((0.0, 0.9), (1.1, 1.9), 4.0)
+            record.why_slower(&(0.0..0.9), &(1.1..1.9), 4.0)
         };
         assert_eq!(why(Counts { written_kib: 10.0, ..usual }), Origin::Device);
         assert_eq!(why(Counts { others_kib: 30.0, ..usual }), Origin::Neighbour);

@@ -1,4 +1,4 @@
-//! A captured file as the source of a load: what each connection asks for, and when.
+//! A captured file as the source of a load: what each connection requests, and when.
 //!
 //! Each session has its own connection for its recorded lifetime. A later session can then reuse that connection's
 //! slot, so the number of connections equals the peak number of concurrent sessions.
@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -71,7 +72,7 @@ pub struct Recording {
     /// Time from the first request to the last one.
     pub length_ns: u64,
     /// The smallest and the largest written value, including the largest of the initial tree.
-    pub sizes: (usize, usize),
+    pub sizes: RangeInclusive<usize>,
     /// Where the file is cut off.
     pub cut: Option<Cut>,
     pub facts: Facts,
@@ -295,7 +296,7 @@ impl Reader {
 
         let InitialTree { nodes, inexact_nodes } = tree;
         let largest = self.sizes.iter().chain(nodes.iter().map(|(_, size)| size)).max();
-        let sizes = (*self.sizes.iter().min().unwrap_or(&0), *largest.unwrap_or(&0));
+        let sizes = *self.sizes.iter().min().unwrap_or(&0)..=*largest.unwrap_or(&0);
         Some(Recording { connections, nodes, inexact_nodes, length_ns: scaled(last - first), sizes, cut, facts })
     }
 }

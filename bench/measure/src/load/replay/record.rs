@@ -179,7 +179,7 @@ impl<'a> Record<'a> {
         Ok(())
     }
 
-    /// Reads a line with its end. `None` if it is damaged or incomplete.
+    /// Reads a line with its end. `None` if it is corrupted or incomplete.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Record<'a>> {
         let line = str::from_utf8(line).ok()?.strip_suffix('\n')?;
         // Some programs save every line with a carriage return or trailing spaces.
@@ -266,7 +266,7 @@ pub struct Cut {
     pub offset: u64,
 }
 
-/// Passes the records of a file to `each`, up to the first one that is damaged or incomplete.
+/// Passes the records of a file to `each`, up to the first one that is corrupted or incomplete.
 ///
 /// # Errors
 /// One line: why this is not a capture that can be read.
@@ -357,7 +357,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(40))]
 
         #[test]
-        fn a_file_is_read_up_to_the_last_whole_record_wherever_it_is_cut(records in records(), damage in 1..=255u8) {
+        fn a_file_is_read_up_to_the_last_whole_record_wherever_it_is_cut(records in records(), bit_flips in 1..=255u8) {
             let mut text = head();
             let mut ends = vec![text.len()];
             for record in &records {
@@ -385,7 +385,7 @@ mod tests {
             }
             if let Some(last) = records.len().checked_sub(1) {
                 let mut bytes = text.into_bytes();
-                bytes[ends[last]] ^= damage;
+                bytes[ends[last]] ^= bit_flips;
                 let cut = Cut { lines: last as u64, offset: ends[last] as u64 };
                 prop_assert_eq!(read(&bytes), Ok((last, Some(cut))));
             }

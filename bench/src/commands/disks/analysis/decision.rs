@@ -7,8 +7,8 @@
 //! **Not here**: the wording ([`crate::report::model`]).
 
 use super::advice::{Advice, lines};
-use super::figures::Row;
 use super::hosts::{LongestWrites, MemberReport, avoidable_slow_disk, slow_disks_of};
+use super::metrics::Row;
 use super::ranking::Table;
 use super::report::DisksReport;
 use super::rule::{Evidence, Gap, MATERIAL, Rule};
@@ -157,8 +157,8 @@ impl DisksReport {
 
         // Failed writes are not in the latencies, so a cell could win with them.
         let mut rows = self.tables.iter().filter_map(|table| table.row(cell));
-        let failing = rows.find(|row| row.figures.errors > row.figures.writes / 100)?;
-        Some(format!("{} writes failed, and {} succeeded", failing.figures.errors, failing.figures.writes))
+        let failing = rows.find(|row| row.metrics.errors > row.metrics.writes / 100)?;
+        Some(format!("{} writes failed, and {} succeeded", failing.metrics.errors, failing.metrics.writes))
     }
 
     /// True if another cell ran clearly longer in the same scenario and under the same load.
@@ -278,8 +278,8 @@ impl DisksReport {
         let retried = self.retries.iter().any(|failure| failure.cell == cell).then_some(Reservation::Retried);
         let slow_member = self.slow_member(&tables, cell).map(Reservation::SlowMember);
         let errors = rows()
-            .find(|(_, row)| row.figures.errors > 0)
-            .map(|(table, row)| Reservation::Errors(table, row.figures.errors));
+            .find(|(_, row)| row.metrics.errors > 0)
+            .map(|(table, row)| Reservation::Errors(table, row.metrics.errors));
 
         [errors, stalls.or(long_stall), slower, declined, retried, slow_member].into_iter().flatten().collect()
     }
@@ -326,19 +326,19 @@ impl DisksReport {
     fn long_stall<'a>(&self, table: &'a Table, cell: usize) -> Option<Reservation<'a>> {
         let disks = &self.rule(table).disks;
         let mut rows = self.eligible(table);
-        rows.sort_by(|a, b| b.figures.max_us.total_cmp(&a.figures.max_us));
+        rows.sort_by(|a, b| b.metrics.max_us.total_cmp(&a.metrics.max_us));
         let rows_on = |disk| rows.iter().filter(move |row| disks[row.cell] == disk);
 
-        let stalled: Vec<_> = rows_on(disks[cell]).take_while(|row| row.figures.max_us >= LONG_STALL_US).collect();
-        let longest_us = stalled.first()?.figures.max_us;
+        let stalled: Vec<_> = rows_on(disks[cell]).take_while(|row| row.metrics.max_us >= LONG_STALL_US).collect();
+        let longest_us = stalled.first()?.metrics.max_us;
 
         for disk in once(disks.iter().copied()) {
-            let is_no_worse = rows_on(disk).all(|row| row.figures.max_us < longest_us * MATERIAL);
+            let is_no_worse = rows_on(disk).all(|row| row.metrics.max_us < longest_us * MATERIAL);
             if !is_no_worse {
                 continue;
             }
             for (own, other) in stalled.iter().zip(rows_on(disk)) {
-                if own.figures.max_us >= other.figures.max_us * MATERIAL {
+                if own.metrics.max_us >= other.metrics.max_us * MATERIAL {
                     return Some(Reservation::LongStall(own, other));
                 }
             }

@@ -1,14 +1,14 @@
 //! Turns the measurements of a comparison into its `report`.
 //!
-//! `figures` computes the statistics of a cell, `steady` those of a sustained load, and `hosts` those of an ensemble's
+//! `metrics` computes the statistics of a cell, `steady` those of a sustained load, and `hosts` those of an ensemble's
 //! members. `ranking` applies the `rule` to the cells under one load, and `decision` derives the `advice` from
 //! everything that the run knows.
 
 pub(crate) mod advice;
 pub(crate) mod decision;
 pub(crate) mod directory;
-pub(crate) mod figures;
 pub(crate) mod hosts;
+pub(crate) mod metrics;
 pub(crate) mod modes;
 pub(crate) mod names;
 pub(crate) mod ranking;

@@ -5,7 +5,7 @@
 //! **Not here**: what makes a cell better ([`super::rule`]).
 
 use super::directory::DirReport;
-use super::figures::{Row, Series};
+use super::metrics::{Row, Series};
 use super::rule::{Evidence, MATERIAL, Rule, looks_slower};
 use super::snapshots;
 use crate::cli::output::as_text;
@@ -161,11 +161,11 @@ impl Table {
         for &(cell, series) in results {
             let Some(mut row) = series.row(cell, load) else { continue };
             if is_single && let Some(floor_us) = cells[cell].floor_us(dir_reports) {
-                row.to_floor = Some((row.figures.p50_us / floor_us * 100.0).round() / 100.0);
+                row.to_floor = Some((row.metrics.p50_us / floor_us * 100.0).round() / 100.0);
             }
             rows.push(row);
         }
-        rows.sort_by(|a, b| a.figures.time_us(load).total_cmp(&b.figures.time_us(load)));
+        rows.sort_by(|a, b| a.metrics.time_us(load).total_cmp(&b.metrics.time_us(load)));
 
         let mut durable = results.iter().filter(|(cell, _)| cells[*cell].why_not_durable.is_none());
         let mut limit = durable.find_map(|(_, series)| series.limit()).cloned();
@@ -173,7 +173,7 @@ impl Table {
             limit = rows
                 .iter()
                 .filter(|row| cells[row.cell].is_corral && cells[row.cell].why_not_durable.is_none())
-                .find_map(|row| snapshots::why_insufficient(row.figures.snapshots, row.rounds.p50_us.len()));
+                .find_map(|row| snapshots::why_insufficient(row.metrics.snapshots, row.rounds.p50_us.len()));
         }
 
         Table {
@@ -231,12 +231,12 @@ impl Table {
 
     /// Finds the row of `pool` with the lowest corrected p99, and those that are not significantly different from it.
     fn rank_tails(&mut self, rule: &Rule<'_>, pool: &[&Row]) {
-        let rows: Vec<&Row> = pool.iter().copied().filter(|row| row.figures.p99_us.is_some()).collect();
+        let rows: Vec<&Row> = pool.iter().copied().filter(|row| row.metrics.p99_us.is_some()).collect();
         if rows.len() < 2 {
             return;
         }
 
-        let p99_us = |row: &Row| row.figures.corrected_p99_us.unwrap_or(f64::INFINITY);
+        let p99_us = |row: &Row| row.metrics.corrected_p99_us.unwrap_or(f64::INFINITY);
         let Some(steadiest) = rows.iter().min_by(|a, b| p99_us(a).total_cmp(&p99_us(b))) else { return };
         self.best_tail = Some(steadiest.cell);
 
@@ -321,8 +321,8 @@ fn cells_where(rows: &[&Row], predicate: impl Fn(&Row) -> bool) -> Vec<usize> {
 
 /// True if the whole confidence interval of the p99.9 of `row` is materially below that of `other`.
 fn has_lower_p99_9(row: &Row, other: &Row) -> bool {
-    let Some((_, own_high)) = row.figures.p99_9_interval_us else { return false };
-    let Some((other_low, _)) = other.figures.p99_9_interval_us else { return false };
+    let Some((_, own_high)) = row.metrics.p99_9_interval_us else { return false };
+    let Some((other_low, _)) = other.metrics.p99_9_interval_us else { return false };
     own_high * MATERIAL < other_low
 }
 

@@ -9,8 +9,8 @@
 
 use super::advice::Advice;
 use super::directory::DirReport;
-use super::figures::{Figures, Row};
 use super::hosts::{HostReport, slow_disks};
+use super::metrics::{CellMetrics, Row};
 use super::names::Names;
 use super::ranking::{CellReport, Table};
 use super::steady::TimeSeries;
@@ -96,7 +96,7 @@ pub(crate) struct DisksReport {
     pub schema: u64,
     /// The command that repeats the run.
     pub command: String,
-    /// Conditions that make the figures misleading.
+    /// Conditions that make the metrics misleading.
     pub warnings: Vec<String>,
     /// All cells.
     pub cells: Vec<CellReport>,
@@ -161,7 +161,7 @@ const WRITES_FOR_P99_9: f64 = 10_000.0;
 /// A suggested duration allows for rounds that are slower than the median.
 const MARGIN: f64 = 1.2;
 
-/// What the load generator can say about a measurement. The asked rate is a matter of single cells.
+/// What the load generator can say about a measurement. The target rate is checked per cell.
 const WARNINGS: [(Kind, &str); 7] = [
     (Kind::Quota, "a cgroup quota throttled the run"),
     (Kind::GeneratorBusy, "the load generator was the bottleneck, so the servers may be faster"),
@@ -177,7 +177,7 @@ impl DisksReport {
     /// whose rate some cells did not reach.
     fn validity_warnings(&self) -> Vec<String> {
         let rounds = |row: &Row| row.rounds.p50_us.len() as u64;
-        let count = |row: &Row, kind| row.figures.problems.get(&kind).copied().unwrap_or(0);
+        let count = |row: &Row, kind| row.metrics.problems.get(&kind).copied().unwrap_or(0);
 
         let mut lines = Vec::new();
         for (kind, what) in WARNINGS {
@@ -208,8 +208,8 @@ impl DisksReport {
             }
 
             // Failed writes are not in the latencies, so a cell could win with them.
-            for row in table.rows.iter().filter(|row| row.figures.errors > 0) {
-                let Figures { errors, writes, .. } = row.figures;
+            for row in table.rows.iter().filter(|row| row.metrics.errors > 0) {
+                let CellMetrics { errors, writes, .. } = row.metrics;
                 let load = &table.load;
                 let name = self.name(row.cell);
                 lines.push(format!("{errors} writes failed under {load} with {name}, and {writes} succeeded"));
@@ -231,17 +231,17 @@ impl DisksReport {
     /// The option with which every cell has a p99, and all percentiles rest on enough stalls. `None` if that is so
     /// already.
     pub(crate) fn longer_run(&self) -> Option<String> {
-        let factor = |Row { figures, .. }: &Row| {
-            let stalls = [figures.p99_stalls, figures.p99_9_stalls].into_iter().flatten();
+        let factor = |Row { metrics, .. }: &Row| {
+            let stalls = [metrics.p99_stalls, metrics.p99_9_stalls].into_iter().flatten();
             let stalls = stalls.map(|stalls| length_needed(1.0, stalls));
-            let writes = figures.p99_us.is_none().then(|| (WRITES_MIN / figures.writes as f64).max(2.0));
+            let writes = metrics.p99_us.is_none().then(|| (WRITES_MIN / metrics.writes as f64).max(2.0));
             stalls.chain(writes).fold(1.0, f64::max)
         };
 
         let Parameters { rounds, duration_s, .. } = self.parameters;
         // The loads of a slow cell were extended.
         let seconds =
-            |Row { figures, .. }: &Row| duration_s.max(figures.writes as f64 / figures.ops_per_s / rounds as f64);
+            |Row { metrics, .. }: &Row| duration_s.max(metrics.writes as f64 / metrics.ops_per_s / rounds as f64);
         let rows = || self.tables.iter().flat_map(|table| &table.rows);
         let duration_s = rows().map(|row| seconds(row) * factor(row)).fold(0.0, f64::max);
 
@@ -261,7 +261,7 @@ impl DisksReport {
     pub(crate) fn options_for_p99_9(&self) -> Option<String> {
         let rows = self.tables.iter().flat_map(|table| &table.rows);
         let rate =
-            rows.filter(|row| row.figures.p99_9_us.is_none()).map(|row| row.figures.ops_per_s).reduce(f64::min)?;
+            rows.filter(|row| row.metrics.p99_9_us.is_none()).map(|row| row.metrics.ops_per_s).reduce(f64::min)?;
         if !self.time_series.is_empty() || self.interrupted || rate <= 0.0 {
             return None;
         }
@@ -323,7 +323,7 @@ impl DisksReport {
         })
     }
 
-    /// Finds the conditions that make the figures misleading.
+    /// Finds the conditions that make the metrics misleading.
     pub(super) fn with_warnings(mut self) -> DisksReport {
         let mut warnings = slow_disks(&self.hosts);
         warnings.extend_from_slice(&self.skipped);
@@ -453,14 +453,14 @@ impl DisksReport {
     }
 
     /// True if at least one cell was measured.
-    pub(crate) fn has_figures(&self) -> bool {
+    pub(crate) fn has_metrics(&self) -> bool {
         self.tables.iter().any(|table| !table.rows.is_empty())
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::super::figures::{Figures, tests::series};
+    use super::super::metrics::{CellMetrics, tests::series};
     use super::*;
     use crate::commands::disks::plan::noise::Noise;
     use crate::commands::disks::plan::{Cell, Server};
@@ -533,10 +533,10 @@ pub(crate) mod tests {
         let mut report = report();
         assert_eq!(report.validity_warnings(), [""; 0]);
         let rows = &mut report.tables[0].rows;
-        rows[0].figures.problems.insert(Kind::GeneratorBusy, 3);
-        rows[1].figures.problems.extend([(Kind::GeneratorBusy, 1), (Kind::SharedCores, 3), (Kind::MissedRate, 5)]);
-        rows[2].figures.problems.insert(Kind::MissedRate, 4);
-        rows[3].figures.errors = 400;
+        rows[0].metrics.problems.insert(Kind::GeneratorBusy, 3);
+        rows[1].metrics.problems.extend([(Kind::GeneratorBusy, 1), (Kind::SharedCores, 3), (Kind::MissedRate, 5)]);
+        rows[2].metrics.problems.insert(Kind::MissedRate, 4);
+        rows[3].metrics.errors = 400;
         let expected = [
             "the load generator was the bottleneck, so the servers may be faster (4 of 32 measurements with 1x1)",
             "1x1 was not reached by uring-direct/dsync",
@@ -583,22 +583,22 @@ pub(crate) mod tests {
     #[test]
     fn a_percentile_of_few_stalls_needs_a_longer_run() {
         let mut report = report();
-        let stalls = |figures: &mut Figures, p99, p99_9| {
-            figures.p99_stalls = p99;
-            figures.p99_9_stalls = p99_9;
+        let stalls = |metrics: &mut CellMetrics, p99, p99_9| {
+            metrics.p99_stalls = p99;
+            metrics.p99_9_stalls = p99_9;
         };
         for row in &mut report.tables[0].rows {
-            stalls(&mut row.figures, Some(50), None);
+            stalls(&mut row.metrics, Some(50), None);
         }
         assert_eq!(report.longer_run(), None);
-        stalls(&mut report.tables[0].rows[1].figures, Some(50), Some(4));
+        stalls(&mut report.tables[0].rows[1].metrics, Some(50), Some(4));
         assert_eq!(report.longer_run().as_deref(), Some("--rounds 20"));
         report.parameters.rounds = 80;
         assert_eq!(report.longer_run().as_deref(), Some("--duration 3s"));
         let rows = &mut report.tables[0].rows;
-        rows[1].figures.p99_9_stalls = None;
-        rows[0].figures.p99_us = None;
-        rows[0].figures.writes = 800;
+        rows[1].metrics.p99_9_stalls = None;
+        rows[0].metrics.p99_us = None;
+        rows[0].metrics.writes = 800;
         assert_eq!(report.longer_run().as_deref(), Some("--duration 2s"));
     }
 
@@ -608,10 +608,10 @@ pub(crate) mod tests {
         assert_eq!(report.options_for_p99_9().as_deref(), Some("--rounds 10"));
         report.parameters.rounds = 10;
         report.parameters.max_duration_s = Some(6.0);
-        report.tables[0].rows[3].figures.ops_per_s = 110.0;
+        report.tables[0].rows[3].metrics.ops_per_s = 110.0;
         assert_eq!(report.options_for_p99_9().as_deref(), Some("--max-duration 11s"));
         for row in &mut report.tables[0].rows {
-            row.figures.p99_9_us = Some(1.0);
+            row.metrics.p99_9_us = Some(1.0);
         }
         assert_eq!(report.options_for_p99_9(), None);
     }
@@ -623,7 +623,7 @@ pub(crate) mod tests {
             row.to_winner.as_mut().unwrap().interval = None;
         }
         let warns = |report: &DisksReport| {
-            report.clone().with_warnings().warnings.iter().any(|it| it.contains("too few rounds"))
+            report.clone().with_warnings().warnings.iter().any(|warning| warning.contains("too few rounds"))
         };
         assert!(warns(&report));
         let mut steady = report.clone();

@@ -10,7 +10,7 @@
 //! rates apply to a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a
 //! file may hold any values.
 
-use super::figures::Row;
+use super::metrics::Row;
 use crate::commands::disks::plan::Criterion;
 use corral_measure::load::intensity::Load;
 use corral_measure::statistics::{Candidate, Ratio, compare, rank};
@@ -192,7 +192,7 @@ impl<'a> Rule<'a> {
         let times = self.times(rows)?;
         let candidates = rows.iter().zip(&times).map(|(row, rounds)| Candidate {
             may_win: true,
-            time: row.figures.time_us(self.load),
+            time: row.metrics.time_us(self.load),
             rounds,
         });
         Some(rows[rank(&candidates.collect::<Vec<_>>())?.best])
@@ -215,10 +215,10 @@ pub(crate) fn looks_slower(ratio: Ratio) -> bool {
 }
 
 /// The value of a metric over all rounds, and in each. `None` unless it counts stalls.
-fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
+fn metric(criterion: Criterion, Row { metrics, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
     Some(match criterion {
-        Criterion::P99 => (figures.corrected_p99_us?, &rounds.corrected_p99_us),
-        Criterion::Mean => (figures.corrected_mean_us?, &rounds.corrected_mean_us),
+        Criterion::P99 => (metrics.corrected_p99_us?, &rounds.corrected_p99_us),
+        Criterion::Mean => (metrics.corrected_mean_us?, &rounds.corrected_mean_us),
         Criterion::Median => return None,
     })
 }
@@ -244,7 +244,7 @@ fn sign_test(agree: usize, disagree: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::{Series, tests::round};
+    use super::super::metrics::{Series, tests::round};
     use super::*;
 
     /// The best of two cells. Each has a median in µs, and freezes for 250 ms so often in so many of ten rounds.

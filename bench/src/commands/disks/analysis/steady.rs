@@ -45,7 +45,7 @@ pub(crate) struct TimeSeries {
     pub nodes: usize,
     pub noise: String,
     pub load: String,
-    /// The parts of the run, each with about the same figures throughout.
+    /// The parts of the run, each with about the same metrics throughout.
     pub phases: Vec<Phase>,
     /// What happened, as a sentence without a full stop.
     pub summary: String,
@@ -171,7 +171,7 @@ fn phases(intervals: &[IntervalSample], trends: &Trends, seconds: f64, record: &
         if let Some(before) = phases.last() {
             let slowdown = before.ops_per_s / ops_per_s.max(0.1);
             if slowdown >= SLOWER {
-                origin = Some(record.why_slower((before.from_s, before.until_s), (from_s, until_s), slowdown));
+                origin = Some(record.why_slower(&(before.from_s..before.until_s), &(from_s..until_s), slowdown));
             }
         }
 
@@ -351,8 +351,8 @@ mod tests {
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
-    /// Intervals of 10 s with these figures: writes per second, and p99. Both have noise.
-    fn run(figures: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<IntervalSample>) {
+    /// Intervals of 10 s with these metrics: writes per second, and p99. Both have noise.
+    fn run(metrics: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<IntervalSample>) {
         let mut random = SmallRng::seed_from_u64(4);
         let moment = |(nth, (rate, p99_us)): (usize, (f64, f64))| IntervalSample {
             at_s: nth as f64 * 10.0,
@@ -363,7 +363,7 @@ mod tests {
             p99_us: Some(p99_us * random.random_range(0.7..1.4)),
             max_us: Some(p99_us * 2.0),
         };
-        let intervals: Vec<IntervalSample> = figures.into_iter().enumerate().map(moment).collect();
+        let intervals: Vec<IntervalSample> = metrics.into_iter().enumerate().map(moment).collect();
         (phases(&intervals, &Trends::of(&intervals), intervals.len() as f64 * 10.0, &Record::default()), intervals)
     }
 

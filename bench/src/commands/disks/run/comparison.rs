@@ -14,8 +14,8 @@ use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 
 use crate::commands::disks::analysis::directory::DirReport;
-use crate::commands::disks::analysis::figures::Series;
 use crate::commands::disks::analysis::hosts::{HostReport, MemberSample};
+use crate::commands::disks::analysis::metrics::Series;
 use crate::commands::disks::analysis::names::Names;
 use crate::commands::disks::analysis::ranking::{self, CellReport, Table};
 use crate::commands::disks::analysis::report::{DisksReport, Failure, Parameters};

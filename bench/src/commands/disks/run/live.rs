@@ -127,9 +127,9 @@ impl Live {
 fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Option<String> {
     let winner = table.row(table.winner?)?;
     let value = if table.compares_throughput() {
-        format!("{} writes/s", grouped(winner.figures.ops_per_s, 0))
+        format!("{} writes/s", grouped(winner.metrics.ops_per_s, 0))
     } else {
-        format!("{} us", grouped(winner.figures.p50_us, 1))
+        format!("{} us", grouped(winner.metrics.p50_us, 1))
     };
 
     let name = name(winner.cell);
@@ -149,9 +149,9 @@ fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) ->
     for row in table.rows.iter().take(ROWS_MAX) {
         let (mark, _) = table.standing(row.cell, cells).legend();
         let columns = [
-            grouped(row.figures.p50_us, 1),
-            cell(row.figures.p99_us, 0),
-            grouped(row.figures.ops_per_s, 0),
+            grouped(row.metrics.p50_us, 1),
+            cell(row.metrics.p99_us, 0),
+            grouped(row.metrics.ops_per_s, 0),
             table.versus_best(row, '-').unwrap_or_default(),
         ];
         text.row(&format!("{mark} {}", name(row.cell)), columns);

@@ -16,7 +16,7 @@ use super::servers::Servers;
 use super::testbed::Testbed;
 use crate::commands::disks::analysis::hosts::MemberSample;
 use crate::commands::disks::analysis::steady::{self, TimeSeries};
-use crate::commands::disks::analysis::{figures, snapshots};
+use crate::commands::disks::analysis::{metrics, snapshots};
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::plan::options::DisksOptions;
 use crate::commands::disks::plan::sampling::Sampling;
@@ -36,7 +36,7 @@ use std::time::Duration;
 /// The result of one load.
 #[derive(Debug, Default)]
 pub(crate) struct Measurement {
-    pub round: figures::Round,
+    pub round: metrics::Round,
     /// The members on other hosts.
     pub members: Vec<MemberSample>,
     /// Only in a steady run.
@@ -198,7 +198,7 @@ impl LoadDriver<'_> {
             Some(outcome) if self.options.steady.is_some() => Some(TimeSeries::of(index, scenario, load, outcome)),
             _ => None,
         };
-        let round = figures::Round::of(&samples.outcomes);
+        let round = metrics::Round::of(&samples.outcomes);
         results.push(Measurement { round, members: samples.members, time_series, was_disturbed });
         ended
     }

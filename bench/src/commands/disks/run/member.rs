@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_member_listens_only_on_its_own_address() {
-        let members = ["192.0.2.1:7000", "[fd00::2]:7000"].map(|it| it.parse().unwrap()).to_vec();
+        let members = ["192.0.2.1:7000", "[fd00::2]:7000"].map(|address| address.parse().unwrap()).to_vec();
         let expected = [
             "server.1=192.0.2.1:7001:7002",
             "server.2=[fd00::2]:7001:7002",

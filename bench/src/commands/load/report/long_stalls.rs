@@ -142,7 +142,7 @@ mod tests {
         let stall = |from: u64, ms: u64| Stall { ns: ms * MS, due: (1_000 + from) * MS };
         let stalls = [stall(5_628, 42), stall(3_100, 20), stall(1_000, 4)];
         let found = LongStall::find(&stalls, 100.0, &context);
-        let seen: Vec<(f64, f64, Origin)> = found.iter().map(|it| (it.at_s, it.ms, it.origin)).collect();
+        let seen: Vec<(f64, f64, Origin)> = found.iter().map(|stall| (stall.at_s, stall.ms, stall.origin)).collect();
         assert_eq!(seen, [(5.628, 42.0, Origin::Device), (3.1, 20.0, Origin::Unknown)], "4 ms are too short");
         assert_eq!((found[0].beside.as_deref(), found[1].beside.as_deref()), (Some("segment"), None));
         assert_eq!(LongStall::find(&stalls, 3_000.0, &context).len(), 1, "30 ms are usual there");

@@ -156,7 +156,7 @@ pub(crate) struct Parameters {
 impl Parameters {
     /// The options, with defaults filled in.
     pub(crate) fn new(options: &LoadOptions, workload: &Workload) -> Parameters {
-        let arrivals = options.open_loop().map(|(_, arrivals)| arrivals.name().to_owned());
+        let arrivals = options.open_loop().map(|open_loop| open_loop.arrivals.name().to_owned());
         let is_replay = options.recording.is_some();
 
         Parameters {
@@ -252,11 +252,11 @@ pub(crate) struct LoadReport {
     /// have waited while the server was slow.
     #[serde(rename = "loop")]
     pub loop_kind: String,
-    /// Reasons why the figures cannot be used as they are.
+    /// Reasons why the metrics cannot be used as they are.
     pub problems: Vec<Problem>,
-    /// Conditions that make the figures misleading.
+    /// Conditions that make the metrics misleading.
     pub warnings: Vec<String>,
-    /// True if an interrupt ended the run early. The figures are those of the time until then.
+    /// True if an interrupt ended the run early. The metrics are those of the time until then.
     pub interrupted: bool,
     /// `ops` per second.
     pub ops_per_s: f64,

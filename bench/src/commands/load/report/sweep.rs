@@ -16,7 +16,8 @@ use std::fmt::Write;
 /// One step of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Point {
-    pub asked_per_s: f64,
+    #[serde(rename = "asked_per_s")]
+    pub target_per_s: f64,
     pub ops_per_s: f64,
     /// True if the objective was met, the rate was achieved, and the server did not fail.
     pub held: bool,
@@ -40,7 +41,7 @@ pub(crate) struct Point {
 }
 
 impl Point {
-    /// The point of a load with this asked `rate`.
+    /// The point of a load with this target `rate`.
     pub(crate) fn new(report: &LoadReport, rate: f64, objective: &Objective) -> Point {
         let conditions: Vec<Check> =
             objective.thresholds.iter().map(|threshold| Check::of_step(threshold, report)).collect();
@@ -65,7 +66,7 @@ impl Point {
         };
 
         Point {
-            asked_per_s: rate,
+            target_per_s: rate,
             ops_per_s: report.ops_per_s,
             held: is_within
                 && !report.fell_behind()
@@ -96,7 +97,7 @@ impl Point {
             return None;
         }
         let check = self.conditions.iter().find(|check| check.value.is_none())?;
-        Some(format!("at {} requests/s, {}", rate(self.asked_per_s), check.describe()))
+        Some(format!("at {} requests/s, {}", rate(self.target_per_s), check.describe()))
     }
 
     /// `pass` or `fail`, with the condition that failed the step.
@@ -112,7 +113,7 @@ impl Point {
     pub(crate) fn line(&self) -> String {
         let Latency { p50, p99, .. } = self.latency_us;
         let verdict = self.verdict();
-        format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.asked_per_s), cell(p50, 0), cell(p99, 0))
+        format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.target_per_s), cell(p50, 0), cell(p99, 0))
     }
 }
 
@@ -143,7 +144,7 @@ pub(crate) struct SweepReport {
     /// Why the search could not go on: the server or a worker is gone, or the volume ran low on space.
     #[serde(default)]
     pub incomplete: Option<String>,
-    /// Conditions that make the figures misleading.
+    /// Conditions that make the metrics misleading.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The servers, without the metrics of single steps. Empty in reports of versions that did not record them.
@@ -164,7 +165,7 @@ impl SweepReport {
         interrupted: bool,
         environment: Environment,
     ) -> SweepReport {
-        let at_limit = |point: &&Point| Some(point.asked_per_s) == broken_per_s && !point.held;
+        let at_limit = |point: &&Point| Some(point.target_per_s) == broken_per_s && !point.held;
         let mut report = SweepReport {
             benchmark: "sweep".to_owned(),
             schema: SCHEMA,
@@ -188,13 +189,13 @@ impl SweepReport {
 
     /// The step that shows what limits the rate: the last failure at the lowest failing rate, or else the last step.
     pub(crate) fn limiting_step(&self) -> Option<&Point> {
-        let failed = self.points.iter().rfind(|point| Some(point.asked_per_s) == self.broken_per_s && !point.held);
+        let failed = self.points.iter().rfind(|point| Some(point.target_per_s) == self.broken_per_s && !point.held);
         failed.or(self.points.last())
     }
 
     /// The failures in all steps, and the members that stand out in the limiting one.
     fn server_warnings(&self) -> Vec<String> {
-        let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.asked_per_s));
+        let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.target_per_s));
 
         let mut warnings = self.environment.machine.data_risks();
         if let Some(why) = self.environment.disk.as_ref().and_then(|disk| disk.durability.volatile.as_ref()) {
@@ -223,12 +224,12 @@ impl SweepReport {
         }
         for point in &self.points {
             if let Some(down) = members::down(&point.by_server) {
-                return Some(format!("{down} at {} requests/s", rate(point.asked_per_s)));
+                return Some(format!("{down} at {} requests/s", rate(point.target_per_s)));
             }
         }
 
         let broken_per_s = self.broken_per_s?;
-        let mut failed = self.points.iter().filter(|point| point.asked_per_s == broken_per_s && !point.held);
+        let mut failed = self.points.iter().filter(|point| point.target_per_s == broken_per_s && !point.held);
         if let Some(limit) = failed.find_map(|point| point.limit.clone()) {
             return Some(limit);
         }
@@ -261,7 +262,8 @@ impl SweepReport {
 
     /// True if the loads with the sustained rate were too short for the slow writes of a server that runs for long.
     fn is_short(&self) -> bool {
-        let mut at_rate = self.points.iter().filter(|point| Some(point.asked_per_s) == self.sustained_per_s).peekable();
+        let mut at_rate =
+            self.points.iter().filter(|point| Some(point.target_per_s) == self.sustained_per_s).peekable();
         at_rate.peek().is_some() && at_rate.all(|point| point.log_segments == Some(0))
     }
 
@@ -270,7 +272,7 @@ impl SweepReport {
         let mut table = Table::new().align_left(&[7]);
         table.row("target/s", ["achieved/s", "p50 us", "p99 us", "p99.9 us", "max us", "errors"]);
         let mut points: Vec<&Point> = self.points.iter().collect();
-        points.sort_by(|a, b| a.asked_per_s.total_cmp(&b.asked_per_s));
+        points.sort_by(|a, b| a.target_per_s.total_cmp(&b.target_per_s));
         for point in points {
             let Latency { p50, p99, p99_9, max, .. } = point.latency_us;
             let cells = [
@@ -282,14 +284,14 @@ impl SweepReport {
                 point.errors.to_string(),
                 point.verdict(),
             ];
-            table.row(&rate(point.asked_per_s), cells);
+            table.row(&rate(point.target_per_s), cells);
         }
 
         let mut out = format!("{}: {}\n\n{table}", self.environment.subject(), self.verdict());
         let mut line = |text: &str| writeln!(out, "{text}").expect("a string grows");
         line("");
         if let Some(point) = self.limiting_step().filter(|point| !point.by_server.is_empty()) {
-            line(&format!("at {} requests/s\n{}", rate(point.asked_per_s), members::table(&point.by_server)));
+            line(&format!("at {} requests/s\n{}", rate(point.target_per_s), members::table(&point.by_server)));
         }
         for server in &self.servers {
             line(&format!("{:<11} {}", "server", server.address));

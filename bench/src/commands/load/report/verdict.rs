@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 /// The generator cannot do more when its busiest thread used this share of a core.
 const BUSY_SHARE: f64 = 0.95;
-/// From this share on, waiting for a core changes the figures.
+/// From this share on, waiting for a core changes the metrics.
 const CORE_WAIT_SHARE: f64 = 0.1;
 /// A lateness of the generator (p99) up to this time does no harm.
 const LATE_US: f64 = 1_000.0;
 /// A longer lateness does harm if it is more than this share of the latency (p99).
 const LATE_SHARE: f64 = 0.1;
-/// The share of the asked rate that must be achieved.
+/// The share of the target rate that must be achieved.
 const ACHIEVED_SHARE: f64 = 0.99;
 /// A run is not valid if a higher percentage of its requests failed.
 const ERROR_PERCENT_MAX: f64 = 1.0;
@@ -62,7 +62,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// True if the server failed. The figures are right then, but not those of a working server.
+    /// True if the server failed. The metrics are right then, but not those of a working server.
     pub(crate) fn is_failure(self) -> bool {
         matches!(self, Kind::Outage | Kind::Errors | Kind::Server)
     }
@@ -73,7 +73,7 @@ impl Kind {
     }
 }
 
-/// A reason why the figures cannot be used as they are.
+/// A reason why the metrics cannot be used as they are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Problem {
     pub kind: Kind,
@@ -261,7 +261,7 @@ impl LoadReport {
         Some(format!("{stalls}, which the percentiles of a closed loop hide (coordinated omission): use --rate"))
     }
 
-    /// Everything that makes these figures doubtful.
+    /// Everything that makes these metrics doubtful.
     pub(crate) fn validity_warnings(&self) -> Vec<Kind> {
         let mut kinds: Vec<Kind> = self.problems.iter().map(|problem| problem.kind).collect();
         if shared_cores(self).is_some() {
@@ -295,8 +295,8 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     /// A run in which a request was due and answered in each millisecond.
-    fn kinds(asked: f64, change: impl FnOnce(&mut Tally)) -> Vec<Kind> {
-        let report = report(Some(asked), |tally| {
+    fn kinds(target_rate: f64, change: impl FnOnce(&mut Tally)) -> Vec<Kind> {
+        let report = report(Some(target_rate), |tally| {
             for at in 0..2_000 {
                 let at = at * MS;
                 tally.answered(&InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set }, at + 1_000);

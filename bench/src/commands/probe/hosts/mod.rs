@@ -20,7 +20,7 @@ use report::NetworkReport;
 use std::path::Path;
 use std::time::Duration;
 
-/// Where the listening side is, if nothing else is said: beside the ports of the servers.
+/// Where the listening side is by default: beside the ports of the servers.
 pub(super) const PORT: u16 = 2889;
 
 /// Measures round trips to the listening side at `host` in five rounds of this length, and prints the report.

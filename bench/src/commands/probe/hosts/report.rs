@@ -56,9 +56,9 @@ pub(super) struct NetworkReport {
     /// What `predict --between` reads.
     link: Link,
     round_trips: Vec<Row>,
-    /// The asking host, and the other one.
+    /// The initiating host, and the other one.
     hosts: [Side; 2],
-    /// The asking host, and the build.
+    /// The initiating host, and the build.
     environment: Machine,
 }
 

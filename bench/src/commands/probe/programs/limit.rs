@@ -15,6 +15,13 @@ pub(super) const P99_COMMITS: u64 = ABOVE_MIN as u64 * 100;
 /// If this number of commits are all below the limit, then so is the p99, with 95 % confidence: 0.99^300 < 0.05.
 const ALL_BELOW_COMMITS: u64 = 300;
 
+/// A limit for the p99 latency, and where it comes from.
+#[derive(Clone, Debug)]
+pub(super) struct Limit {
+    pub p99: Duration,
+    pub source: String,
+}
+
 /// The result, and the metric that decides it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Decision {

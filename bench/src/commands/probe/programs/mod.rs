@@ -27,7 +27,7 @@ use corral_measure::probe::files::Files;
 use corral_measure::probe::program_log::Writer;
 use corral_measure::statistics::histogram::histogram;
 use hdrhistogram::Histogram;
-use limit::Decision;
+use limit::{Decision, Limit};
 use report::{Measured, ProgramReport};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -67,14 +67,16 @@ pub(super) fn run(
 
     let needs = program.needs();
     let limit = match (user_limit, needs.limit) {
-        (Some(limit), _) => Some((limit, "--p99".to_owned())),
-        (None, published) => published
-            .map(|(limit, source)| (limit, format!("the recommended maximum for the p99 sync latency ({source})"))),
+        (Some(p99), _) => Some(Limit { p99, source: "--p99".to_owned() }),
+        (None, published) => published.map(|limit| Limit {
+            p99: limit.p99,
+            source: format!("the recommended maximum for the p99 sync latency ({})", limit.source),
+        }),
     };
 
     let mut writer = Writer::create(needs.pattern, Files::make(dir, 1, &stop)?, &stop)?;
     let quota = QuotaMeter::start();
-    let latencies = measure(&mut writer, limit.as_ref().map(|(limit, _)| *limit), length, &stop)?;
+    let latencies = measure(&mut writer, limit.as_ref().map(|limit| limit.p99), length, &stop)?;
 
     let measured = Measured {
         dir: &dir.display().to_string(),

@@ -5,7 +5,7 @@
 //!
 //! **Not here**: measuring.
 
-use super::limit::{Decision, P99_COMMITS};
+use super::limit::{Decision, Limit, P99_COMMITS};
 use crate::cli::output::SCHEMA;
 use crate::host::Machine;
 use corral_measure::numbers::grouped;
@@ -14,7 +14,6 @@ use corral_measure::statistics::omission::corrected;
 use corral_measure::statistics::tenths;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// The result of `probe --for`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -67,7 +66,7 @@ pub(super) struct Measured<'a> {
     /// Why the latencies say nothing about the disk.
     pub why_invalid: Option<String>,
     /// The limit, and where it comes from.
-    pub limit: Option<(Duration, String)>,
+    pub limit: Option<Limit>,
 }
 
 /// A time in µs as a text with the decimals that it needs.
@@ -103,8 +102,8 @@ impl ProgramReport {
         let disk_class = disk_class(mean_us);
         let rate = grouped(commits_per_s, usize::from(commits_per_s < 10.0));
 
-        let limit_us = limit.as_ref().map(|(limit, _)| limit.as_micros() as f64);
-        let decision = limit.as_ref().map(|(limit, _)| Decision::of(latencies, *limit));
+        let limit_us = limit.as_ref().map(|limit| limit.p99.as_micros() as f64);
+        let decision = limit.as_ref().map(|limit| Decision::of(latencies, limit.p99));
         let fits = if why_volatile.is_some() {
             Some(false)
         } else if why_invalid.is_some() {
@@ -162,7 +161,7 @@ impl ProgramReport {
             commits_per_s,
             disk_class: disk_class.to_owned(),
             limit_us,
-            limit_is: limit.map_or_else(no_limit, |(_, source)| source),
+            limit_is: limit.map_or_else(no_limit, |limit| limit.source),
             environment,
         }
     }
@@ -197,6 +196,7 @@ mod tests {
     use super::*;
     use corral_measure::probe::programs::Program;
     use corral_measure::statistics::histogram::histogram;
+    use std::time::Duration;
 
     /// The report of `count` commits of `us` each.
     fn report(count: u64, us: u64, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {
@@ -204,7 +204,7 @@ mod tests {
         latencies.record_n(us * 1_000, count).unwrap();
 
         let why_volatile = why_volatile.map(str::to_owned);
-        let limit = limit_ms.map(|ms| (Duration::from_millis(ms), "--p99".to_owned()));
+        let limit = limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() });
         let measured = Measured {
             dir: "/disk",
             device: None,

@@ -43,7 +43,7 @@ use std::time::{Duration, Instant};
 /// The agent's first line. The messages follow it.
 pub(super) const GREETING: &str = "corral-bench agent";
 
-/// What the driver asks of a host. A `slot` identifies one of the ensembles that run at the same time.
+/// A request from the driver to a host. A `slot` identifies one of the ensembles that run at the same time.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     /// Returns the [`missing_features`] of these cells.

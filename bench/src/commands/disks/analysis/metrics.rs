@@ -132,7 +132,7 @@ impl Round {
     }
 }
 
-/// The figures of each complete round.
+/// The metrics of each complete round.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Rounds {
     /// The p50 of each round.
@@ -142,7 +142,7 @@ pub(crate) struct Rounds {
     pub p99_us: Vec<Option<f64>>,
     /// The throughput of each round.
     pub ops_per_s: Vec<f64>,
-    /// See [`Figures::corrected_p99_us`].
+    /// See [`CellMetrics::corrected_p99_us`].
     #[serde(default)]
     pub corrected_p99_us: Vec<f64>,
     #[serde(default)]
@@ -217,7 +217,7 @@ impl Series {
         let (corrected_p99_us, corrected_mean_us) =
             self.latencies.rounds.chunks(1).map(|round| p99_and_mean_us(round, weight)).unzip();
         let rounds = Rounds { corrected_p99_us, corrected_mean_us, ..self.rounds.clone() };
-        Some(Row { cell, figures: self.figures(weight)?, to_winner: None, to_floor: None, rounds })
+        Some(Row { cell, metrics: self.metrics(weight)?, to_winner: None, to_floor: None, rounds })
     }
 
     /// What limited at least a quarter of the rounds, other than the server and its disk.
@@ -225,7 +225,7 @@ impl Series {
         if self.limits.len() * 4 >= self.rounds.p50_us.len() { self.limits.first() } else { None }
     }
 
-    fn figures(&self, weight: Weight) -> Option<Figures> {
+    fn metrics(&self, weight: Weight) -> Option<CellMetrics> {
         if self.rounds.p50_us.is_empty() {
             return None;
         }
@@ -243,7 +243,7 @@ impl Series {
         let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
         let (corrected_p99_us, corrected_mean_us) = p99_and_mean_us(&self.latencies.rounds, weight);
 
-        Some(Figures {
+        Some(CellMetrics {
             p50_us,
             corrected_p99_us: Some(corrected_p99_us),
             corrected_mean_us: Some(corrected_mean_us),
@@ -287,21 +287,21 @@ impl Series {
 pub(crate) struct Row {
     /// Index into the report's cells.
     pub cell: usize,
-    /// Its figures.
+    /// Its metrics.
     #[serde(flatten)]
-    pub figures: Figures,
+    pub metrics: CellMetrics,
     /// The time of a write, compared with the winner.
     pub to_winner: Option<Ratio>,
     /// With one request at a time: the p50 divided by the floor plus an echo.
     pub to_floor: Option<f64>,
-    /// The figures of each round.
+    /// The metrics of each round.
     pub rounds: Rounds,
 }
 
-/// The figures of a cell under one load.
+/// The metrics of a cell under one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names say it")]
-pub(crate) struct Figures {
+pub(crate) struct CellMetrics {
     pub p50_us: f64,
     pub p99_us: Option<f64>,
     pub p99_9_us: Option<f64>,
@@ -348,7 +348,7 @@ pub(crate) struct Figures {
 pub(crate) const NO_ROLLOVER: &str = "some loads ended before a log segment rollover, so a long-running server may have a \
                                       higher p99.9 and max; a longer --duration includes one";
 
-impl Figures {
+impl CellMetrics {
     /// True if all loads together were too short for a log segment rollover.
     pub(crate) fn missed_rollover(&self) -> bool {
         self.log_segments == Some(0)
@@ -394,19 +394,19 @@ pub(crate) mod tests {
 
     #[test]
     fn one_disturbed_round_does_not_change_the_medians() {
-        let found = series(&[100.0, 9000.0, 104.0], 3000).figures(Weight::Count).unwrap();
+        let found = series(&[100.0, 9000.0, 104.0], 3000).metrics(Weight::Count).unwrap();
         assert_eq!((found.p50_us.round(), found.ops_per_s.round()), (104.0, 9615.0));
         assert!((found.max_us / 9000.0 - 1.0).abs() < 0.01, "{found:?}");
         assert!(found.p99_us > Some(8000.0), "{found:?}");
         assert_eq!((found.p99_9_us, found.cpu_us_per_op, found.device_p50_us), (None, Some(1.23), None));
         assert_eq!((found.log_p50_us.unwrap().round(), found.budget[0].us), (52.0, 104.0));
-        assert_eq!(Series::default().figures(Weight::Count), None);
+        assert_eq!(Series::default().metrics(Weight::Count), None);
     }
 
     #[test]
     fn a_few_steps_of_the_cpu_clock_are_no_mean() {
         let with = |(us, ops)| {
-            Series { cpu: CpuTime { us, ops }, ..series(&[100.0], 900) }.figures(Weight::Count).unwrap().cpu_us_per_op
+            Series { cpu: CpuTime { us, ops }, ..series(&[100.0], 900) }.metrics(Weight::Count).unwrap().cpu_us_per_op
         };
         assert_eq!((with((0.0, 60)), with((20_000.0, 60)), with((180_000.0, 2_000))), (None, None, Some(90.0)));
     }
@@ -418,7 +418,7 @@ pub(crate) mod tests {
             let slow = if nth < 3 { 60_000.0 } else { 150.0 };
             series.add(round(&[(100.0, 1900), (slow, 100)]));
         }
-        let found = series.figures(Weight::Count).unwrap();
+        let found = series.metrics(Weight::Count).unwrap();
         assert_eq!((found.p99_us.map(|us| (us / 1e3).round()), found.p99_stalls), (Some(60.0), Some(3)));
         let (low, high) = found.p99_interval_us.unwrap();
         assert!(low < 151.0, "three of ten rounds stalled: {low} to {high}");
@@ -429,13 +429,13 @@ pub(crate) mod tests {
     #[test]
     fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
         let with =
-            |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.figures(Weight::Count).unwrap();
+            |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.metrics(Weight::Count).unwrap();
         let zookeeper = with(None);
         let corral = with(Some(0));
         assert!(corral.p99_9_us.is_some(), "{corral:?}");
         assert!(corral.missed_rollover(), "{corral:?}");
         assert!(!zookeeper.missed_rollover(), "{corral:?}");
-        assert_eq!(Figures { log_segments: None, ..corral }, zookeeper);
+        assert_eq!(CellMetrics { log_segments: None, ..corral }, zookeeper);
     }
 
     #[test]
