@@ -222,7 +222,7 @@ impl<'a> Files<'a> {
 
     /// Waits for postponed work, such as the removal of files, so that it does not slow down the next cell.
     pub fn settle(&self) {
-        // A disk that other programs keep busy shows in the figures, as noise.
+        // A disk that other programs keep busy shows in the metrics, as noise.
         let _ = self.disks.settle(&[]);
     }
 }
@@ -289,7 +289,8 @@ mod tests {
         let cell = |sync| Cell { sync, state: State::Zeroed, ..Cell::baseline(4096) };
         assert!(files.target(&cell(LogSync::Dsync)).unwrap_err().starts_with("virtiofs"));
         for sync in [LogSync::Fdatasync, LogSync::None] {
-            let (cell, target) = (cell(sync), files.target(&cell(sync)).unwrap());
+            let cell = cell(sync);
+            let target = files.target(&cell).unwrap();
             files.put_back(&cell, target);
         }
     }

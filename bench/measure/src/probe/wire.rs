@@ -4,7 +4,7 @@
 //! each side           corral-probe, version (u16)
 //! listening side      length (u32), the facts about its host as JSON
 //! any number of times
-//!   asking side       length of what follows (u32), number (u64), filling
+//!   initiating side   length of what follows (u32), number (u64), filling
 //!   listening side    the same number (u64), filling: 20 bytes, as long as an acknowledgement between servers
 //! ```
 //!
@@ -93,7 +93,7 @@ pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
     if answer.starts_with(&number.to_be_bytes()) { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is asked
+/// Answers messages until the other side has closed the connection. Returns their number. `should_continue` is called
 /// before each.
 pub(super) fn answer(
     from: &mut impl Read,
@@ -155,7 +155,8 @@ mod tests {
         let mut from = sent.as_slice();
         read_handshake(&mut from).unwrap();
         assert_eq!((read_facts::<String>(&mut from), from.len()), (Ok("facts".to_owned()), 0));
-        let (mut first, mut second) = (Message::new(160), Message::new(12));
+        let mut first = Message::new(160);
+        let mut second = Message::new(12);
         let sent = [first.numbered(5), second.numbered(6)].concat();
         assert_eq!(sent.len(), 172);
         let mut answers = Vec::new();

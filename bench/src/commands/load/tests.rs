@@ -19,6 +19,7 @@ use corral_measure::load::latency::Latency;
 use corral_measure::load::measure::{Requests, Tally};
 use corral_measure::load::plan::{Plan, Schedule};
 use corral_measure::load::source::Source;
+use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::Workload;
 use corral_measure::load::workload::generator::RequestGenerator;
 use corral_measure::statistics::histogram::histogram;
@@ -72,16 +73,20 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         tally: Tally::new(window, options.rate.is_some(), ns(options.run.interval)),
         scratch: Vec::new(),
     };
+
     let client = |index| {
-        let open = |(rate, arrivals)| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
+        let open =
+            |OpenLoop { rate, arrivals }| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
         let plan = options.open_loop().map_or(Plan::Closed, open);
         (Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, 0)), &context), VecDeque::new())
     };
     let mut clients: Vec<_> = (0..options.connections).map(client).collect();
+
     let last_ms = window.end / MS + DRAIN_MS;
     for ms in (0..last_ms).filter(|ms| !faults.descheduled.contains(ms)) {
         let error = if faults.refusing.contains(&ms) { ErrorCode::NoAuth.code() } else { 0 };
-        let (now, header) = (ms * MS, ReplyHeader { xid: Xid(1), zxid: Zxid(1), error });
+        let now = ms * MS;
+        let header = ReplyHeader { xid: Xid(1), zxid: Zxid(1), error };
         for (pipeline, replies) in &mut clients {
             if faults.disconnected.contains(&ms) {
                 replies.clear();
@@ -102,6 +107,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     for (pipeline, _) in clients.iter_mut() {
         pipeline.give_up(last_ms * MS, &mut context);
     }
+
     let intervals = context.tally.past_intervals(last_ms * MS);
     let measured = Measured {
         tally: context.tally,
@@ -111,8 +117,8 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         servers: Vec::new(),
         interval_samples: intervals
             .iter()
-            .filter(|it| window.contains(it.from))
-            .map(|it| IntervalSample::of(it, &window))
+            .filter(|interval| window.contains(interval.from))
+            .map(|interval| IntervalSample::of(interval, &window))
             .collect(),
         events: Vec::new(),
         began: Timestamp::UNIX_EPOCH,
@@ -229,7 +235,9 @@ fn a_descheduled_generator_reports_its_own_lateness() {
 
 #[test]
 fn a_sweep_finds_the_capacity_of_the_server() {
-    let (bound, mut steps, mut points) = (Duration::from_millis(500), Vec::new(), Vec::new());
+    let bound = Duration::from_millis(500);
+    let mut steps = Vec::new();
+    let mut points = Vec::new();
     while let Some(rate) = search::next(&steps, 60.0) {
         // The server takes one request at a time, for 5 ms: 200 per second.
         let mut busy_until = 0;

@@ -10,7 +10,7 @@ use std::fmt;
 /// A write begins only when all but the last `SPAN - 1` writes before it are acknowledged.
 pub(super) const SPAN: u64 = 64;
 
-/// A write begins only when the witness has noted all but the last `AHEAD - 1` writes before it.
+/// A write begins only when the witness has recorded all but the last `AHEAD - 1` writes before it.
 pub(super) const AHEAD: u64 = 1024;
 
 /// A set of writes: all before `low`, and some of the next [`SPAN`].
@@ -95,7 +95,9 @@ mod tests {
         assert!(before.is_within(set));
         assert!(!set.is_within(before));
         assert!(set.is_within(set));
-        (4..63).for_each(|write| set.add(write));
+        for write in 4..63 {
+            set.add(write);
+        }
         assert_eq!(set, Acknowledged { low: 65, above: 0 });
         let mut full = Acknowledged { low: u64::MAX, above: u64::MAX };
         full.add(u64::MAX);

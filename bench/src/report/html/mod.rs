@@ -43,7 +43,7 @@ use super::model::{DisksModel, best::Best};
 use crate::cli::output::{Draw, PageFile, create, overwrite, print};
 use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
-use crate::report::saved::{Figures, Saved};
+use crate::report::saved::{ReportBody, Saved};
 use corral_measure::messages::{cannot_write, print_stderr};
 use serde::Serialize;
 use serde_json::Value;
@@ -78,7 +78,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
     }
 
     let file = options.file.display();
-    let Figures::Disks(disks) = &saved.figures else {
+    let ReportBody::Disks(disks) = &saved.body else {
         return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
     };
     let model = DisksModel::new(disks, corral_measure::numbers::time);
@@ -89,7 +89,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String>
         return Err(format!("{file} {why}"));
     }
 
-    // Neither a row nor a picture has room for them.
+    // Neither a row nor a picture has space for them.
     for warning in model.conclusion.caveats.iter().chain(&model.risks).chain(&model.warnings) {
         print_stderr(&format!("WARNING: {warning}"));
     }
@@ -131,10 +131,10 @@ fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
 
 impl Draw for Saved {
     fn draw(&self) -> String {
-        let page = match &self.figures {
-            Figures::Disks(report) => disks::page(report, &self.json),
-            Figures::Load(report) => load::page(report, &self.json),
-            Figures::Sweep(report) => sweep::page(report, &self.json),
+        let page = match &self.body {
+            ReportBody::Disks(report) => disks::page(report, &self.json),
+            ReportBody::Load(report) => load::page(report, &self.json),
+            ReportBody::Sweep(report) => sweep::page(report, &self.json),
         };
         page.document()
     }
@@ -181,8 +181,16 @@ mod tests {
     /// Changes every value in `json`, those in lists and objects included.
     fn change(json: &mut Value, with: &dyn Fn(&mut Value)) {
         match json {
-            Value::Array(items) => items.iter_mut().for_each(|item| change(item, with)),
-            Value::Object(fields) => fields.iter_mut().for_each(|(_, field)| change(field, with)),
+            Value::Array(items) => {
+                for item in items {
+                    change(item, with);
+                }
+            }
+            Value::Object(fields) => {
+                for field in fields.values_mut() {
+                    change(field, with);
+                }
+            }
             _ => with(json),
         }
     }
@@ -208,7 +216,8 @@ mod tests {
     #[test]
     fn the_page_of_a_large_comparison_is_small() {
         let [_, mut report] = reports();
-        let (cell, row) = (report["cells"][1].clone(), report["tables"][0]["rows"][1].clone());
+        let cell = report["cells"][1].clone();
+        let row = report["tables"][0]["rows"][1].clone();
         let numbered = |value: &Value, key: &str, number: Value| {
             let mut value = value.clone();
             value[key] = number;

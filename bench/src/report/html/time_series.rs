@@ -4,7 +4,7 @@
 //!
 //! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]).
 
-use super::axis::Axis;
+use super::axis::{Annotation, Axis};
 use super::lines::{Chart, Line};
 use super::numbers::{per_second, short, time};
 use super::page::Section;
@@ -68,7 +68,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
     let text = |sample: &IntervalSample| {
         let us = LATENCIES.iter().rev().filter_map(|(name, pick)| Some(format!("{name} {}", time(pick(sample)?))));
         let at = sample.at_s / unit_s;
-        (at, format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")))
+        Annotation { value: at, label: format!("{}: {}", moment(at), us.collect::<Vec<_>>().join(", ")) }
     };
     let latency = Chart {
         title: "Latency over time".into(),
@@ -83,7 +83,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
         events: events
             .iter()
             .filter(|event| event.at_s >= 0.0)
-            .map(|event| (event.at_s / unit_s, event.what.clone()))
+            .map(|event| Annotation { value: event.at_s / unit_s, label: event.what.clone() })
             .collect(),
         values: intervals.iter().map(text).collect(),
     };
@@ -98,7 +98,10 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
         x_unit: moment,
         y: Axis::linear(rates.iter().map(|(_, rate)| *rate)),
         y_unit: per_second,
-        values: rates.iter().map(|(at, rate)| (*at, format!("{}: {} per second", moment(*at), short(*rate)))).collect(),
+        values: rates
+            .iter()
+            .map(|(at, rate)| Annotation { value: *at, label: format!("{}: {} per second", moment(*at), short(*rate)) })
+            .collect(),
         lines: vec![Line { name: "", css_class: "own", points: rates }],
         bound: None,
         events: vec![],
@@ -176,9 +179,11 @@ mod tests {
     #[test]
     fn an_outage_is_a_gap_in_the_lines() {
         let interval = |nth: u32| {
-            let us = |us: f64| Some(us).filter(|_| nth != 4);
+            let us = |us: f64| (nth != 4).then_some(us);
             let ops_per_s = Some(if nth == 4 { 0.0 } else { 900.0 });
-            let (p50_us, p99_us, max_us) = (us(300.0), us(900.0), us(5_000.0));
+            let p50_us = us(300.0);
+            let p99_us = us(900.0);
+            let max_us = us(5_000.0);
             IntervalSample { at_s: nth.into(), ops_per_s, mean_us: None, p50_us, p99_us, max_us, errors: 0 }
         };
         let intervals: Vec<IntervalSample> = (0..10).map(interval).collect();

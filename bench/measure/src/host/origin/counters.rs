@@ -155,8 +155,8 @@ impl Server {
 
         // The kernel's times have 32 bits, and wrap around.
         let delta = |counter: fn(&DiskStat) -> f64| (counter(&now) - counter(&before)).max(0.0);
-        let writes = self.writes.book(delta(|stat| stat.written_kib), written, now.is_idle);
-        let reads = self.reads.book(delta(|stat| stat.read_kib), read, now.is_idle);
+        let writes = self.writes.account(delta(|stat| stat.written_kib), written, now.is_idle);
+        let reads = self.reads.account(delta(|stat| stat.read_kib), read, now.is_idle);
 
         let sum = &mut self.sum;
         sum.disk_busy_ms += delta(|stat| stat.busy_ms);
@@ -225,7 +225,8 @@ mod tests {
     /// Regression test: snapshots on another disk, and the logs of other members, were subtracted from the log's disk.
     #[test]
     fn bytes_are_credited_to_the_disk_that_they_go_to() {
-        let (log_disk, data_disk) = (Some("log".to_owned()), Some("data".to_owned()));
+        let log_disk = Some("log".to_owned());
+        let data_disk = Some("data".to_owned());
         let layout = Layout { log_disk, data_disk, syncs_log: true, has_io: true, has_log_thread: true };
         let credit = |layout: &Layout, disk: &str| {
             let activity = Activity { log_kib: 1.0, prealloc_kib: 20.0, rest_kib: 300.0, ..Activity::default() };

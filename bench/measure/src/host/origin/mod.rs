@@ -22,6 +22,7 @@ pub mod watch;
 use crate::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// A server on this machine.
@@ -315,9 +316,10 @@ impl Readings {
         (origin(seconds * 1e3, &found, &self.usual().times(seconds)), found)
     }
 
-    fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
-        let per_second =
-            |(from, until): (f64, f64)| Some(self.between(from, until)?.times(1.0 / (until - from).max(1e-3)));
+    fn why_slower(&self, before: &Range<f64>, slow: &Range<f64>, ratio: f64) -> Origin {
+        let per_second = |period: &Range<f64>| {
+            Some(self.between(period.start, period.end)?.times(1.0 / (period.end - period.start).max(1e-3)))
+        };
         let Some((before, slow)) = per_second(before).zip(per_second(slow)) else { return Origin::Unknown };
 
         // The disk is busy all the time, also when it is fast.
@@ -374,8 +376,8 @@ impl Record {
         common_origin(&self.servers.iter().map(|server| server.origin(from_s, until_s)).collect::<Vec<_>>())
     }
 
-    /// Why everything took `ratio` times as long in the time `slow` as in the time `before`. Both are two moments.
-    pub fn why_slower(&self, before: (f64, f64), slow: (f64, f64), ratio: f64) -> Origin {
+    /// Why everything took `ratio` times as long in the period `slow` as in the period `before`.
+    pub fn why_slower(&self, before: &Range<f64>, slow: &Range<f64>, ratio: f64) -> Origin {
         let origins = self.servers.iter().map(|server| (server.why_slower(before, slow, ratio), Counts::default()));
         common_origin(&origins.collect::<Vec<_>>()).0
     }
@@ -398,13 +400,15 @@ mod tests {
             core_wait_ms: 0.01,
             ..Counts::default()
         };
+
         let mut sum = Counts::default();
         let mut readings = Vec::new();
         for ms in 0..1_000 {
             if ms % 10 == 0 {
                 readings.push((f64::from(ms) * MS, sum));
             }
-            let (now, more) = (sum.all(), if (503..543).contains(&ms) { instead } else { usual }.all());
+            let now = sum.all();
+            let more = if (503..543).contains(&ms) { instead } else { usual }.all();
             sum = Counts::each(|at| now[at] + more[at]);
         }
         Record::new(readings)
@@ -474,7 +478,8 @@ mod tests {
     fn steady_steal_never_explains_a_stall_by_chance() {
         for percent in [1, 10, 30, 60] {
             let reading = |nth: u32| {
-                let (ms, stolen_ms) = (f64::from(nth) * 10.0, f64::from(nth * percent / 100) * TICK_MS);
+                let ms = f64::from(nth) * 10.0;
+                let stolen_ms = f64::from(nth * percent / 100) * TICK_MS;
                 (ms * MS, Counts { disk_busy_ms: ms, requests_ms: ms, stolen_ms, ..Counts::default() })
             };
             let record = Record::new((0..300).map(reading).collect());
@@ -487,8 +492,10 @@ mod tests {
 
     #[test]
     fn an_origin_in_an_ensemble_affects_a_quorum_or_the_leaders_cpu() {
-        let (idle, busy) = (Counts::default(), Counts { disk_busy_ms: 1.0, requests_ms: 1.0, ..Counts::default() });
-        let (shared, waits) = (Counts { others_read_kib: 90.0, ..busy }, Counts { core_wait_ms: 1.0, ..idle });
+        let idle = Counts::default();
+        let busy = Counts { disk_busy_ms: 1.0, requests_ms: 1.0, ..Counts::default() };
+        let shared = Counts { others_read_kib: 90.0, ..busy };
+        let waits = Counts { core_wait_ms: 1.0, ..idle };
         let found = |members: [Counts; 3]| {
             let json = serde_json::to_string(&members.map(record).into_iter().collect::<Record>()).unwrap();
             serde_json::from_str::<Record>(&json).unwrap().origin(503.0 * MS, 543.0 * MS).0
@@ -521,12 +528,13 @@ mod tests {
         let why = |slow: Counts| {
             let mut sum = Counts::default();
             let readings = second(usual).chain(second(slow)).zip(0..).map(|(more, nth)| {
-                let (now, more) = (sum.all(), more.all());
+                let now = sum.all();
+                let more = more.all();
                 sum = Counts::each(|at| now[at] + more[at]);
                 (f64::from(nth) * 10.0 * MS, sum)
             });
             let record = Record::new(readings.collect());
-            record.why_slower((0.0, 0.9), (1.1, 1.9), 4.0)
+            record.why_slower(&(0.0..0.9), &(1.1..1.9), 4.0)
         };
         assert_eq!(why(Counts { written_kib: 10.0, ..usual }), Origin::Device);
         assert_eq!(why(Counts { others_kib: 30.0, ..usual }), Origin::Neighbour);

@@ -10,7 +10,7 @@
 //! rates apply to a whole run, however many cells and loads it has. The order of the rows does not matter. Rows from a
 //! file may hold any values.
 
-use super::figures::Row;
+use super::metrics::Row;
 use crate::commands::disks::plan::Criterion;
 use corral_measure::load::intensity::Load;
 use corral_measure::statistics::{Candidate, Ratio, compare, rank};
@@ -192,7 +192,7 @@ impl<'a> Rule<'a> {
         let times = self.times(rows)?;
         let candidates = rows.iter().zip(&times).map(|(row, rounds)| Candidate {
             may_win: true,
-            time: row.figures.time_us(self.load),
+            time: row.metrics.time_us(self.load),
             rounds,
         });
         Some(rows[rank(&candidates.collect::<Vec<_>>())?.best])
@@ -215,10 +215,10 @@ pub(crate) fn looks_slower(ratio: Ratio) -> bool {
 }
 
 /// The value of a metric over all rounds, and in each. `None` unless it counts stalls.
-fn metric(criterion: Criterion, Row { figures, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
+fn metric(criterion: Criterion, Row { metrics, rounds, .. }: &Row) -> Option<(f64, &[f64])> {
     Some(match criterion {
-        Criterion::P99 => (figures.corrected_p99_us?, &rounds.corrected_p99_us),
-        Criterion::Mean => (figures.corrected_mean_us?, &rounds.corrected_mean_us),
+        Criterion::P99 => (metrics.corrected_p99_us?, &rounds.corrected_p99_us),
+        Criterion::Mean => (metrics.corrected_mean_us?, &rounds.corrected_mean_us),
         Criterion::Median => return None,
     })
 }
@@ -244,16 +244,19 @@ fn sign_test(agree: usize, disagree: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::{Series, tests::round};
+    use super::super::metrics::{Series, tests::round};
     use super::*;
 
     /// The best of two cells. Each has a median in µs, and freezes for 250 ms so often in so many of ten rounds.
     fn best(criterion: Criterion, cells: [(f64, u64, usize); 2]) -> Vec<usize> {
         let load = "1x1".parse().unwrap();
         let rows = [0, 1].map(|cell| {
-            let ((us, freezes, rounds), mut series) = (cells[cell], Series::default());
+            let (us, freezes, rounds) = cells[cell];
+            let mut series = Series::default();
             let latencies = [(us, (3e6 / us) as u64), (250_000.0, freezes)];
-            (0..10).for_each(|nth| series.add(round(&latencies[..=usize::from(nth < rounds)])));
+            for nth in 0..10 {
+                series.add(round(&latencies[..=usize::from(nth < rounds)]));
+            }
             series.row(cell, load).unwrap()
         });
         let rule = Rule { criterion, load, rows: rows.iter().collect(), disks: vec![0, 1], tables: 1 };
@@ -279,7 +282,9 @@ mod tests {
         let load = "1x1".parse().unwrap();
         let rows = Vec::from_iter(cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
             let mut series = Series::default();
-            (0..10).for_each(|nth| series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])));
+            for nth in 0..10 {
+                series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)]));
+            }
             series.row(cell, load).unwrap()
         }));
         let disks = (0..cells.len()).collect();

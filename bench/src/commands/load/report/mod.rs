@@ -156,7 +156,7 @@ pub(crate) struct Parameters {
 impl Parameters {
     /// The options, with defaults filled in.
     pub(crate) fn new(options: &LoadOptions, workload: &Workload) -> Parameters {
-        let arrivals = options.open_loop().map(|(_, arrivals)| arrivals.name().to_owned());
+        let arrivals = options.open_loop().map(|open_loop| open_loop.arrivals.name().to_owned());
         let is_replay = options.recording.is_some();
 
         Parameters {
@@ -252,11 +252,11 @@ pub(crate) struct LoadReport {
     /// have waited while the server was slow.
     #[serde(rename = "loop")]
     pub loop_kind: String,
-    /// Reasons why the figures cannot be used as they are.
+    /// Reasons why the metrics cannot be used as they are.
     pub problems: Vec<Problem>,
-    /// Conditions that make the figures misleading.
+    /// Conditions that make the metrics misleading.
     pub warnings: Vec<String>,
-    /// True if an interrupt ended the run early. The figures are those of the time until then.
+    /// True if an interrupt ended the run early. The metrics are those of the time until then.
     pub interrupted: bool,
     /// `ops` per second.
     pub ops_per_s: f64,
@@ -540,9 +540,12 @@ pub(crate) mod tests {
             tally.answered(&request, n * 1000);
         }
         let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set };
-        (0..3).for_each(|_| tally.refused(&request, -101, SECOND + 7_000));
+        for _ in 0..3 {
+            tally.refused(&request, -101, SECOND + 7_000);
+        }
         tally.threads.push(ThreadTime { cpu_ns: 3_250_000, core_wait_ns: None });
         change(&mut tally);
+
         let parameters = Parameters {
             operations: None,
             workload: "mixed".into(),
@@ -578,11 +581,14 @@ pub(crate) mod tests {
             workers: Vec::new(),
             parameters,
         };
+
         let interval_samples =
             tally.past_intervals(2 * SECOND).iter().map(|interval| IntervalSample::of(interval, &window)).collect();
-        let (mode, slowest_writes) = (Some("standalone".into()), slow_writes::tests::example());
+        let mode = Some("standalone".into());
+        let slowest_writes = slow_writes::tests::example();
         let server = Server { address: "h:2181".into(), mode, slowest_writes, ..Server::default() };
         let server_cpu_us = Some(21_987.0);
+
         let outcome = Outcome::new(
             Measured {
                 tally,
