@@ -101,7 +101,7 @@ corral-bench --help                  list all commands
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
-    if let Some(code) = manuals::write_if_asked(Cli::command) {
+    if let Some(code) = manuals::write_if_requested(Cli::command) {
         return code;
     }
     if std::env::args_os().len() < 2 {

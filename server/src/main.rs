@@ -69,7 +69,7 @@ fn parse_file(text: &str) -> Result<PathBuf, String> {
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
-    if let Some(code) = manuals::write_if_asked(Options::command) {
+    if let Some(code) = manuals::write_if_requested(Options::command) {
         return code;
     }
 

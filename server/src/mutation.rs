@@ -106,11 +106,11 @@ mutations! {
         BoundsAreIgnored,
         NothingIsReaped,
         RefusedRequestsAreDropped,
-        NobodyAsksForRoom,
+        NobodyWaitsForCapacity,
         TheTreeIsFreeBeforeCoresAreTold,
         ReadOnlySessionsStay,
-        DamagedFilesStay,
-        DamagedLogsAreDeletedWithoutASnapshot,
+        CorruptFilesStay,
+        CorruptLogsAreDeletedWithoutASnapshot,
         RequestsKeepTheirClientsNumbers,
         LostVotesAreNotSentAgain,
         ActivityIsLostOnTheWay,
@@ -141,8 +141,11 @@ mutations! {
 impl Mutation {
     /// Mutations that show only while several cores run at once. The simulator runs one turn after the other, so
     /// these have a test of their own (`tests/interleavings`).
-    pub const BETWEEN_CORES: [Mutation; 3] =
-        [Mutation::RefusedRequestsAreDropped, Mutation::NobodyAsksForRoom, Mutation::TheTreeIsFreeBeforeCoresAreTold];
+    pub const BETWEEN_CORES: [Mutation; 3] = [
+        Mutation::RefusedRequestsAreDropped,
+        Mutation::NobodyWaitsForCapacity,
+        Mutation::TheTreeIsFreeBeforeCoresAreTold,
+    ];
 }
 
 /// Returns true if `mutation` is on in this thread.

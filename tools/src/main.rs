@@ -52,7 +52,7 @@ enum Tool {
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
-    if let Some(code) = manuals::write_if_asked(Cli::command) {
+    if let Some(code) = manuals::write_if_requested(Cli::command) {
         return code;
     }
     let tool = match Cli::try_parse() {

@@ -216,7 +216,7 @@ pub struct ScrubStats {
     /// When the last complete check ended, as time since the server's start.
     pub last_pass: Option<Duration>,
     /// Files that were corrupt or missing, also at the start.
-    pub damaged: u64,
+    pub corrupt: u64,
     /// Those of them that a restart does not need any more.
     pub repaired: u64,
 }

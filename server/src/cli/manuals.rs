@@ -12,7 +12,7 @@ use std::{fs, io};
 const OPTION: &str = "--write-manuals";
 
 /// Writes the files if the program's first argument requests that, and then returns its exit code.
-pub fn write_if_asked(command: impl FnOnce() -> Command) -> Option<ExitCode> {
+pub fn write_if_requested(command: impl FnOnce() -> Command) -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != OPTION {
         return None;

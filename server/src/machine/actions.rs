@@ -72,7 +72,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.replica.tick(now.uptime);
 
-        let foreign_servers = self.replica.peer().foreign_servers();
+        let foreign_servers = self.replica.zab().foreign_servers();
         let known_foreign_servers = std::mem::replace(&mut self.peers().foreign_servers, foreign_servers);
         if foreign_servers > known_foreign_servers {
             // That server could win the next election, so this one must know its commit point even after a crash.
@@ -83,9 +83,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     fn on_peer_event(&mut self, now: Now, event: PeerEvent<S>, environment: &mut dyn CoreEnvironment<D, S>) {
         match event {
-            PeerEvent::Vote(from, vote, config, annex) => {
+            PeerEvent::Vote((from, address), vote, config, annex) => {
                 let vote = Notification { config: config.as_deref(), ..vote };
-                self.replica.tell(now.uptime, |peer, out| peer.notified_from(now.uptime, from, &vote, &annex, out));
+                self.replica
+                    .tell(now.uptime, |zab, out| zab.on_notification(now.uptime, from, address, &vote, &annex, out));
             }
             PeerEvent::Duplicate(id, incumbent, rival) => {
                 self.replica
@@ -235,7 +236,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// must wait, because the cores have yet to be told.
     fn must_disconnect_readers(&mut self, link: LinkId) -> bool {
         let Some(peers) = &self.peers else { return false };
-        if self.replica.peer().serves() || peers.arrival.is_some() {
+        if self.replica.zab().serves() || peers.arrival.is_some() {
             return false;
         }
 
@@ -387,7 +388,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.replica.catch_up(&mut tree, zxid, now.uptime);
             self.replica.compare(&tree, now.uptime);
         }
-        if self.replica.peer().learner_master().is_none() {
+        if self.replica.zab().learner_master().is_none() {
             return Ok(());
         }
 

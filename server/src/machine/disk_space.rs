@@ -191,7 +191,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     fn purge_failed(&mut self, error: StorageError) {
         self.reserve(Reservation::default(), false);
         match error {
-            StorageError::Corrupt { file, offset, why } => self.found_damage(vec![Corruption { file, offset, why }]),
+            StorageError::Corrupt { file, offset, why } => self.on_corruption(vec![Corruption { file, offset, why }]),
             error => tracing::warn!("old snapshots are not purged: {error}"),
         }
     }

@@ -196,7 +196,7 @@ fn has_capacity(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
     if is_free() {
         return true;
     }
-    if !mutation::is_on(Mutation::NobodyAsksForRoom) {
+    if !mutation::is_on(Mutation::NobodyWaitsForCapacity) {
         waits.store(true, Ordering::SeqCst);
     }
     // A slot that was freed before the flag was set has caused no wake-up.

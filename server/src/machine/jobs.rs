@@ -23,7 +23,7 @@ pub enum Job {
         /// The wall clock in ms.
         wall_ms: i64,
         /// Corrupt snapshots that this one replaces.
-        damaged: Vec<PathBuf>,
+        corrupt: Vec<PathBuf>,
     },
     /// Write down how far the log has reached, and its commit point. It has no result, and may fail without
     /// consequences.
@@ -54,7 +54,7 @@ pub enum ScrubEvent {
     /// A file was read: its number of bytes.
     Read(u64),
     /// A file is corrupt.
-    Damaged(Corruption),
+    Corrupt(Corruption),
     /// All files were checked.
     Ended,
 }

@@ -206,9 +206,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     fn begin_snapshot(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         let applied = self.exchange.tree.read().last_applied();
-        let damaged = self.scrubbing.corrupt_snapshots();
+        let corrupt = self.scrubbing.corrupt_snapshots();
         let dir = self.history.snapshots().clone();
-        if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, damaged }) {
+        if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, corrupt }) {
             return;
         }
 

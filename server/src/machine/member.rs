@@ -61,8 +61,10 @@ pub struct MemberOptions {
     pub log: LogOptions,
     /// Where and how snapshots are written.
     pub snapshots: SnapshotOptions,
-    /// Upper bounds for the transactions and the log bytes between two snapshots.
-    pub snapshot_after: (u64, u64),
+    /// The upper bound for the transactions between two snapshots.
+    pub snapshot_after_txns: u64,
+    /// The upper bound for the log bytes between two snapshots.
+    pub snapshot_after_bytes: u64,
     /// The bound for transactions also waits for a log of about the snapshot's size ([`Schedule::wait_for_log`]).
     pub snapshots_follow_size: bool,
     /// When the files of the history are checked.
@@ -139,13 +141,16 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             replica.check_restored(&exchange.tree.read(), exchange.host.uptime());
         }
 
-        let (count, bytes) = options.snapshot_after;
         let links = Links::new(options.piece_max, options.bounds.learner);
         let served = history.recorded_commit_point();
         let mut driver = ReplicaDriver {
             admission: Admission::new(options.bounds, exchange.queues.len()),
             exchange,
-            maintenance: Maintenance::new(Schedule::new(count, bytes, options.seed)),
+            maintenance: Maintenance::new(Schedule::new(
+                options.snapshot_after_txns,
+                options.snapshot_after_bytes,
+                options.seed,
+            )),
             scrubbing: Scrubbing::new(options.scrub, options.seed),
             retention: Retention::default(),
             disk_space: DiskSpace::default(),

@@ -2,8 +2,8 @@
 //!
 //! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`ReplicaDriver`], which owns the
 //! [`Replica`]. The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
-//! ([`corral_zab::Peer`]), performs no I/O, and only emits actions. The driver feeds it messages from other servers and
-//! requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
+//! ([`corral_zab::ZabPeer`]), performs no I/O, and only emits actions. The driver feeds it messages from other servers
+//! and requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
 //! carries out those actions. A *link* is a connection between a leader and a learner, and a server's *history* is its
 //! log and snapshots.
 //!
@@ -191,7 +191,7 @@ pub struct CoreMachine<D: Disk, S> {
     /// The clients of this core.
     pub clients: Clients,
     /// The member of the ensemble; only on `core-0`.
-    pub member: Option<ReplicaDriver<D, S>>,
+    pub driver: Option<ReplicaDriver<D, S>>,
     /// How often the replica is told which sessions were active, and when it is told next.
     activity_interval: Duration,
     next_activity_report: Duration,
@@ -209,7 +209,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         let clients = Clients::new(exchange, options);
         CoreMachine {
             clients,
-            member: driver,
+            driver,
             activity_interval: half_tick(tick),
             next_activity_report: Duration::ZERO,
             shutdown: None,
@@ -221,7 +221,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// runs. The worker first receives the queued replies and watch events of all transactions that have been applied
     /// to the tree.
     pub fn with_tree<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
-        match &mut self.member {
+        match &mut self.driver {
             Some(driver) => self.clients.with_replica(driver.direct_port(now), work),
             None => self.clients.with_queue(now, work),
         }
@@ -229,14 +229,14 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// A link is readable or writable. `half_closed` means that the other side will send no more.
     pub fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
-        if let Some(driver) = &mut self.member {
+        if let Some(driver) = &mut self.driver {
             driver.link_event(link, readable, half_closed);
         }
     }
 
     /// A learner may have connected: the next turn accepts it.
     pub fn learner_waiting(&mut self) {
-        if let Some(driver) = &mut self.member {
+        if let Some(driver) = &mut self.driver {
             driver.mark_accept_ready();
         }
     }
@@ -251,7 +251,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             self.next_activity_report = now.uptime + self.activity_interval;
         }
 
-        match &mut self.member {
+        match &mut self.driver {
             Some(driver) => Self::drive_replica(driver, &mut self.clients, is_activity_due, now, environment)?,
             None => self.clients.hand_over_activity(is_activity_due),
         }
@@ -328,7 +328,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // work*, such as a huge getChildren reply.
         let has_long_work = self.clients.worker.has_long_work();
         if (self.clients.worker.dirty() > 0 || has_long_work)
-            && let Some(driver) = &mut self.member
+            && let Some(driver) = &mut self.driver
         {
             driver.start_queued_writes();
         }
@@ -351,13 +351,13 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// The current size and the limit of each buffer for clients and peers.
     pub fn held(&self) -> impl Iterator<Item = BudgetState> {
-        let of_driver = self.member.iter().flat_map(|driver| driver.held_for_learners().chain([driver.backlog()]));
+        let of_driver = self.driver.iter().flat_map(|driver| driver.held_for_learners().chain([driver.backlog()]));
         self.clients.held().chain(of_driver)
     }
 
     /// Returns true if another turn would find work at once that no event announces.
     pub fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
-        match &self.member {
+        match &self.driver {
             // `local_writes` queues the writes of this core's clients that are waiting for admission.
             Some(driver) => self.clients.has_work(Some(&driver.admission.local_writes)) || driver.has_work(environment),
             None => self.clients.has_work(None),
@@ -366,7 +366,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
-        let deadline = self.member.as_ref().and_then(ReplicaDriver::deadline);
+        let deadline = self.driver.as_ref().and_then(ReplicaDriver::deadline);
         deadline.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
     }
 }

@@ -87,7 +87,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let segments = self.segment_paths();
         self.close_log(environment)?;
         let committed = self.known_committed()?;
-        if self.replica.peer().loss(committed, upto) == Loss::Committed {
+        if self.replica.zab().loss(committed, upto) == Loss::Committed {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let log = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
@@ -136,10 +136,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             restore(&snapshots.dir, &log.dir, *seed, &mut observer)
         })?;
 
-        let corruptions = restored.damage();
+        let corruptions = restored.corruptions();
         *self.exchange.tree.write() = restored.tree;
         self.open_log(&restored.recovered, environment)?;
-        self.found_damage(corruptions);
+        self.on_corruption(corruptions);
         Ok(restored.recovered.last)
     }
 
@@ -226,7 +226,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         let is_unrecognized = match replaced {
             Some(sample) => !sample.is_continued_by(&tree),
-            None => !self.replica.peer().shares_cluster_id_with_leader(),
+            None => !self.replica.zab().shares_cluster_id_with_leader(),
         };
         if is_unrecognized && self.was_standalone() {
             return Err(self.standalone_data_refusal());
@@ -317,8 +317,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
 
         let committed = self.known_committed()?;
-        let why = match self.replica.peer().loss(committed, zxid) {
-            _ if self.replica.peer().has_diverged() => "this server's tree had diverged from the leader's",
+        let why = match self.replica.zab().loss(committed, zxid) {
+            _ if self.replica.zab().has_diverged() => "this server's tree had diverged from the leader's",
             Loss::Committed => {
                 environment.observe(TurnEvent::LosesCommitted(zxid));
                 "the leader does not have this server's data: it lacks committed transactions, so one of the two has \

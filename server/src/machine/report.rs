@@ -20,7 +20,7 @@ fn replication_lag(proposed: Zxid, acknowledged: Zxid) -> u32 {
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// From a leader or an observer master: its learners.
     fn learners(&self) -> Vec<LearnerReport> {
-        let Some(leadership) = self.replica.peer().learner_master() else { return Vec::new() };
+        let Some(leadership) = self.replica.zab().learner_master() else { return Vec::new() };
         let Some(peers) = &self.peers else { return Vec::new() };
 
         let mut learners = Vec::new();
@@ -52,8 +52,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let now = self.exchange.host.uptime();
 
         ReplicaReport {
-            state: if self.replica.peer().is_stale() { None } else { self.replica.state() },
-            leader: self.replica.peer().leader(),
+            state: if self.replica.zab().is_stale() { None } else { self.replica.state() },
+            leader: self.replica.zab().leader(),
             phase: self.replica.phase(),
             elections: self.replica.elections().clone(),
             learners: self.learners(),
@@ -77,8 +77,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             diff_syncs: stats.diff_syncs,
             snapshot_syncs: stats.snapshot_syncs,
             pending_syncs: self.replica.pending_syncs(),
-            duplicate_ids: self.replica.peer().duplicates(),
-            foreign_servers: self.replica.peer().foreign_servers(),
+            duplicate_ids: self.replica.zab().duplicates(),
+            foreign_servers: self.replica.zab().foreign_servers(),
             name_cache_bytes: tree.name_cache_bytes(),
             handshakes_awaiting_commit: self.replica.handshakes_awaiting_commit(),
             digest_mismatches: tree.differences(),

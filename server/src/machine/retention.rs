@@ -98,7 +98,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// The zxid after which the learners that are being synchronized need the log.
     fn needed_by_learners(&self) -> Option<Zxid> {
-        self.replica.peer().learner_master().and_then(Leadership::needed_from)
+        self.replica.zab().learner_master().and_then(Leadership::needed_from)
     }
 
     /// Bytes of the log that are kept only for learners.

@@ -109,8 +109,8 @@ impl Scrubbing {
     fn found(&mut self, event: ScrubEvent, now: Duration) -> bool {
         match event {
             ScrubEvent::Read(bytes) => self.stats.read_bytes += bytes,
-            ScrubEvent::Damaged(_) if mutation::is_on(Mutation::DamagedFilesStay) => {}
-            ScrubEvent::Damaged(corruption) => {
+            ScrubEvent::Corrupt(_) if mutation::is_on(Mutation::CorruptFilesStay) => {}
+            ScrubEvent::Corrupt(corruption) => {
                 tracing::error!("{corruption}. No data is lost: a new snapshot replaces this file");
                 return self.replace(corruption.file);
             }
@@ -126,7 +126,7 @@ impl Scrubbing {
     /// Begins to replace a file. Returns true if the log must continue in a new segment.
     fn replace(&mut self, file: PathBuf) -> bool {
         let is_snapshot = snapshot::start(&file).is_some();
-        self.stats.damaged += 1;
+        self.stats.corrupt += 1;
         self.corrupt_files.push(file);
         self.is_replaced = false;
 
@@ -148,7 +148,7 @@ impl Scrubbing {
     /// The log continues in a new segment after this transaction.
     fn renewed(&mut self, after: Zxid) {
         if self.repair == Repair::Renewing {
-            let deletes_now = mutation::is_on(Mutation::DamagedLogsAreDeletedWithoutASnapshot);
+            let deletes_now = mutation::is_on(Mutation::CorruptLogsAreDeletedWithoutASnapshot);
             self.repair = if deletes_now { Repair::Deleting(after) } else { Repair::Covering(Some(after)) };
         }
     }
@@ -214,9 +214,9 @@ impl Scrubbing {
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Takes corruption that was found at the start.
-    pub fn found_damage(&mut self, corruptions: Vec<Corruption>) {
+    pub fn on_corruption(&mut self, corruptions: Vec<Corruption>) {
         for corruption in corruptions {
-            self.scrub_event(ScrubEvent::Damaged(corruption), Duration::ZERO);
+            self.scrub_event(ScrubEvent::Corrupt(corruption), Duration::ZERO);
         }
     }
 
@@ -240,7 +240,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     pub(super) fn scrub_event(&mut self, event: ScrubEvent, now: Duration) {
-        if let ScrubEvent::Damaged(corruption) = &event
+        if let ScrubEvent::Corrupt(corruption) = &event
             && self.is_left(&corruption.file)
         {
             self.open_log_mut().leave(&corruption.file);
@@ -324,7 +324,7 @@ mod tests {
     const OPTIONS: ScrubOptions = ScrubOptions { every: Some(Duration::from_secs(60)), deletes: true };
 
     fn corruption(file: &str) -> ScrubEvent {
-        ScrubEvent::Damaged(Corruption { file: file.into(), offset: 5, why: "wrong".to_owned() })
+        ScrubEvent::Corrupt(Corruption { file: file.into(), offset: 5, why: "wrong".to_owned() })
     }
 
     const SNAPSHOT: &str = "snapshot-0000000000000007";
@@ -343,8 +343,8 @@ mod tests {
         scrubbing.snapshot_begins(Zxid(1));
         scrubbing.snapshot_taken();
         assert_eq!(scrubbing.deadline(), Some(NOW + Duration::from_secs(60)));
-        let ScrubStats { read_bytes, passes, last_pass, damaged, repaired } = scrubbing.stats;
-        assert_eq!((read_bytes, passes, last_pass, damaged, repaired), (100, 1, Some(2 * NOW), 1, 1));
+        let ScrubStats { read_bytes, passes, last_pass, corrupt, repaired } = scrubbing.stats;
+        assert_eq!((read_bytes, passes, last_pass, corrupt, repaired), (100, 1, Some(2 * NOW), 1, 1));
         let never = Scrubbing::new(ScrubOptions { every: None, ..OPTIONS }, 1);
         assert_eq!(never.deadline(), None);
     }

@@ -42,7 +42,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         self.clients.worker.begin_shutdown();
         // The next turn reports the last activity of this core's clients, which a follower passes on to its leader.
         self.next_activity_report = now.uptime;
-        if let Some(driver) = &mut self.member
+        if let Some(driver) = &mut self.driver
             && !mutation::is_on(Mutation::SessionsExpireDuringShutdown)
         {
             driver.no_expiry_before = Duration::MAX;
@@ -68,7 +68,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         let is_drained = are_others_done && self.is_drained();
         let Some(Shutdown { deadline, barrier }) = &mut self.shutdown else { return false };
         if is_drained {
-            let Some(driver) = &self.member else { return true };
+            let Some(driver) = &self.driver else { return true };
             let barrier = *barrier.get_or_insert(driver.replica.epochs().last);
             if driver.has_completed(barrier) {
                 return true;
@@ -76,7 +76,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         }
 
         let is_late = now.uptime >= *deadline;
-        if is_late && self.member.is_some() {
+        if is_late && self.driver.is_some() {
             tracing::warn!("the shutdown timed out after {} s; the remaining requests get no reply", TIMEOUT.as_secs());
         }
         is_late

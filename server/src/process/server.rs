@@ -164,7 +164,7 @@ impl Server {
         seed: u64,
     ) -> Result<Server, String> {
         let Opened { store, restored, listeners, own, certificates, peer_certificates, logins } = opened;
-        let corruptions = restored.damage();
+        let corruptions = restored.corruptions();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
         let membership = membership.map(|(members, (epochs, ports, handshake))| MemberStartup {

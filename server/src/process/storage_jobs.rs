@@ -102,10 +102,10 @@ fn snapshot(
     let exchange = &shared.exchange;
     let keep = shared.config.snapshots.retain;
     match job {
-        Job::Snapshot { dir, wall_ms, damaged } => {
+        Job::Snapshot { dir, wall_ms, corrupt } => {
             let is_durable = |upto| exchange.is_durable(upto);
             let taken = match dir.check() {
-                Ok(()) => take_snapshot(options, &exchange.tree, is_durable, &damaged, keep, wall_ms, run.cancel),
+                Ok(()) => take_snapshot(options, &exchange.tree, is_durable, &corrupt, keep, wall_ms, run.cancel),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             Some(JobEvent::Snapshot(taken))
@@ -156,7 +156,7 @@ fn check_all(order: ScrubOrder, snapshots: &Path, mut series: Series, run: &Run<
         }
 
         match found {
-            Ok(Some(corruption)) => run.report(ScrubEvent::Damaged(corruption)),
+            Ok(Some(corruption)) => run.report(ScrubEvent::Corrupt(corruption)),
             Ok(None) => {}
             Err(error) => tracing::warn!("a file could not be checked: {error}"),
         }

@@ -7,7 +7,7 @@
 
 use corral_proto::Zxid;
 use corral_zab::message::{Message, Record};
-use corral_zab::{Action, LinkId, Peer};
+use corral_zab::{Action, LinkId, ZabPeer};
 
 /// The actions that have not been executed yet.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl ActionQueue {
     }
 
     /// Reports a logged record to ZAB. The resulting actions only send the proposal, so they need no dispatch.
-    pub(super) fn broadcast(&mut self, zab: &mut Peer, zxid: Zxid, record: Record) {
+    pub(super) fn broadcast(&mut self, zab: &mut ZabPeer, zxid: Zxid, record: Record) {
         zab.logged(zxid, record, &mut self.for_caller);
     }
 

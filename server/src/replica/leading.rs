@@ -15,7 +15,7 @@ use crate::requests::session::{ConnId, Sessions};
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::message::Message;
-use corral_zab::{LinkId, Peer, PeerOptions};
+use corral_zab::{LinkId, PeerOptions, ZabPeer};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ impl LeaderState {
     }
 
     /// Sends the replies to the revalidations that wait for no proposal any more.
-    pub(super) fn answer_renewals(&mut self, zab: &Peer, actions: &mut ActionQueue) {
+    pub(super) fn answer_renewals(&mut self, zab: &ZabPeer, actions: &mut ActionQueue) {
         // The mutation stands for the whole bug: a request of an earlier connection takes the place of a later one.
         let proposed = if mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
             Zxid(i64::MAX)

@@ -2,7 +2,7 @@
 //! durability notices and the time. Its output is log records, actions, commits and replies. It opens no
 //! socket and no file, and it reads no clock and no random source.
 //!
-//! The protocol is a [`Peer`]. The replica adds the tree and the sessions. A standalone server always leads, and its
+//! The protocol is a [`ZabPeer`]. The replica adds the tree and the sessions. A standalone server always leads, and its
 //! writes take the same path. This file applies committed transactions, and three others handle the events:
 //!
 //! - `protocol` drives ZAB and follows its changes of role;
@@ -78,7 +78,7 @@ use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
-use corral_zab::{Action, Membership, Peer, PeerOptions};
+use corral_zab::{Action, Membership, PeerOptions, ZabPeer};
 use following::{FollowerState, RequestNumbers};
 use leading::LeaderState;
 use outbox::Outbox;
@@ -112,7 +112,7 @@ pub struct ReplicaOptions {
     pub membership: Membership,
     /// Whether a leader also serves clients (`leaderServes`).
     pub leader_serves: bool,
-    /// See [`Peer::enable_early_commit`].
+    /// See [`ZabPeer::enable_early_commit`].
     pub early_commit: bool,
     /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
     pub read_only_after: Option<Duration>,
@@ -155,7 +155,7 @@ enum Role {
 /// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
-    zab: Peer,
+    zab: ZabPeer,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
     serving: bool,
@@ -237,7 +237,8 @@ impl Replica {
         now: Duration,
     ) -> Replica {
         let mut actions = ActionQueue::default();
-        let mut zab = Peer::new(options.peer, options.membership.clone(), epochs, history, now, actions.step_output());
+        let mut zab =
+            ZabPeer::new(options.peer, options.membership.clone(), epochs, history, now, actions.step_output());
         if options.early_commit {
             zab.enable_early_commit();
         }
@@ -519,7 +520,7 @@ impl Replica {
         self.actions.has_unstored_membership()
     }
 
-    /// See [`Peer::take_credentials`].
+    /// See [`ZabPeer::take_credentials`].
     pub fn take_credentials(&mut self) -> Option<Credentials> {
         self.zab.take_credentials()
     }
@@ -546,7 +547,7 @@ impl Replica {
     }
 
     /// The state machine of the protocol.
-    pub fn peer(&self) -> &Peer {
+    pub fn zab(&self) -> &ZabPeer {
         &self.zab
     }
 
@@ -555,7 +556,7 @@ impl Replica {
         self.zab.epochs()
     }
 
-    /// When this member must stop serving unless its lease is renewed ([`Peer::lease_end`]).
+    /// When this member must stop serving unless its lease is renewed ([`ZabPeer::lease_end`]).
     pub fn lease_end(&self) -> Option<Duration> {
         if self.serving { self.zab.lease_end() } else { None }
     }

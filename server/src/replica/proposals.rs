@@ -14,7 +14,7 @@ use crate::requests::{ReadsWithWrite, prefetch};
 use bytes::Bytes;
 use corral_engine::Tree;
 use corral_proto::Zxid;
-use corral_zab::Peer;
+use corral_zab::ZabPeer;
 use std::collections::VecDeque;
 
 /// A lone transaction below this size has too few lookups for their cache misses to overlap, so it is not prefetched.
@@ -72,7 +72,7 @@ impl Proposals {
     }
 
     /// Returns true if the oldest proposal is ready to be applied.
-    pub(super) fn can_apply(&self, zab: &Peer) -> bool {
+    pub(super) fn can_apply(&self, zab: &ZabPeer) -> bool {
         let Some(oldest) = self.queue.front() else { return false };
         oldest.zxid <= zab.committed() && (!self.waits_for_log || oldest.zxid <= zab.durable_upto())
     }

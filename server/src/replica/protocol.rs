@@ -1,4 +1,4 @@
-//! Drives the [`Peer`]: passes events to it, and carries out those of its actions that concern the log, the sessions
+//! Drives the [`ZabPeer`]: passes events to it, and carries out those of its actions that concern the log, the sessions
 //! and the clients. All other actions are left for the caller ([`Replica::take_actions`]).
 //!
 //! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients
@@ -18,12 +18,12 @@ use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::peer::{Notification, PacketKind, PeerState};
 use corral_proto::{ServerId, SessionId, TxnHeader, Zxid};
 use corral_zab::message::{Extension, Message};
-use corral_zab::{Action, LinkId, LogState, Peer, Transition};
+use corral_zab::{Action, LinkId, LogState, Transition, ZabPeer};
 use std::time::Duration;
 
 impl Replica {
     /// Runs a `step` of the peer that appends nothing to the log, and carries out its actions.
-    pub(super) fn step<R>(&mut self, now: Duration, step: impl FnOnce(&mut Peer, &mut Vec<Action>) -> R) -> R {
+    pub(super) fn step<R>(&mut self, now: Duration, step: impl FnOnce(&mut ZabPeer, &mut Vec<Action>) -> R) -> R {
         self.step_with_log(None, now, step)
     }
 
@@ -31,7 +31,7 @@ impl Replica {
         &mut self,
         mut log: Option<&mut GroupCommit>,
         now: Duration,
-        step: impl FnOnce(&mut Peer, &mut Vec<Action>) -> R,
+        step: impl FnOnce(&mut ZabPeer, &mut Vec<Action>) -> R,
     ) -> R {
         let result = step(&mut self.zab, self.actions.step_output());
         if !self.actions.step_output().is_empty() {
@@ -251,37 +251,37 @@ impl Replica {
         self.zab.deadline().into_iter().chain(self.read_only.deadline(&self.zab)).min()
     }
 
-    /// Passes an event to the peer that concerns neither the log nor the tree, such as [`Peer::accepted`].
-    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut Peer, &mut Vec<Action>)) {
+    /// Passes an event to the peer that concerns neither the log nor the tree, such as [`ZabPeer::accepted`].
+    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
         self.step(now, event);
     }
 
-    /// See [`Peer::durable`].
+    /// See [`ZabPeer::durable`].
     pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
         self.step_with_log(Some(log), now, |zab, out| zab.durable(now, durable, out));
     }
 
-    /// See [`Peer::log_is`].
+    /// See [`ZabPeer::log_is`].
     pub fn log_is(&mut self, now: Duration, state: LogState) {
         self.step(now, |zab, out| zab.log_is(now, state, out));
     }
 
-    /// See [`Peer::notified`].
+    /// See [`ZabPeer::notified`].
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
         self.step(now, |zab, out| zab.notified(now, from, notification, out));
     }
 
-    /// See [`Peer::dialed`].
+    /// See [`ZabPeer::dialed`].
     pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>) {
         self.step(now, |zab, out| zab.dialed(now, to, link, out));
     }
 
-    /// See [`Peer::accepted`].
+    /// See [`ZabPeer::accepted`].
     pub fn accepted(&mut self, now: Duration, link: LinkId) {
         self.step(now, |zab, out| zab.accepted(now, link, out));
     }
 
-    /// See [`Peer::lost`].
+    /// See [`ZabPeer::lost`].
     pub fn lost(&mut self, now: Duration, link: LinkId, why: &str) {
         self.step(now, |zab, out| zab.lost(now, link, why, out));
     }
@@ -307,19 +307,19 @@ impl Replica {
         self.withhold_tree();
     }
 
-    /// See [`Peer::truncated`].
+    /// See [`ZabPeer::truncated`].
     pub fn truncated(&mut self, end: Zxid) {
         self.zab.truncated(end);
         self.proposals.clear();
     }
 
-    /// See [`Peer::reloaded`].
+    /// See [`ZabPeer::reloaded`].
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
         self.proposals.clear();
         self.step(now, |zab, out| zab.reloaded(now, end, out))
     }
 
-    /// See [`Peer::truncation_refused`].
+    /// See [`ZabPeer::truncation_refused`].
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
         self.proposals.clear();
         self.step(now, |zab, out| zab.truncation_refused(now, end, why, out));

@@ -15,7 +15,7 @@
 //! **Not here**: closing connections ([`super::protocol`]), handshakes and reads ([`crate::clients::worker`]).
 
 use corral_proto::Zxid;
-use corral_zab::Peer;
+use corral_zab::ZabPeer;
 use std::time::Duration;
 
 /// The state of the read-only service.
@@ -45,7 +45,7 @@ impl ReadOnlyMode {
     }
 
     /// This member has no quorum from now on. Its tree is the one that it has served or restored.
-    pub(super) fn schedule(&mut self, zab: &Peer, now: Duration) {
+    pub(super) fn schedule(&mut self, zab: &ZabPeer, now: Duration) {
         let has_history = zab.epochs().current > 0 || zab.epochs().last > Zxid::ZERO;
         let may_serve = has_history && !zab.is_lost() && !zab.has_diverged();
         self.state = match self.delay {
@@ -60,7 +60,7 @@ impl ReadOnlyMode {
     }
 
     /// The time at which the service begins. `None` if this member is synchronizing or serves, or if it does not begin.
-    pub(super) fn deadline(&self, zab: &Peer) -> Option<Duration> {
+    pub(super) fn deadline(&self, zab: &ZabPeer) -> Option<Duration> {
         match self.state {
             State::From(at) if !zab.serves() => Some(at),
             _ => None,
@@ -69,7 +69,7 @@ impl ReadOnlyMode {
 
     /// Begins the service if its deadline has passed. Returns true if it did: the caller must close all connections.
     #[must_use]
-    pub(super) fn begin_if_due(&mut self, zab: &Peer, now: Duration) -> bool {
+    pub(super) fn begin_if_due(&mut self, zab: &ZabPeer, now: Duration) -> bool {
         let is_due = self.deadline(zab).is_some_and(|at| at <= now);
         if is_due {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");

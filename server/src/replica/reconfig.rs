@@ -7,7 +7,7 @@
 use crate::mutation::{self, Mutation};
 use corral_engine::Tree;
 use corral_proto::{ErrorCode, OpCode, Request, SessionId, Zxid};
-use corral_zab::{Configuration, Membership, Peer};
+use corral_zab::{Configuration, Membership, ZabPeer};
 use std::sync::Arc;
 
 /// The text in `/zookeeper/config`, if a reconfiguration has written it.
@@ -29,7 +29,7 @@ pub fn with_logged_change(stored: Membership, tree: &Tree, epoch: u32) -> Member
 }
 
 /// Returns the configuration that a `reconfig` request leads to, if the protocol allows that change.
-pub(super) fn check_reconfig(zab: &Peer, session: SessionId, body: &[u8]) -> Result<Configuration, ErrorCode> {
+pub(super) fn check_reconfig(zab: &ZabPeer, session: SessionId, body: &[u8]) -> Result<Configuration, ErrorCode> {
     let Ok(Request::Reconfig(request)) = Request::decode(OpCode::Reconfig, body) else {
         return Err(ErrorCode::MarshallingError);
     };
@@ -46,7 +46,7 @@ pub(super) fn check_reconfig(zab: &Peer, session: SessionId, body: &[u8]) -> Res
 /// Writes the committed configuration into the tree, unless its transaction is yet to be applied. A pending change
 /// that the tree has applied stays, because a learner that gets a snapshot of this tree must store that change
 /// first.
-pub(super) fn publish_members(zab: &Peer, tree: &mut Tree) {
+pub(super) fn publish_members(zab: &ZabPeer, tree: &mut Tree) {
     let options = zab.options();
     if options.is_standalone {
         return;

@@ -12,7 +12,7 @@ use crate::stages::distribution::Tally;
 use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
 use corral_proto::{SessionId, Zxid};
-use corral_zab::{LinkId, Peer, Phase};
+use corral_zab::{LinkId, Phase, ZabPeer};
 use std::time::Duration;
 
 /// Counters since the start. Times are in µs.
@@ -110,7 +110,7 @@ impl StatsRecorder {
     }
 
     /// Records that a learner has acknowledged everything up to `zxid`.
-    pub(super) fn on_acknowledged(&mut self, zab: &Peer, link: LinkId, zxid: Zxid, now: Now) {
+    pub(super) fn on_acknowledged(&mut self, zab: &ZabPeer, link: LinkId, zxid: Zxid, now: Now) {
         let Some(leadership) = zab.leadership() else { return };
         // Only voters are counted, so their number is limited.
         if leadership.acknowledged(link).is_some()
@@ -122,7 +122,7 @@ impl StatsRecorder {
     }
 
     /// Records the ages of the transactions that were logged, became durable or were committed since the last call.
-    fn record_ages(&mut self, zab: &Peer, now: Now) {
+    fn record_ages(&mut self, zab: &ZabPeer, now: Now) {
         let position =
             LogPosition { logged: zab.epochs().last, durable: zab.durable_upto(), committed: zab.committed() };
         let times = &mut self.counters.times;

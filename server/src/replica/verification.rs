@@ -16,7 +16,7 @@ use corral_engine::tree::digest::Difference;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
 use corral_zab::message::{Extension, Message};
-use corral_zab::{LinkId, Peer};
+use corral_zab::{LinkId, ZabPeer};
 use std::time::Duration;
 
 /// Returns true if both zxids can name the same state. The beginning of an epoch is no transaction, so it stands for
@@ -59,7 +59,7 @@ impl Verifier {
 
     /// Asserts that `tree` and the transactions that wait for it end where this member says that its history ends, both
     /// in its votes and to its leader.
-    fn check_position(&mut self, tree: &Tree, zab: &Peer, proposals: &Proposals) {
+    fn check_position(&mut self, tree: &Tree, zab: &ZabPeer, proposals: &Proposals) {
         let applied = tree.last_applied();
         let last = zab.epochs().last;
         let is_consistent = match proposals.front() {
@@ -82,7 +82,7 @@ impl Verifier {
     }
 
     /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
-    pub(super) fn with_digest(&self, new_leader: Message, zab: &Peer, proposals: &Proposals) -> Message {
+    pub(super) fn with_digest(&self, new_leader: Message, zab: &ZabPeer, proposals: &Proposals) -> Message {
         if let Some(leadership) = zab.learner_master()
             && let Some(digest) = self.digest_after(leadership.committed(), proposals)
         {

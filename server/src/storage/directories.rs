@@ -167,7 +167,7 @@ impl DirectoryLock {
     /// Records that the log is in `log_home`, and keeps the file.
     fn record(&mut self, log_home: &Path) {
         self.is_temporary = false;
-        if let Err(error) = log_location::note(&self.file, &self.dir, log_home) {
+        if let Err(error) = log_location::record(&self.file, &self.dir, log_home) {
             let path = self.dir.join(log_location::FILE);
             tracing::warn!("cannot write to {}: {error}; backups need --log-dir", path.display());
         }

@@ -151,7 +151,7 @@ impl ChosenMode {
         } else {
             ", so the log uses this mode"
         };
-        tracing::info!("measured the log's disk: {}{others}", trial.figures(chosen));
+        tracing::info!("measured the log's disk: {}{others}", trial.latency_summary(chosen));
         if let Err(error) = trial.keep(&RealFiles, log_home) {
             tracing::warn!("{error}; the log's disk is measured again at the next start");
         }

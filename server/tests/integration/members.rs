@@ -208,7 +208,7 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     ensemble.start(3, &CORRAL);
     ensemble.await_all();
     let restored = Zxid::new(1, 2);
-    from_backup::note(&RealFiles, ensemble.dir(1), restored).unwrap();
+    from_backup::record(&RealFiles, ensemble.dir(1), restored).unwrap();
     let words = format!("was restored from a backup, up to {restored}. It has now been synchronized");
     for _ in 0..2 {
         ensemble.start(1, &CORRAL);

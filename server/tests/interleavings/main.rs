@@ -68,8 +68,8 @@ static CASES: [Case; 16] = [
     // The server cannot split a multi: one call applies it, and has the lock. So here the client splits it.
     finds("R4: ", "multis_in_two_parts", two_writes, || ()),
     finds("deadlock", "refused_requests_that_are_dropped", many_requests, || turn_on(RefusedRequestsAreDropped)),
-    finds("deadlock", "requests_that_never_ask_for_room", many_requests, || turn_on(NobodyAsksForRoom)),
-    finds("deadlock", "deliveries_that_never_ask_for_room", many_deliveries, || turn_on(NobodyAsksForRoom)),
+    finds("deadlock", "requests_that_never_ask_for_room", many_requests, || turn_on(NobodyWaitsForCapacity)),
+    finds("deadlock", "deliveries_that_never_ask_for_room", many_deliveries, || turn_on(NobodyWaitsForCapacity)),
 ];
 
 fn turn_on(mutation: Mutation) {

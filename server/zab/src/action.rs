@@ -1,4 +1,4 @@
-//! What a [`Peer`](crate::Peer) tells its driver to do.
+//! What a [`ZabPeer`](crate::ZabPeer) tells its driver to do.
 //!
 //! **Invariant**: the driver carries out actions in order. What one of them stores is durable before the next one
 //! starts. The exception is [`Action::Append`], whose durability is reported later.
@@ -28,18 +28,18 @@ pub enum Action {
     /// Send this notification to another member over the election port, with the text of the committed configuration.
     /// It may be lost.
     Notify(ServerId, Notification<'static>),
-    /// Connect to this port of a member. Report the result with [`Peer::dialed`](crate::Peer::dialed).
+    /// Connect to this port of a member. Report the result with [`ZabPeer::dialed`](crate::ZabPeer::dialed).
     Dial(ServerId, PeerPort),
     /// Close all links that were accepted, and accept learners on this port from now on, or on none.
     Listen(Option<PeerPort>),
     /// Send this packet over a link.
     Send(LinkId, Message),
     /// Send `SNAP` and a snapshot of the tree over a link. The tree must have this transaction, and may have later
-    /// ones. Then call [`Peer::streamed`](crate::Peer::streamed).
+    /// ones. Then call [`ZabPeer::streamed`](crate::ZabPeer::streamed).
     Snapshot(LinkId, Zxid),
-    /// Send a range of the log on disk over a link, and then call [`Peer::streamed`](crate::Peer::streamed). If it
-    /// fails before anything was sent, call [`Peer::log_lacks`](crate::Peer::log_lacks), otherwise
-    /// [`Peer::log_failed`](crate::Peer::log_failed).
+    /// Send a range of the log on disk over a link, and then call [`ZabPeer::streamed`](crate::ZabPeer::streamed). If
+    /// it fails before anything was sent, call [`ZabPeer::log_lacks`](crate::ZabPeer::log_lacks), otherwise
+    /// [`ZabPeer::log_failed`](crate::ZabPeer::log_failed).
     SendLogRange(LinkId, LogRange),
     /// Send what is queued on a link if that is possible at once, and close it, for this reason.
     Drop(LinkId, String),
@@ -49,23 +49,24 @@ pub enum Action {
     AdoptEpoch(u32),
     /// Store this membership, and use its addresses from now on.
     StoreMembership(Membership),
-    /// Append this valid transaction to the log. Then call [`Peer::logged`](crate::Peer::logged), and later
-    /// [`Peer::durable`](crate::Peer::durable).
+    /// Append this valid transaction to the log. Then call [`ZabPeer::logged`](crate::ZabPeer::logged), and later
+    /// [`ZabPeer::durable`](crate::ZabPeer::durable).
     Append(Zxid, Bytes),
     /// Truncate the log to this transaction and restore the tree from it. Then call
-    /// [`Peer::truncated`](crate::Peer::truncated) or [`Peer::truncation_refused`](crate::Peer::truncation_refused).
+    /// [`ZabPeer::truncated`](crate::ZabPeer::truncated) or
+    /// [`ZabPeer::truncation_refused`](crate::ZabPeer::truncation_refused).
     Truncate(Zxid),
     /// Load the snapshot of this transaction, which follows on this link. It replaces the tree, the snapshots and the
-    /// log. Call [`Peer::snapshot_arrived`](crate::Peer::snapshot_arrived) before it is stored, and
-    /// [`Peer::loaded`](crate::Peer::loaded) when it is durable.
+    /// log. Call [`ZabPeer::snapshot_arrived`](crate::ZabPeer::snapshot_arrived) before it is stored, and
+    /// [`ZabPeer::loaded`](crate::ZabPeer::loaded) when it is durable.
     Load(LinkId, Zxid),
     /// Compare the tree after this transaction with the digest of the leader on this link. Then call
-    /// [`Peer::verified`](crate::Peer::verified) or [`Peer::diverged`](crate::Peer::diverged).
+    /// [`ZabPeer::verified`](crate::ZabPeer::verified) or [`ZabPeer::diverged`](crate::ZabPeer::diverged).
     Verify(LinkId, Zxid, TreeDigest),
     /// Apply what is committed, and start to serve clients.
     Serve,
-    /// Everything up to here is committed. Apply it, and call [`Peer::applied`](crate::Peer::applied). On a leader it
-    /// may not be durable yet, because a quorum of others can be faster.
+    /// Everything up to here is committed. Apply it, and call [`ZabPeer::applied`](crate::ZabPeer::applied). On a
+    /// leader it may not be durable yet, because a quorum of others can be faster.
     Commit(Zxid),
     /// A packet about sessions or requests has arrived on this link. The driver handles it.
     Deliver(LinkId, Message),

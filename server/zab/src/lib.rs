@@ -1,9 +1,9 @@
 //! ZAB, the atomic broadcast protocol of Apache ZooKeeper, with dynamic reconfiguration. This crate does no I/O, reads
 //! no clock, and knows nothing of the tree.
 //!
-//! A [`Peer`] is one member of an ensemble. Its driver gives it messages, durability notices and the time, and carries
-//! out the [`Action`]s that it returns. The server, the simulator, the model checker and the protocol lab are such
-//! drivers.
+//! A [`ZabPeer`] is one member of an ensemble. Its driver gives it messages, durability notices and the time, and
+//! carries out the [`Action`]s that it returns. The server, the simulator, the model checker and the protocol lab are
+//! such drivers.
 //!
 //! The leader gives each proposal a zxid. A member acknowledges a proposal when it is durable on that member, and a
 //! proposal is committed when a quorum has acknowledged it. A peer moves between three roles:
@@ -26,14 +26,14 @@
 //! use corral_proto::{ServerId, Zxid};
 //! use corral_zab::committed_log::CommittedLog;
 //! use corral_zab::message::MemberEpochs;
-//! use corral_zab::{Action, Ensemble, Membership, Peer, PeerOptions};
+//! use corral_zab::{Action, Ensemble, Membership, ZabPeer, PeerOptions};
 //! use std::time::Duration;
 //!
 //! let options = PeerOptions::new(ServerId(1), Duration::from_secs(2));
 //! let membership = Membership::of(&Ensemble::of_equals([ServerId(1)]));
 //! let epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
 //! let mut actions = Vec::new();
-//! let mut peer = Peer::new(options, membership, epochs, CommittedLog::new(), Duration::ZERO, &mut actions);
+//! let mut peer = ZabPeer::new(options, membership, epochs, CommittedLog::new(), Duration::ZERO, &mut actions);
 //!
 //! // The driver owns the clock.
 //! let now = peer.deadline().expect("an election is running");
@@ -84,7 +84,10 @@ pub use ensemble::Ensemble;
 pub use leadership::LinkId;
 pub use lineage::Loss;
 pub use membership::Membership;
-pub use peer::{LogState, Peer, PeerOptions, Phase, half_tick};
+pub use peer::{LogState, PeerOptions, Phase, ZabPeer, half_tick};
+
+/// The former name of [`ZabPeer`].
+pub use peer::ZabPeer as Peer;
 
 #[cfg(test)]
 mod exhaustive;

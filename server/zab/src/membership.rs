@@ -29,7 +29,7 @@
 //!
 //! **Invariants**: the committed version never decreases, and a pending version is greater.
 //!
-//! **Not here**: when a configuration is proposed and activated ([`crate::Peer`]), and its files.
+//! **Not here**: when a configuration is proposed and activated ([`crate::ZabPeer`]), and its files.
 
 use crate::configuration::Configuration;
 use crate::ensemble::Ensemble;

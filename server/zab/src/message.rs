@@ -45,7 +45,7 @@ pub enum Extension {
 }
 
 /// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements
-/// ([`crate::Peer::enable_early_commit`]).
+/// ([`crate::ZabPeer::enable_early_commit`]).
 pub(crate) const EARLY_COMMIT: &str = "corral-early-commit";
 
 /// The field in the `ACKEPOCH` of a follower that commits early, if its log has all that it has acknowledged in this

@@ -3,7 +3,7 @@
 //! **Invariant**: the checks run in the order of Apache's `PrepRequestProcessor`, so that a client gets the same error
 //! code.
 //!
-//! **Not here**: the checks that need the leader's state ([`crate::Peer::check_reconfig`]), and the ACL.
+//! **Not here**: the checks that need the leader's state ([`crate::ZabPeer::check_reconfig`]), and the ACL.
 
 use crate::configuration::{Configuration, ConfigurationError, TEXT_MAX, invalid, server_id, server_spec};
 use crate::ensemble::EnsembleError;

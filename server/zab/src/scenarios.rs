@@ -7,7 +7,7 @@
 
 use crate::election::ElectionTimeouts;
 use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, text};
-use crate::{Action, Peer, PeerOptions};
+use crate::{Action, PeerOptions, ZabPeer};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::time::Duration;
@@ -72,7 +72,9 @@ impl Command<'_> {
             "crash" => Step::Crash(id, disk.durable),
             "flush" => Step::Flush(id, disk.log.len()),
             "propose" => Step::Propose(id),
-            "disconnect" => Step::Close(cluster.peer(id).and_then(Peer::learner).expect("it follows").0, End::Master),
+            "disconnect" => {
+                Step::Close(cluster.peer(id).and_then(ZabPeer::learner).expect("it follows").0, End::Master)
+            }
             "time-out" => Step::GiveUp(id),
             _ => panic!("{name} is no command"),
         }

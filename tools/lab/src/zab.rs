@@ -1,4 +1,4 @@
-//! ZAB, run by the code of Corral's server: a [`Peer`].
+//! ZAB, run by the code of Corral's server: a [`ZabPeer`].
 //!
 //! 1. **Election**: members exchange votes until a majority names the one with the newest history.
 //! 2. **Discovery**: that member starts an *epoch* later than all that a majority has promised.
@@ -21,7 +21,7 @@ use corral_proto::{Jute, ServerId, SessionId, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::message::{MemberEpochs, Message as Packet};
-use corral_zab::{Action, Ensemble, LinkId, Membership, Peer, PeerOptions, Phase};
+use corral_zab::{Action, Ensemble, LinkId, Membership, PeerOptions, Phase, ZabPeer};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
@@ -148,7 +148,7 @@ impl Link {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Zab {
     config: MemberConfig,
-    peer: Peer,
+    peer: ZabPeer,
     links: BTreeMap<LinkId, Link>,
     /// First packets that have arrived during the election. A leader may hear of its election later than its followers.
     backlog: BTreeMap<Id, Message>,
@@ -226,7 +226,7 @@ impl Protocol for Zab {
         let mut actions = Vec::new();
         let mut zab = Zab {
             config,
-            peer: Peer::new(options, membership, epochs, history, Duration::ZERO, &mut actions),
+            peer: ZabPeer::new(options, membership, epochs, history, Duration::ZERO, &mut actions),
             links: BTreeMap::new(),
             backlog: BTreeMap::new(),
             log,
@@ -275,7 +275,7 @@ impl Protocol for Zab {
 
     fn tick(&mut self, out: &mut Out) {
         self.now += TICK;
-        self.call(out, Peer::tick);
+        self.call(out, ZabPeer::tick);
     }
 
     fn flushed(&mut self, out: &mut Out) {
@@ -328,7 +328,7 @@ impl Zab {
     }
 
     /// Gives the peer an input, and carries out the resulting actions.
-    fn call(&mut self, out: &mut Out, input: impl FnOnce(&mut Peer, Duration, &mut Vec<Action>)) {
+    fn call(&mut self, out: &mut Out, input: impl FnOnce(&mut ZabPeer, Duration, &mut Vec<Action>)) {
         let mut actions = Vec::new();
         input(&mut self.peer, self.now, &mut actions);
         self.execute(actions, out);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     corral_net::names::need_no_plug_ins();
-    if let Some(code) = manuals::write_if_asked(corral_tools::shell::manual::command) {
+    if let Some(code) = manuals::write_if_requested(corral_tools::shell::manual::command) {
         return code;
     }
     let words: Result<Vec<String>, _> = std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();

@@ -9,7 +9,7 @@
 use super::source::Segment;
 use corral_engine::StorageError;
 use corral_engine::txnlog::Position;
-use corral_engine::txnlog::chain::{BatchRef, Chain, Links};
+use corral_engine::txnlog::chain::{BatchRef, Chain, Links, Location};
 use corral_engine::txnlog::format::{BatchHeader, FIRST_BATCH};
 use corral_engine::txnlog::reader::{LoadedBatch, PartialBatch, Unreadable};
 use corral_proto::{TxnEntry, Zxid};
@@ -243,7 +243,7 @@ impl<'a> Walk<'a> {
     /// When a file cannot be read.
     pub fn from(segments: &'a [Segment], at: Position, prev: BatchRef) -> Result<Walk<'a>, StorageError> {
         let index = segments.iter().position(|segment| segment.number() == at.segment).unwrap_or(segments.len());
-        Ok(Walk { segments, chain: Chain::new(links(segments)?, prev, (index, at.offset)) })
+        Ok(Walk { segments, chain: Chain::starting_at(links(segments)?, prev, Location { index, offset: at.offset }) })
     }
 
     /// The last batch found, or, before the first one, the batch that it must follow.
@@ -253,13 +253,13 @@ impl<'a> Walk<'a> {
 
     /// The place where the next batch would begin in the current segment.
     pub fn stop(&self) -> Option<(&'a Segment, u32)> {
-        let (index, at) = self.chain.stop();
+        let Location { index, offset: at } = self.chain.location();
         self.segments.get(index).map(|segment| (segment, at))
     }
 
     /// The segments that may hold data after the end of the chain, each with the offset where that begins.
     pub fn beyond(&self) -> impl Iterator<Item = (&'a Segment, u32)> + use<'a> {
-        let (first, at) = self.chain.stop();
+        let Location { index: first, offset: at } = self.chain.location();
         let from = move |index| if index == first { at } else { FIRST_BATCH };
         self.segments.iter().enumerate().skip(first).map(move |(index, segment)| (segment, from(index)))
     }

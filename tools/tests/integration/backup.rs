@@ -10,7 +10,7 @@ use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, recover_after, segment};
-use corral_engine::{Damage, Tree, snapshot};
+use corral_engine::{Corruption, Tree, snapshot};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
@@ -527,8 +527,8 @@ fn a_lost_history_is_not_copied() {
     drop(Epochs::open(real(), &data, before.last_applied()).unwrap());
     let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
     let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
-    let corruption = Damage { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
-    quarantine::damaged(&real(), &layout, corruption.into()).unwrap();
+    let corruption = Corruption { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
+    quarantine::corrupt(&real(), &layout, corruption.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
         let run = backup(&data, copies);
         assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");

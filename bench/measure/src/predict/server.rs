@@ -197,7 +197,7 @@ impl Server {
 
     /// Its role; `None` if it serves no clients.
     pub(super) fn role(&self) -> Option<PeerState> {
-        let member = self.machine.member.as_ref().expect("the only core has the member");
+        let member = self.machine.driver.as_ref().expect("the only core has the member");
         member.replica.state().map(|(state, _)| state)
     }
 
@@ -304,7 +304,8 @@ fn member_options(
             compression: Compression::None,
             rate_limit: 0,
         },
-        snapshot_after: (RELEASE_AFTER, 0),
+        snapshot_after_txns: RELEASE_AFTER,
+        snapshot_after_bytes: 0,
         snapshots_follow_size: false,
         scrub: ScrubOptions::default(),
         snapshot_size_factor: None,

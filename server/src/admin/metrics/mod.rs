@@ -472,7 +472,7 @@ fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) ->
         counter(
             "scrub_damaged_files",
             "Log segments and snapshots that were found corrupt or missing.",
-            replica.scrub.damaged,
+            replica.scrub.corrupt,
         ),
         counter("scrub_repaired_files", "Corrupt or missing files replaced by a snapshot.", replica.scrub.repaired),
         histogram("log_write", "Device latency of a log write.", Unit::Time, &times.write),

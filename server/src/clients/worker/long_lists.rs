@@ -166,7 +166,7 @@ impl LongLists {
     /// Accounts for a change of the tree.
     pub(super) fn on_change(&mut self, change: &Change) {
         if let Some(listing) = &mut self.listing {
-            listing.children.note(change, &mut listing.frame);
+            listing.children.on_change(change, &mut listing.frame);
         }
     }
 

@@ -80,7 +80,7 @@ pub(crate) struct Conns {
 
 /// The ring in which the core sleeps, if it does.
 pub(crate) fn ring_of(machine: &mut ProductionMachine) -> Option<&mut Ring> {
-    match machine.member.as_mut().map(ReplicaDriver::disk) {
+    match machine.driver.as_mut().map(ReplicaDriver::disk) {
         Some(Device::Ring(ring)) => Some(ring),
         _ => None,
     }
@@ -293,7 +293,7 @@ impl Conns {
             }
         }
 
-        let sequences = machine.member.as_ref().is_some_and(|driver| driver.replica.peer().leadership().is_some());
+        let sequences = machine.driver.as_ref().is_some_and(|driver| driver.replica.zab().leadership().is_some());
         let mut too_long = None;
         let fed = machine.with_tree(now, |worker, tree, port| {
             let read_at = port.mark();

@@ -144,7 +144,7 @@ impl CoreZeroIo {
 
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut shared.exchange.tree.write(), now.uptime);
         let mut driver = ReplicaDriver::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
-        driver.found_damage(corruptions);
+        driver.on_corruption(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
         driver.identify(rand::rngs::SmallRng::from_os_rng().random());
         Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
@@ -230,7 +230,8 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<BackgroundActiv
             compression: snapshots.compression,
             rate_limit: snapshots.rate_limit,
         },
-        snapshot_after: (snapshots.count, store.snapshot_after_bytes),
+        snapshot_after_txns: snapshots.count,
+        snapshot_after_bytes: store.snapshot_after_bytes,
         snapshots_follow_size: snapshots.follows_size,
         scrub: ScrubOptions { every: config.scrub.every, deletes: snapshots.retain.is_some() },
         snapshot_size_factor: config.snapshot_size_factor,

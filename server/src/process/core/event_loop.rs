@@ -244,7 +244,7 @@ impl Core {
 
     /// Handles the result of the background health check of the data directories, if one has finished.
     fn apply_directory_status(&mut self, now: Now) -> Result<(), String> {
-        if let Some(driver) = &mut self.machine.member
+        if let Some(driver) = &mut self.machine.driver
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
             core_zero_io.apply_directory_status(driver, now).map_err(|error| error.to_string())?;
@@ -253,7 +253,7 @@ impl Core {
     }
 
     fn persist_log_end(&mut self) {
-        if let Some(driver) = &self.machine.member
+        if let Some(driver) = &self.machine.driver
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
             core_zero_io.persist_log_end(driver, self.shared.has_failed.load(Ordering::SeqCst));
@@ -428,12 +428,12 @@ impl Core {
         }
         if self.shared.reports.is_wanted(Extra::ResetCounters, before) {
             worker.reset_counters();
-            if let Some(driver) = &mut self.machine.member {
+            if let Some(driver) = &mut self.machine.driver {
                 driver.reset_counters();
             }
         }
         if self.shared.reports.is_wanted(Extra::Snapshot, before)
-            && let Some(driver) = &mut self.machine.member
+            && let Some(driver) = &mut self.machine.driver
         {
             driver.want_snapshot();
         }
@@ -442,7 +442,7 @@ impl Core {
     fn collect_report(&mut self) -> CoreReport {
         let slowest_writes = self.environment.conns.slowest_writes();
         let clients = &self.machine.clients;
-        let driver = self.machine.member.as_ref();
+        let driver = self.machine.driver.as_ref();
 
         let (conn_count, mut stages) = self.environment.conns.report();
         stages.add(&clients.stages);
@@ -482,7 +482,7 @@ impl Core {
         let utilization = self.utilization.sample(now.uptime, cpu_time);
         self.shared.cores[self.index].utilization.store(utilization, Ordering::Relaxed);
 
-        if let Some(driver) = &self.machine.member
+        if let Some(driver) = &self.machine.driver
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
             core_zero_io.start_housekeeping(driver, now);
@@ -502,7 +502,7 @@ impl Core {
         let others_finished = self.shared.finished.load(Ordering::SeqCst) - usize::from(self.is_finished);
         let may_exit = self.machine.may_exit(now, others_finished >= self.shared.cores.len() - 1);
 
-        let is_finished = may_exit || (self.machine.member.is_none() && self.machine.is_drained());
+        let is_finished = may_exit || (self.machine.driver.is_none() && self.machine.is_drained());
         if is_finished && !self.is_finished {
             self.is_finished = true;
             self.shared.finished.fetch_add(1, Ordering::SeqCst);

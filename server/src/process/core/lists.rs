@@ -102,7 +102,7 @@ impl ListingBuilder {
 
         match part {
             Part::Sessions => {
-                self.lists.sessions = Arc::new(machine.member.as_ref()?.sessions());
+                self.lists.sessions = Arc::new(machine.driver.as_ref()?.sessions());
                 Some(Part::Ephemerals { after: None })
             }
             Part::Ephemerals { after } => {

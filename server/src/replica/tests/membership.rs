@@ -105,6 +105,6 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
             }
         }
         let request = ReconfigRequest { joining, leaving: Some("3"), members: None, version: -1 };
-        assert_eq!(leader.replica.peer().check_reconfig(&request).err().map(|refusal| refusal.code), expected);
+        assert_eq!(leader.replica.zab().check_reconfig(&request).err().map(|refusal| refusal.code), expected);
     }
 }

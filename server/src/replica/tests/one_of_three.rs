@@ -73,7 +73,7 @@ impl TestMember {
 
     /// The other members cast this vote, which ends the election. Returns the member's commands.
     pub(super) fn elect(&mut self, leader: ServerId, epoch: u32, zxid: Zxid) -> Vec<Action> {
-        let round = self.replica.peer().election().round();
+        let round = self.replica.zab().election().round();
         let vote = Vote { leader, zxid, epoch: epoch.into() };
         for other in [2, 3] {
             let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
@@ -151,7 +151,7 @@ impl TestMember {
     fn committed_log_as_leader(mut self, epoch: u32, zxid: Zxid) -> Vec<Zxid> {
         let commands = self.elect(ME, epoch, zxid);
         assert!(commands.contains(&Action::Listen(Some(PeerPort::Quorum))), "{commands:?}");
-        self.replica.peer().leadership().expect("it was elected").history().iter().map(|(zxid, _)| *zxid).collect()
+        self.replica.zab().leadership().expect("it was elected").history().iter().map(|(zxid, _)| *zxid).collect()
     }
 
     pub(super) fn on_message(&mut self, link: LinkId, message: Message) {
@@ -353,7 +353,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     serve_a_difference(&mut member, link, Zxid::new(2, 1));
-    assert!(member.replica.peer().has_diverged(), "it does not serve clients from this tree");
+    assert!(member.replica.zab().has_diverged(), "it does not serve clients from this tree");
     assert!(member.replica.state().is_none(), "it does not serve clients from this tree");
     member.carry_out();
     assert!(!member.is_connected(link));
@@ -365,7 +365,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     assert_eq!(member.replica.epochs().last, had, "its vote still has the end of its log");
     member.tree = Builder::new(1).finish(had, had, None);
     member.replica.loaded();
-    assert!(!member.replica.peer().has_diverged());
+    assert!(!member.replica.zab().has_diverged());
     serve_a_difference(&mut member, link, Zxid::new(2, 2));
     assert!(member.is_connected(link), "it stays connected and logs an error");
     assert!(member.replica.state().is_some(), "it stays connected and logs an error");
@@ -569,7 +569,7 @@ fn a_leader_that_was_paused_until_its_followers_left_gives_up_at_once() {
         // This packet has waited in the socket during the pause.
         leader.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
         leader.pass(Duration::ZERO);
-        assert_eq!(leader.replica.peer().leadership().is_some(), leads, "after {ticks} ticks");
+        assert_eq!(leader.replica.zab().leadership().is_some(), leads, "after {ticks} ticks");
     }
 }
 
@@ -617,7 +617,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let peer = PeerOptions { epoch_wait: Some(Duration::from_secs(1)), ..of_the_first_of(3).peer };
     let mut member = TestMember::with(ReplicaOptions { peer, ..of_the_first_of(3) });
     member.elect(ME, 1, START);
-    let round = member.replica.peer().election().round();
+    let round = member.replica.zab().election().round();
     let mut leads_after = |ms, from, round| {
         member.now += Duration::from_millis(ms);
         let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
@@ -633,7 +633,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let mut member = TestMember::new();
     member.elect(ME, 1, START);
     let vote = Vote { leader: ServerId(2), zxid: START, epoch: 1 };
-    let round = member.replica.peer().election().round() + 1;
+    let round = member.replica.zab().election().round() + 1;
     let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
         member.replica.notified(member.now, ServerId(2), &notification);

@@ -44,7 +44,7 @@ pub(crate) struct Claim {
     /// Its `currentEpoch`, and the end of its log.
     pub(crate) history: (u32, Zxid),
     /// It is empty or restored, and the operator has declared that it counts all the same
-    /// ([`crate::election::BootstrapPolicy::IsNew`], [`crate::Peer::declare_seeded`]).
+    /// ([`crate::election::BootstrapPolicy::IsNew`], [`crate::ZabPeer::declare_seeded`]).
     pub(crate) is_declared_new: bool,
 }
 

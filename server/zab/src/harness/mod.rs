@@ -1,4 +1,4 @@
-//! An ensemble in memory, which can be copied, compared and hashed. It drives real [`Peer`]s, and simulates their
+//! An ensemble in memory, which can be copied, compared and hashed. It drives real [`ZabPeer`]s, and simulates their
 //! disks, links and votes. The random test, the model checker and the scenario files differ only in how they choose the
 //! next [`Step`].
 //!
@@ -21,7 +21,7 @@ use crate::log_range::{LogRange, LogRangeWalk};
 use crate::message::{MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
 use crate::roster::Credentials;
-use crate::{Action, Configuration, Ensemble, LinkId, Membership, Peer, PeerOptions, PeerPort, Transition};
+use crate::{Action, Configuration, Ensemble, LinkId, Membership, PeerOptions, PeerPort, Transition, ZabPeer};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::vote::VERSION;
@@ -68,7 +68,7 @@ pub(crate) struct Member {
     pub(crate) commits_early: bool,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
-    pub(crate) peer: Option<Peer>,
+    pub(crate) peer: Option<ZabPeer>,
     listens: Option<PeerPort>,
     dials: Option<(ServerId, PeerPort)>,
 }
@@ -230,7 +230,7 @@ impl Cluster {
         self.identify(twin);
     }
 
-    pub(crate) fn peer(&self, id: ServerId) -> Option<&Peer> {
+    pub(crate) fn peer(&self, id: ServerId) -> Option<&ZabPeer> {
         self.members[&id].peer.as_ref()
     }
 
@@ -241,7 +241,7 @@ impl Cluster {
     }
 
     /// The peers that are up.
-    pub(crate) fn peers(&self) -> impl Iterator<Item = (ServerId, &Peer)> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = (ServerId, &ZabPeer)> {
         self.members.iter().filter_map(|(id, member)| Some((*id, member.peer.as_ref()?)))
     }
 
@@ -364,7 +364,7 @@ impl Cluster {
 
         let mut out = vec![];
         let epochs = MemberEpochs { accepted: disk.accepted, current: disk.current, last: disk.last() };
-        let peer = peer.insert(Peer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
+        let peer = peer.insert(ZabPeer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
         if let Some(stored) = &disk.credentials {
             peer.identify(stored.clone());
         }
@@ -411,7 +411,7 @@ impl Cluster {
 
         self.take(Step::Tick(id), run);
         self.votes.retain(|ballot| ballot.from != id);
-        assert_eq!(self.peer(id).and_then(Peer::leader), Some(leader), "the forged election has ended");
+        assert_eq!(self.peer(id).and_then(ZabPeer::leader), Some(leader), "the forged election has ended");
     }
 
     /// Asks a leader to replace all members.
@@ -495,7 +495,7 @@ impl Cluster {
         member.dials = None;
     }
 
-    fn call(&mut self, id: ServerId, run: &mut Run, call: impl FnOnce(&mut Peer, &mut Vec<Action>)) {
+    fn call(&mut self, id: ServerId, run: &mut Run, call: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
         let mut out = vec![];
         call(self.member(id).peer.as_mut().expect("the member is up"), &mut out);
         self.carry_out(id, out, run);
@@ -504,7 +504,7 @@ impl Cluster {
     fn carry_out(&mut self, id: ServerId, mut actions: Vec<Action>, run: &mut Run) {
         loop {
             let Member { peer, disk, .. } = self.member(id);
-            disk.credentials = peer.as_mut().and_then(Peer::take_credentials).or(disk.credentials.take());
+            disk.credentials = peer.as_mut().and_then(ZabPeer::take_credentials).or(disk.credentials.take());
             if actions.is_empty() {
                 return;
             }

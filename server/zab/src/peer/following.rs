@@ -9,7 +9,7 @@ use super::identity::Exchange;
 use super::leading::Leading;
 use super::lease::Lease;
 use super::reconfiguration::Handover;
-use super::{Peer, PeerOptions, Role, half_tick};
+use super::{PeerOptions, Role, ZabPeer, half_tick};
 use crate::action::{Action, PeerPort, Transition};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
@@ -135,7 +135,7 @@ fn stamp(message: Message, now: Duration) -> Message {
     message.with_extension(Extension::Stamp, now.as_micros() as u64)
 }
 
-impl Peer {
+impl ZabPeer {
     /// Runs a `step` of the learner's state machine, if there is one, and acts on the result.
     pub(super) fn follow(
         &mut self,

@@ -2,12 +2,12 @@
 //! roster.
 //!
 //! **Invariant**: the driver stores changed credentials before it carries out any further action
-//! ([`Peer::take_credentials`]).
+//! ([`ZabPeer::take_credentials`]).
 //!
 //! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::fencing`).
 
 use super::leading::Leading;
-use super::{Peer, Role};
+use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
 use crate::coverage::Probe;
 use crate::election::BootstrapPolicy;
@@ -39,7 +39,7 @@ pub(super) struct Exchange {
     pub(super) is_replaced: bool,
 }
 
-impl Peer {
+impl ZabPeer {
     /// Gives a new peer its credentials. Without them it trusts every server id, as ZooKeeper does.
     pub fn identify(&mut self, credentials: Credentials) {
         if let Some(cluster_id) = credentials.cluster_id() {

@@ -7,7 +7,7 @@
 //! **Not here**: the protocol on the links ([`Leadership`]), and its timeouts ([`super::timeouts`]).
 
 use super::timeouts::{LeaderStatus, LearnerTimeouts};
-use super::{Peer, PeerOptions, Role};
+use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
@@ -47,7 +47,7 @@ impl Leading {
     }
 }
 
-impl Peer {
+impl ZabPeer {
     /// The learners of this peer, if it serves any.
     pub(super) fn leading(&mut self) -> Option<&mut Leading> {
         match &mut self.role {

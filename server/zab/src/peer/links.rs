@@ -3,7 +3,7 @@
 //!
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
-use super::Peer;
+use super::ZabPeer;
 use super::following::NEWCOMER_HINT;
 use crate::action::Action;
 use crate::fencing::UNKNOWN_ADDRESS;
@@ -15,7 +15,7 @@ use corral_proto::peer::PacketKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-impl Peer {
+impl ZabPeer {
     pub(super) fn is_link_to_leader(&self, link: LinkId) -> bool {
         self.learner().is_some_and(|(own, _)| own == link)
     }

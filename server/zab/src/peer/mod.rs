@@ -140,13 +140,13 @@ enum Role {
 
 /// The state machine of a member. Each method that takes `out` appends the actions that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Peer {
+pub struct ZabPeer {
     options: PeerOptions,
     membership: Membership,
     credentials: Option<Credentials>,
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
-    /// See [`Peer::declare_seeded`].
+    /// See [`ZabPeer::declare_seeded`].
     is_seeded: bool,
     duplicates: u64,
     foreign_servers: u64,
@@ -177,7 +177,7 @@ pub struct Peer {
     catch_up_limit: Zxid,
 }
 
-impl Peer {
+impl ZabPeer {
     /// Starts a member whose whole log is durable and applied. `history` has the newest transactions of the log. A
     /// standalone server leads and serves at once, without any action.
     pub fn new(
@@ -187,14 +187,14 @@ impl Peer {
         history: CommittedLog,
         now: Duration,
         out: &mut Vec<Action>,
-    ) -> Peer {
+    ) -> ZabPeer {
         let mut election = Election::new(options.me, membership.clone(), options.election_timeouts);
         if options.newcomer == BootstrapPolicy::IsNew {
             election.declare_new();
         }
 
         let may_be_lost = options.newcomer == BootstrapPolicy::MayHaveLostData && epochs.current == 0;
-        let mut peer = Peer {
+        let mut peer = ZabPeer {
             options,
             membership,
             credentials: None,
@@ -244,7 +244,7 @@ impl Peer {
     /// has used all its zxids, and then starts an election.
     ///
     /// # Panics
-    /// Unless [`Peer::accepts_proposals`].
+    /// Unless [`ZabPeer::accepts_proposals`].
     pub fn assign_zxid(&mut self, now: Duration, out: &mut Vec<Action>) -> Option<Zxid> {
         let Role::Leading(leading) = &mut self.role else { panic!("only a leader assigns zxids") };
         let zxid = leading.leadership.assign_zxid(self.options.epoch_max);

@@ -1,6 +1,6 @@
 //! Every way in which a peer's membership changes, and the handover that follows if the change ends its role.
 //!
-//! A leader proposes a change ([`Peer::reconfigure`]). A learner hears of one in a proposal, in `NEWLEADER`, in a
+//! A leader proposes a change ([`ZabPeer::reconfigure`]). A learner hears of one in a proposal, in `NEWLEADER`, in a
 //! snapshot, or in a vote. [`crate::membership`] has the rules that these must follow.
 //!
 //! **Invariants**: a change is stored before any action that depends on it. Without
@@ -8,7 +8,7 @@
 //!
 //! **Not here**: committing a change, and choosing the next leader ([`crate::leadership`]).
 
-use super::{Peer, Role};
+use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
 use crate::annex::Edit;
 use crate::configuration::Configuration;
@@ -37,7 +37,7 @@ pub(super) struct Handover {
     proposed: Zxid,
 }
 
-impl Peer {
+impl ZabPeer {
     /// Checks a client's request on the leader, and returns the target configuration.
     ///
     /// # Errors
@@ -76,8 +76,8 @@ impl Peer {
         Ok(next)
     }
 
-    /// Begins a change that [`Peer::check_reconfig`] has returned. Its version is the zxid that was assigned last. The
-    /// driver must not write that transaction to the disk before it has stored the membership.
+    /// Begins a change that [`ZabPeer::check_reconfig`] has returned. Its version is the zxid that was assigned last.
+    /// The driver must not write that transaction to the disk before it has stored the membership.
     pub fn reconfigure(&mut self, next: Configuration, out: &mut Vec<Action>) {
         assert!(
             self.membership.pending().is_none() && next.version() == self.epochs.last,

@@ -6,7 +6,7 @@
 
 use super::following::Following;
 use super::leading::Leading;
-use super::{LogState, Peer, Role};
+use super::{LogState, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
@@ -43,7 +43,7 @@ impl Connecting {
     }
 }
 
-impl Peer {
+impl ZabPeer {
     /// Leaves the current role, for this reason, and looks for a leader.
     pub fn start_election(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
         match self.role {
@@ -184,12 +184,12 @@ impl Peer {
         }
     }
 
-    /// Handles a notification without an annex ([`Peer::on_notification`]).
+    /// Handles a notification without an annex ([`ZabPeer::on_notification`]).
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
         self.on_notification(now, from, UNKNOWN_ADDRESS, notification, &VoteAnnex::default(), out);
     }
 
-    /// The former signature of [`Peer::on_notification`].
+    /// The former signature of [`ZabPeer::on_notification`].
     #[deprecated(note = "use `on_notification`")]
     pub fn notified_from(
         &mut self,
@@ -347,7 +347,7 @@ impl Peer {
         }
     }
 
-    /// The earliest time at which [`Peer::tick`] has something to do. `None` if no timer is running.
+    /// The earliest time at which [`ZabPeer::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
         match &self.role {
             Role::AwaitingLog(_) => None,

@@ -103,9 +103,9 @@ impl SimulatedMember {
     /// Flips a bit in the log or a snapshot while the process runs, where recovery cannot take it for a torn tail.
     /// Returns the place. `None` if there is no such place, or something else is corrupt.
     pub(in super::super) fn rot(&mut self) -> Option<String> {
-        let voter = self.life.as_ref()?.cores[0].member.as_ref()?;
+        let voter = self.life.as_ref()?.cores[0].driver.as_ref()?;
         let stats = voter.scrub_stats();
-        if stats.damaged > stats.repaired {
+        if stats.corrupt > stats.repaired {
             return None;
         }
 

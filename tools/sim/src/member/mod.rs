@@ -340,7 +340,7 @@ impl SimulatedMember {
     ) {
         let is_lost = started.is_lost();
         let Started { history, restored, epochs, log_options, factory } = started;
-        let corrupt_files = restored.damage();
+        let corrupt_files = restored.corruptions();
         let Restored { mut tree, recovered, newest, .. } = restored;
 
         // The digest of an incomplete snapshot is not known.
@@ -388,7 +388,7 @@ impl SimulatedMember {
         let options = self.member_options(&log_options, &snapshots);
         let voter = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
-        voter.found_damage(corrupt_files);
+        voter.on_corruption(corrupt_files);
         voter.identify(fingerprint((self.index, self.lives)));
         let machines = self.machines(cores, &exchange, voter, &access);
 
@@ -445,7 +445,8 @@ impl SimulatedMember {
             tick,
             log: log.clone(),
             snapshots: snapshots.clone(),
-            snapshot_after: (self.settings.snapshot_after, 0),
+            snapshot_after_txns: self.settings.snapshot_after,
+            snapshot_after_bytes: 0,
             snapshots_follow_size: false,
             scrub: ScrubOptions { every: Some(scrub_ticks * tick), deletes: true },
             snapshot_size_factor: self.settings.snapshot_size_factor,

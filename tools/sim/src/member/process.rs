@@ -4,7 +4,7 @@
 
 use super::super::network::{LifeId, Pipe};
 use super::super::votes::VoteThread;
-use corral_engine::Damage;
+use corral_engine::Corruption;
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::metered::Account;
 use corral_engine::disk::simulated::SimulatedDisk;
@@ -160,12 +160,12 @@ impl Host for Shared {
 impl Life {
     /// The replica, which runs on the first core.
     pub(in super::super) fn replica(&self) -> &Replica {
-        &self.cores[0].member.as_ref().expect("the first core has the member").replica
+        &self.cores[0].driver.as_ref().expect("the first core has the driver").replica
     }
 
     /// True if a file that a restart could need is corrupt.
     pub(in super::super) fn has_corrupt_files(&self) -> bool {
-        let log = self.cores[0].member.as_ref().expect("the first core has the member").log().durable_parts();
+        let log = self.cores[0].driver.as_ref().expect("the first core has the driver").log().durable_parts();
         !self.process.scrub(ScrubOrder { log, except: BTreeSet::new() }).is_empty()
     }
 
@@ -183,7 +183,7 @@ impl ProcessState {
     }
 
     /// Checks files of the history, as a thread does in production.
-    pub(in super::super) fn scrub(&self, order: ScrubOrder) -> Vec<Damage> {
+    pub(in super::super) fn scrub(&self, order: ScrubOrder) -> Vec<Corruption> {
         let mut series = Series::new(0, Arc::default());
         let files = order.files(&self.snapshots.dir).expect("the disk can be read");
         let check_file = |file| check(&*self.snapshots.files, file, &mut series).expect("the disk can be read");

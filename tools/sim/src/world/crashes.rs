@@ -203,7 +203,7 @@ impl World {
             self.rot(subject);
         }
 
-        let leader = self.members[subject].life.as_ref().and_then(|life| life.replica().peer().leader());
+        let leader = self.members[subject].life.as_ref().and_then(|life| life.replica().zab().leader());
         let leader = leader.map_or(subject, |leader| leader.0 as usize - 1);
         let is_victim = |member: &usize| match victims {
             _ if self.members[*member].life.is_none() => false,

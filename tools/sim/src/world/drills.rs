@@ -11,7 +11,7 @@ use super::super::plan::{Firewall, Kind};
 use super::super::settings::{Drill, pick};
 use super::*;
 use corral_engine::history::cluster_id::ClusterId;
-use corral_zab::Peer;
+use corral_zab::ZabPeer;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 /// A healthy quorum has a leader within this many `initLimit`s for each server that is cut off, and as many again.
@@ -55,8 +55,8 @@ impl World {
         self.wait_for(until - self.now, |_| false);
     }
 
-    fn peer(&self, index: usize) -> Option<&Peer> {
-        Some(self.members[index].life.as_ref()?.replica().peer())
+    fn peer(&self, index: usize) -> Option<&ZabPeer> {
+        Some(self.members[index].life.as_ref()?.replica().zab())
     }
 
     /// The changes that a server has stored, and that may still become active.
@@ -209,7 +209,7 @@ impl World {
 
         self.quiet_until = Duration::MAX;
         let reports =
-            |world: &World| (0..twin).filter_map(|index| world.peer(index)).map(Peer::duplicates).sum::<u64>();
+            |world: &World| (0..twin).filter_map(|index| world.peer(index)).map(ZabPeer::duplicates).sum::<u64>();
         let round = |world: &World| world.peer(index).map(|peer| peer.election().round());
         self.run_for_ticks(&[4]);
         let reports_before = reports(self);

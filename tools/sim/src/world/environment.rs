@@ -204,7 +204,7 @@ impl SimulatedEnvironment<'_> {
             member.is_lost = false;
         }
 
-        let found = corrupt_files.into_iter().map(ScrubEvent::Damaged).chain([ScrubEvent::Ended]);
+        let found = corrupt_files.into_iter().map(ScrubEvent::Corrupt).chain([ScrubEvent::Ended]);
         self.process.job_events.extend(found.map(JobEvent::Scrub));
     }
 }
@@ -457,7 +457,7 @@ impl Jobs for SimulatedEnvironment<'_> {
         assert!(!is_for_good, "disk: server {} waits for space for good: {error}", self.index() + 1);
 
         // Somebody frees space meanwhile.
-        self.world.members[self.index()].sim_disk.set_room(u64::MAX);
+        self.world.members[self.index()].sim_disk.set_free_space(u64::MAX);
         self.world.now += pause;
         true
     }

@@ -72,7 +72,7 @@ impl World {
                 }
             }
             Kind::FullDisk(member) => {
-                self.members[member].sim_disk.set_room(0);
+                self.members[member].sim_disk.set_free_space(0);
                 self.at(until, Event::SpaceFreed(member));
             }
             Kind::SlowNetwork => self.network.slow_down(until),
@@ -246,7 +246,7 @@ impl World {
             member.slow_until = Duration::ZERO;
             member.hung_until = Duration::ZERO;
             member.paused_until = member.paused_until.min(self.now);
-            member.sim_disk.set_room(u64::MAX);
+            member.sim_disk.set_free_space(u64::MAX);
             member.set_wall_clock(0);
             member.start_fault = None;
         }

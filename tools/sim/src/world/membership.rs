@@ -10,7 +10,7 @@ use super::super::votes::VoteCommand;
 use super::*;
 use corral_engine::StorageError;
 use corral_proto::{Txn, TxnEntry};
-use corral_zab::{Membership, Peer};
+use corral_zab::{Membership, ZabPeer};
 
 impl World {
     /// A server stores a membership, as `PeerSockets::store_membership` does in production. A crash may interrupt that.
@@ -130,9 +130,9 @@ impl World {
     /// Checks that no leader of an earlier epoch can commit any more, now that `epoch` is established: the running
     /// members that have not promised a later epoch must be no quorum in that leader's own view.
     pub(super) fn check_deposed(&self, epoch: u32) {
-        let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().peer())));
+        let peers = || self.members.iter().filter_map(|member| Some((member, member.life.as_ref()?.replica().zab())));
         // A member that has stored the transfer of an id completes no quorum with the old holder.
-        let is_fenced = |peer: &Peer| {
+        let is_fenced = |peer: &ZabPeer| {
             let id = peer.options().me;
             let own = peer.credentials().expect("every member has credentials").incarnation();
             peers().filter_map(|(_, other)| other.credentials()).any(|other| other.roster().excludes(id, own))

@@ -599,7 +599,7 @@ impl World {
             Event::ToClient(conn) => self.arrive_at_client(conn),
             Event::Fault(index) => self.apply_fault(index),
             Event::Resume(index) => self.resume(index),
-            Event::SpaceFreed(index) => self.members[index].sim_disk.set_room(u64::MAX),
+            Event::SpaceFreed(index) => self.members[index].sim_disk.set_free_space(u64::MAX),
             Event::PowerLoss(member, lasts) if !self.faults_ended => {
                 let back = self.within(lasts.as_micros() as u64);
                 self.die(member, true, back);

@@ -113,7 +113,7 @@ impl World {
         let mut is_informed: Vec<bool> = self.members.iter().map(is_current).collect();
         for _ in 0..self.members.len() {
             for (index, member) in self.members.iter().enumerate() {
-                let Some(view) = member.life.as_ref().map(|life| life.replica().peer().membership()) else {
+                let Some(view) = member.life.as_ref().map(|life| life.replica().zab().membership()) else {
                     is_informed[index] = true;
                     continue;
                 };

@@ -66,8 +66,8 @@ impl World {
         let is_prompted = core == 0 && std::mem::take(&mut process.is_prompted);
         self.check_spinning(process, core, cause, is_due);
 
-        let epochs_before = machine.member.as_ref().map(epochs);
-        let leader_before = machine.member.as_ref().and_then(|member| member.replica.peer().leader());
+        let epochs_before = machine.driver.as_ref().map(epochs);
+        let leader_before = machine.driver.as_ref().and_then(|member| member.replica.zab().leader());
         if core == 0 {
             self.begin_turn(index);
         }
@@ -111,18 +111,18 @@ impl World {
         let has_work = has_work || self.has_unread(machine, process, core);
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
-        let has_reason = changes_history || machine.member.as_ref().map(epochs) != epochs_before;
+        let has_reason = changes_history || machine.driver.as_ref().map(epochs) != epochs_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
         }
 
-        if let Some(voter) = &machine.member {
+        if let Some(voter) = &machine.driver {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
             if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
                 self.live_sessions.record_closing(began, |session| voter.replica.is_closing(session));
             }
-            if voter.replica.peer().leader().is_some_and(|leader| Some(leader) != leader_before) {
+            if voter.replica.zab().leader().is_some_and(|leader| Some(leader) != leader_before) {
                 self.crashes.steps.push(Step::Elected);
             }
             if epochs_before.is_some_and(|(accepted, _)| accepted < voter.replica.epochs().accepted) {
@@ -249,7 +249,7 @@ impl World {
             return self.at(at, Event::Snapshot(id));
         }
 
-        let Some(Job::Snapshot { dir, wall_ms, damaged }) = process.snapshot_job.take() else {
+        let Some(Job::Snapshot { dir, wall_ms, corrupt }) = process.snapshot_job.take() else {
             unreachable!("checked above")
         };
         dir.check().expect("nobody changes the directories");
@@ -259,7 +259,7 @@ impl World {
         let never = AtomicBool::new(false);
 
         self.begin_operation(id.member, Operation::Snapshot);
-        let ended = take_snapshot(&options, &exchange.tree, is_durable, &damaged, Some(KEEP), wall_ms, &never);
+        let ended = take_snapshot(&options, &exchange.tree, is_durable, &corrupt, Some(KEEP), wall_ms, &never);
         if self.end_operation(id.member) {
             return self.crash_if_due(id.member);
         }

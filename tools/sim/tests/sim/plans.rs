@@ -209,12 +209,12 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             in_rounds(seed, Size { observers: 1, steps: 16_000, ..SIZE }, 200, round)
         }
         // No periodic snapshot covers the corrupt log.
-        Mutation::DamagedFilesStay | Mutation::DamagedLogsAreDeletedWithoutASnapshot => {
+        Mutation::CorruptFilesStay | Mutation::CorruptLogsAreDeletedWithoutASnapshot => {
             let round =
                 |count| vec![if count % 3 == 1 { (Kind::BitRot(member(0)), 0) } else { (Kind::Death(member(0)), 5) }];
             let faults = in_rounds(seed, Size { steps: 16_000, ..SIZE }, 250, round);
             let plan = Plan { settings: Settings { snapshot_after: 100_000, ..Settings::PLAIN }, ..faults };
-            if mutation == Mutation::DamagedFilesStay { plan.with_only(&[0]) } else { plan }
+            if mutation == Mutation::CorruptFilesStay { plan.with_only(&[0]) } else { plan }
         }
         Mutation::DivergedMembersLead => {
             in_rounds(seed, SIZE, 500, |_| vec![(Kind::WrongDigest(2), 5), (Kind::Death(0), 20), (Kind::Death(1), 20)])
