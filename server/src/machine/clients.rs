@@ -251,7 +251,8 @@ mod tests {
         let options = WorkerOptions {
             core: 1,
             seed: 1,
-            timeouts_ms: (4000, 40_000),
+            min_timeout_ms: 4000,
+            max_timeout_ms: 40_000,
             outstanding_max: 1000,
             throttled_after: None,
             bounds,

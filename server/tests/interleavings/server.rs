@@ -204,7 +204,8 @@ fn worker_options(core: usize) -> WorkerOptions {
     WorkerOptions {
         core: core as u16,
         seed: 1,
-        timeouts_ms: (4000, 40_000),
+        min_timeout_ms: 4000,
+        max_timeout_ms: 40_000,
         outstanding_max: 1000,
         throttled_after: None,
         bounds: Bounds::PRODUCTION,

@@ -320,7 +320,8 @@ fn worker_options(config: &Config, seed: u64) -> WorkerOptions {
     WorkerOptions {
         core: 0,
         seed,
-        timeouts_ms: (config.min_session_timeout_ms as i32, config.max_session_timeout_ms as i32),
+        min_timeout_ms: config.min_session_timeout_ms as i32,
+        max_timeout_ms: config.max_session_timeout_ms as i32,
         outstanding_max: config.outstanding_max as usize,
         throttled_after: None,
         bounds: Bounds::PRODUCTION,

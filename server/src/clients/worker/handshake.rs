@@ -60,8 +60,7 @@ impl Worker {
             return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
 
-        let (shortest, longest) = self.options.timeouts_ms;
-        let timeout_ms = request.timeout_ms.clamp(shortest, longest);
+        let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
         conn.phase = Phase::Opening { read_only: request.read_only };
         match request.session_id {
             SessionId::NONE => port.open_session(tree, id, timeout_ms),

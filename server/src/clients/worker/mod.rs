@@ -91,8 +91,10 @@ pub struct WorkerOptions {
     pub core: u16,
     /// Seeds the hash of watched paths ([`Watches::new`]).
     pub seed: u64,
-    /// The shortest and the longest session timeout in ms.
-    pub timeouts_ms: (i32, i32),
+    /// The shortest session timeout.
+    pub min_timeout_ms: i32,
+    /// The longest session timeout.
+    pub max_timeout_ms: i32,
     /// Upper bound for the requests at the replica, over all connections (`globalOutstandingLimit`). At the
     /// bound, only connections without unanswered requests are read.
     pub outstanding_max: usize,

@@ -96,7 +96,8 @@ impl Core {
         let options = WorkerOptions {
             core: index as u16,
             seed,
-            timeouts_ms: (config.min_session_timeout_ms as i32, config.max_session_timeout_ms as i32),
+            min_timeout_ms: config.min_session_timeout_ms as i32,
+            max_timeout_ms: config.max_session_timeout_ms as i32,
             outstanding_max: config.outstanding_max as usize,
             throttled_after: config.throttled_after_ms.map(|ms| Duration::from_millis(ms.into())),
             bounds: Bounds::PRODUCTION,

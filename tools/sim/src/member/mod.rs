@@ -471,7 +471,8 @@ impl SimulatedMember {
             let options = WorkerOptions {
                 core: core as u16,
                 seed: 1,
-                timeouts_ms: (100, 40_000),
+                min_timeout_ms: 100,
+                max_timeout_ms: 40_000,
                 outstanding_max: 1000,
                 throttled_after: None,
                 bounds: self.settings.bounds,

@@ -258,7 +258,8 @@ impl Rig {
         let options = WorkerOptions {
             core: 3,
             seed: 1,
-            timeouts_ms: (4000, 40_000),
+            min_timeout_ms: 4000,
+            max_timeout_ms: 40_000,
             outstanding_max,
             throttled_after,
             bounds: Bounds::PRODUCTION,
