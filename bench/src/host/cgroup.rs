@@ -14,6 +14,7 @@ use std::path::Path;
 
 /// The limits. `None` is no limit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Cgroup {
     /// CPU time per second of real time, in cores.

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The cores of the machine. Settings that each core has are those of the first one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Cpu {
     /// Model name.
@@ -44,6 +45,7 @@ fn by_number<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u64, String>
 
 /// A sleep state of a core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct IdleState {
     /// Its name, such as `C6`.
     pub name: String,

@@ -12,6 +12,7 @@ use std::path::Path;
 
 /// Settings of one device. `None` is unknown, or does not exist for this kind of device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct DeviceSettings {
     /// The name of the disk, as in [`BlockDevice::name`].
@@ -45,6 +46,7 @@ pub(crate) struct DeviceSettings {
 
 /// State of a software RAID (md).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Raid {
     /// Number of its disks.
     pub disks: u64,

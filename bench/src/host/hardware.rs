@@ -23,6 +23,7 @@ const WARM_MARGIN_CELSIUS: i64 = 10;
 
 /// The hardware of one disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Hardware {
     /// The name of the disk, as in [`BlockDevice::name`].
@@ -34,6 +35,7 @@ pub(crate) struct Hardware {
 
 /// The temperature of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Temperature {
     pub celsius: i64,
     /// The disk's warning threshold, or else its critical temperature.
@@ -42,6 +44,7 @@ pub(crate) struct Temperature {
 
 /// A PCI function: an NVMe controller, or the host adapter of other disks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Controller {
     /// Its PCI address, such as `0000:81:00.0`.
@@ -61,6 +64,7 @@ pub(crate) struct Controller {
 
 /// The speed and the width of a PCIe link.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Link {
     pub gigatransfers_per_s: f64,
     pub lanes: u8,

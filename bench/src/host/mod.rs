@@ -53,6 +53,7 @@ use system::System;
 
 /// The machine and the build of a run. Without them, nobody else can interpret its metrics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Machine {
     /// Release of the kernel.
@@ -119,6 +120,7 @@ pub(crate) const IS_DEBUG: bool = cfg!(debug_assertions);
 
 /// The facts about a machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 #[allow(missing_docs, reason = "the types say it")]
 pub(crate) struct Host {

@@ -16,6 +16,7 @@ use std::os::fd::OwnedFd;
 
 /// A network card that is in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct NetworkCard {
     /// Its name, such as `eth0`.

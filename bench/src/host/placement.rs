@@ -19,6 +19,7 @@ use std::path::Path;
 
 /// Where a server runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Placement {
     /// The NUMA node.
     pub node: u64,

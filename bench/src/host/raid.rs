@@ -35,6 +35,7 @@ struct Member {
 
 /// The writes that a member completed during a measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MemberWrites {
     pub array: String,
     /// The disk or partition.

@@ -17,6 +17,7 @@ use std::path::Path;
 
 /// A directory, down to the physical disks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Storage {
     /// The file system and its mount.
@@ -44,6 +45,7 @@ pub(crate) struct Storage {
 
 /// Free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Space {
     /// Size in bytes.
     pub total_bytes: u64,

@@ -11,6 +11,7 @@ use std::io;
 
 /// The kernel, its settings, and the state of the machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct System {
     /// Release of the kernel.
@@ -41,6 +42,7 @@ pub(crate) struct System {
 
 /// What processes wait for, as in `/proc/pressure`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Waited {
     pub cpu: Option<f64>,

@@ -21,6 +21,7 @@ const DEPTH_MAX: usize = 8;
 
 /// A disk, physical or made of others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct BlockDevice {
     /// The kernel's name of the disk, such as `nvme0n1` or `dm-0`.

@@ -70,6 +70,7 @@ struct MountMatch {
 
 /// The file system of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct FileSystem {
     /// The directory, with symbolic links resolved.
     pub dir: String,

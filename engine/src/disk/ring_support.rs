@@ -8,6 +8,7 @@ use std::{fmt, fs};
 
 /// Why io_uring does not work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RingRefusal {
     /// What forbids it.
     pub why: String,

@@ -74,7 +74,8 @@ fn live_on(mode: &WriteMode, segment_bytes: u64, depth: usize, lives: usize, siz
 
         let found = batches(dir.path());
         assert_eq!(counters.batches, (found.len() - before) as u64);
-        assert_eq!(counters.written_bytes, found[before..].iter().map(|batch| (batch.end() - batch.at) as u64).sum());
+        let found_bytes: u64 = found[before..].iter().map(|batch| (batch.end() - batch.at) as u64).sum();
+        assert_eq!(counters.written_bytes, found_bytes);
         assert!(found[before].segment >= recovered.next_segment, "a new life starts a new segment");
         assert_eq!(found[before].header.durable, recovered.end, "it marks the recovered log as durable");
         let mut end = Position::START;

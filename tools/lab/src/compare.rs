@@ -41,6 +41,7 @@ pub struct CompareOptions {
 const ROUNDS: usize = 3;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Row {
     protocol: String,
     #[serde(flatten)]
@@ -148,4 +149,17 @@ fn table(rows: &[Row], is_measured: bool) -> Vec<Vec<String>> {
         table.push(cells);
     }
     table
+}
+
+#[cfg(test)]
+mod released {
+    use super::Row;
+    use corral_testkit::json_fields::declared_fields;
+    use corral_testkit::pinned::assert_pinned;
+
+    #[test]
+    fn json_fields_are_pinned() {
+        let fields = declared_fields::<Vec<Row>>(&|path| panic!("{path} is a map"));
+        assert_pinned("json-lab-compare", &fields);
+    }
 }

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 /// What one decision costs in a cluster without faults, with a leader that is already elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Cost {
     /// Messages between members until the client has its answer.

@@ -36,6 +36,7 @@ const RECORD: usize = 100;
 
 /// What one client sees.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Metrics {
     /// Median latency with one request in flight, in µs.

@@ -140,6 +140,7 @@ impl Merger {
 
 /// What happened in one interval of the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct IntervalSample {
     /// Its start, in seconds since the start of the measured time. Negative during the warm-up.
     pub at_s: f64,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The distribution of latencies, in µs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 #[allow(missing_docs, reason = "the names say it")]
 pub struct Latency {

@@ -36,6 +36,7 @@ pub struct InFlight {
 
 /// What became of the requests that were due inside the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Requests {
     /// All of them. The other numbers add up to this one.
     pub due: u64,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Round trips between two hosts, one after the other, in µs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Link {
     /// With a small message.
     pub round_trip_us: Distribution,

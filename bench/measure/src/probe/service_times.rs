@@ -13,6 +13,7 @@ use std::time::Duration;
 
 /// The times in µs. All are measured, except for the last two: those are constants that fit one machine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ServiceTimes {
     /// The device that `predict` has probed, if it is known.
     pub device: Option<String>,
@@ -49,6 +50,7 @@ pub struct ServiceTimes {
 
 /// How much later a thread wakes up because its core sleeps too. Without a pause, the delay is a part of the echo.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct WakeUp {
     /// After [`NAP`].
     pub after_nap: Time,

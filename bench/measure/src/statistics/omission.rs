@@ -23,6 +23,7 @@ pub fn corrected(latencies: &Histogram<u64>) -> Histogram<u64> {
 
 /// The part of the measured time that was spent in stalls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StalledTime {
     pub measured_s: f64,
     pub stalled_s: f64,

@@ -24,6 +24,7 @@ const EXACT_ROUNDS_MAX: usize = 100;
 
 /// How many times as long one candidate takes as another.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Ratio {
     /// The estimate.
     pub ratio: f64,

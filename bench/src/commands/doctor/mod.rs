@@ -14,7 +14,7 @@
 
 mod options;
 mod other_writers;
-mod report;
+pub(crate) mod report;
 mod snapshots;
 mod verdict;
 

@@ -16,6 +16,7 @@ const TIME: Duration = Duration::from_secs(1);
 
 /// Writes of others to a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct OtherWriters {
     /// Writes per second.
     pub writes: u64,

@@ -22,6 +22,7 @@ const OF_INTEREST: [&str; 9] =
 
 /// The facts, the measurement and the findings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DoctorReport {
     /// Always `doctor`.
     pub benchmark: String,

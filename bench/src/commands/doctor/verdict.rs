@@ -18,6 +18,7 @@ const QUIET_WRITES: u64 = 20;
 
 /// Everything that was measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Measured {
     /// The parts of a commit.
     #[serde(flatten)]

@@ -24,6 +24,7 @@ const OUTLIERS: usize = 5;
 
 /// Something that happened in a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Event {
     /// The end of its interval, or the time of the reply, in seconds since the start of the measured time.
     pub at_s: f64,

@@ -49,6 +49,7 @@ const SUMMARY_ENDS: [&str; 5] = ["_mean", "_p50", "_p99", "_p99_9", "_max"];
 
 /// What a server says about itself and the measured time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Server {
     pub address: String,
@@ -258,12 +259,17 @@ fn parse_metrics(reply: &str) -> BTreeMap<String, f64> {
     reply.lines().filter(|line| line.starts_with("zk_")).filter_map(number).collect()
 }
 
+/// Whether reports include the `mntr` metric with this name.
+pub(crate) fn is_reported_metric(name: &str) -> bool {
+    let is_summary = SUMMARY_ENDS.iter().any(|end| name.ends_with(end));
+    !is_summary && OF_INTEREST.iter().any(|part| name.contains(part))
+}
+
 /// The relevant metrics: the growth of counters, and the last value of all others.
 fn over_the_window(before: &BTreeMap<String, f64>, after: &BTreeMap<String, f64>) -> Map<String, Value> {
     let mut kept = Map::new();
     for (name, value) in after {
-        let is_summary = SUMMARY_ENDS.iter().any(|end| name.ends_with(end));
-        if is_summary || !OF_INTEREST.iter().any(|part| name.contains(part)) {
+        if !is_reported_metric(name) {
             continue;
         }
 

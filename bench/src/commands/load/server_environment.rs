@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Where a server runs. A volume on several disks has a list in each of the fields about the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct ServerEnvironment {
     pub host_name: Option<String>,

@@ -16,6 +16,7 @@ pub(crate) const STAGES: [&str; 7] = ["decode", "queue", "sequence", "log", "quo
 
 /// A summary of one of the server's histograms, for the window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Distribution {
     /// The server's name for it, without `zk_` and the unit.
     pub name: String,
@@ -66,6 +67,7 @@ impl Distribution {
 
 /// The server's histograms for the window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct ServerTimings {
     /// The stages of a write that the server measured, in order.

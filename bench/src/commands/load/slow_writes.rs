@@ -17,6 +17,7 @@ const SHOWN: usize = 5;
 
 /// A write as the server saw it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SlowWrite {
     /// When the server sent the reply, in UTC.
     pub answered: String,

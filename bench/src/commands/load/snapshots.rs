@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 /// The snapshots of one server in one or more measurement windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SnapshotActivity {
     pub observed_s: f64,
     /// The part of `observed_s` during which a snapshot was in progress.

@@ -15,7 +15,7 @@
 //!
 //! **Not here**: measuring ([`crate::commands::probe`]).
 
-mod report;
+pub(crate) mod report;
 mod stalls;
 
 use crate::cli::arguments::{check_dir, parse_duration};

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 /// A predicted load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Row {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Row {
     pub load: String,
     pub p50_us: f64,
     pub p99_us: f64,
@@ -30,7 +31,8 @@ impl Row {
 
 /// The highest rate with a p99 within the bound.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Knee {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Knee {
     pub p99_bound_us: f64,
     /// `None` if no rate held the bound.
     pub sustained_per_s: Option<f64>,
@@ -43,7 +45,8 @@ pub(super) struct Knee {
 
 /// The prediction for this number of servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Prediction {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Prediction {
     pub servers: usize,
     /// The host of the leader, if the hosts differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,6 +57,7 @@ pub(super) struct Prediction {
 
 /// A host that was measured by itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Host {
     /// The name of its file.
     pub name: String,
@@ -62,7 +66,8 @@ pub(crate) struct Host {
 
 /// The whole report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct PredictionReport {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct PredictionReport {
     /// Always `predict`.
     pub benchmark: String,
     /// Version of this layout ([`crate::cli::output::SCHEMA`]).

@@ -23,6 +23,7 @@ const PAUSE: Duration = Duration::from_millis(120);
 
 /// The parts of a commit in a directory. Times are the p50 of one block of the log in µs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Diagnostics {
     /// The best way to commit.
     pub floor: Floor,
@@ -49,6 +50,7 @@ pub(crate) struct Diagnostics {
 
 /// Commits in one mode, such as `uring-direct/dsync`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct ModeStats {
     pub mode: String,

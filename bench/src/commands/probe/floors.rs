@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The disk of a directory, compared with the fastest one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DiskFloor {
     /// The directory, as given in the options.
     pub dir: PathBuf,
@@ -135,6 +136,7 @@ pub(super) struct FloorsReport {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DirReport {
     dir: PathBuf,
     storage: Option<FileSystem>,

@@ -81,6 +81,7 @@ impl Repeats {
 
 /// The metrics of one cell over all repeats.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Metrics {
     pub commits: u64,
@@ -109,6 +110,7 @@ pub(crate) struct Measured {
 
 /// The lowest latency of a durable commit in a directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Floor {
     /// The mode, such as `uring-direct/dsync`.

@@ -24,7 +24,7 @@ pub(crate) mod metrics;
 mod model_input;
 mod options;
 mod programs;
-mod report;
+pub(crate) mod report;
 mod rounds;
 mod verdict;
 

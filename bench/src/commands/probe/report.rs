@@ -20,6 +20,7 @@ use std::fmt::Write;
 
 /// A cell by its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellName {
     pub mode: String,
@@ -55,6 +56,7 @@ impl CellName {
 
 /// A cell and its metrics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellReport {
     /// The cell.
     #[serde(flatten)]
@@ -68,6 +70,7 @@ pub(crate) struct CellReport {
 
 /// A cell that could not be measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Refused {
     /// The cell.
     #[serde(flatten)]
@@ -93,6 +96,7 @@ impl Refused {
 
 /// The options of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Parameters {
     pub extent: String,
@@ -106,6 +110,7 @@ pub(crate) struct Parameters {
 
 /// The result of a probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ProbeReport {
     /// Always `probe`.
     pub benchmark: String,

@@ -2,13 +2,12 @@
 //!
 //! The names are those of a standalone server, and of a leader, a follower and an observer with TLS.
 
-use corral_net::client::four_letter_word;
 use corral_server::config::keys::{KEYS, KeySupport};
 use corral_testkit::json_fields::fields;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
 use corral_testkit::own_certificate::certify;
 use corral_testkit::pinned::{Names, assert_pinned, names_in};
-use corral_testkit::{Server, WAIT_MAX, built, connect, create_many, http, metric, temp_dir, wait_until};
+use corral_testkit::{Server, built, connect, create_many, http, metric, temp_dir, wait_until};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 

@@ -46,6 +46,7 @@ impl Watched {
 
 /// Where a wait came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// The disk worked on few requests, and needed long for them.
@@ -80,6 +81,7 @@ impl fmt::Display for Origin {
 
 /// What the machine counted, since some moment or between two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Counts {
     /// Time in which the disk had something to do.

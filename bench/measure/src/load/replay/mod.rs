@@ -47,6 +47,7 @@ pub struct Step {
 
 /// What a report says about a recording.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Facts {
     pub file: String,
     pub speed: f64,

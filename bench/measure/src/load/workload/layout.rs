@@ -35,6 +35,7 @@ const BELOW_TABLE: &str = "/shard_01/replicas/replica_00/parts/202600_0000000_00
 
 /// The shape of the tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Layout {
     /// Short paths, with up to 100,000 keys below one parent.

@@ -10,6 +10,7 @@ use std::path::{Component, Path};
 
 /// The configuration to use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Advice {
     /// Index into the report's cells.
     pub cell: usize,

@@ -22,6 +22,7 @@ pub(crate) const LONG_RUN_FREE_BYTES_MIN: u64 = 3 << 30;
 
 /// A directory of the comparison, in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DirReport {
     /// Path as given in the options.
     pub dir: PathBuf,

@@ -32,6 +32,7 @@ const RECURRENCES: usize = 3;
 
 /// One host of an ensemble.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct HostReport {
     /// The host as the user named it.
     pub name: String,
@@ -47,6 +48,7 @@ pub(crate) struct HostReport {
 
 /// The results of one member under one load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MemberReport {
     /// Index into the report's cells.
     pub cell: usize,

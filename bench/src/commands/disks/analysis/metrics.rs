@@ -134,6 +134,7 @@ impl Round {
 
 /// The metrics of each complete round.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Rounds {
     /// The p50 of each round.
     pub p50_us: Vec<f64>,
@@ -284,6 +285,7 @@ impl Series {
 
 /// One cell in a table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Row {
     /// Index into the report's cells.
     pub cell: usize,
@@ -300,6 +302,7 @@ pub(crate) struct Row {
 
 /// The metrics of a cell under one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellMetrics {
     pub p50_us: f64,

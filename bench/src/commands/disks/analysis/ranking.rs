@@ -21,6 +21,7 @@ use std::path::PathBuf;
 
 /// A cell in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellReport {
     pub mode: String,
@@ -87,6 +88,7 @@ impl CellReport {
 
 /// The cells in one scenario under one load.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Table {
     /// Number of nodes that the tree had before the first load.
     pub nodes: usize,

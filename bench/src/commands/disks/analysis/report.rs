@@ -28,6 +28,7 @@ use std::path::PathBuf;
 
 /// A cell that could not be measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Failure {
     /// Index into the report's cells.
     pub cell: usize,
@@ -50,6 +51,7 @@ impl Failure {
 
 /// The options of the run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Parameters {
@@ -89,6 +91,7 @@ impl Parameters {
 
 /// The result of a comparison.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DisksReport {
     /// Always `disks`.
     pub benchmark: String,

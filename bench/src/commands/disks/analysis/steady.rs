@@ -38,6 +38,7 @@ pub(crate) fn interval(duration: Duration) -> Duration {
 
 /// How a configuration did over time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct TimeSeries {
     /// Index into the report's cells.
     pub cell: usize,
@@ -57,6 +58,7 @@ pub(crate) struct TimeSeries {
 
 /// A part of a run. Times are in seconds since the start of the measured time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Phase {
     pub from_s: f64,

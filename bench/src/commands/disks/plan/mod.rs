@@ -23,6 +23,7 @@ use std::str::FromStr;
 
 /// What serves a cell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum Server {
     /// One Corral server, or one on each host of `--ensemble`.
     Corral,
@@ -183,6 +184,7 @@ pub(crate) struct Scenario {
 
 /// A metric of the decision rule. They are in the order in which it applies them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Criterion {
     #[default]

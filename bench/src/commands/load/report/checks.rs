@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// The unit of a condition's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Unit {
     Us,
@@ -30,6 +31,7 @@ impl Unit {
 
 /// A condition with its result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Check {
     pub condition: String,
     /// The metric that `value` is from.

@@ -24,6 +24,7 @@ const SHOWN: usize = 5;
 
 /// A long stall.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LongStall {
     /// When it began, in seconds since the start of the measured time.
     pub at_s: f64,

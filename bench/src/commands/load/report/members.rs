@@ -28,6 +28,7 @@ const SLOW_RULES: [SlowRule; 2] = [
 
 /// One server's row in a report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Member {
     /// As given to `--hosts`.

@@ -56,6 +56,7 @@ use verdict::Problem;
 
 /// Errors by kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Errors {
     pub total: u64,
@@ -70,6 +71,7 @@ impl Errors {
 
 /// CPU time in µs per completed operation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CpuPerOp {
     /// CPU time of the load threads.
     pub client: Option<f64>,
@@ -91,6 +93,7 @@ impl CpuPerOp {
 
 /// How well the load generator itself did. Shares are parts of the measured time, from 0 to 1.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Generator {
     /// Number of its threads.
     pub threads: usize,
@@ -122,6 +125,7 @@ impl Generator {
 
 /// The options of the run, with the words of the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[allow(missing_docs, reason = "they are the options")]
 pub(crate) struct Parameters {
     /// The operations of a workload file, with their shares and settings.
@@ -197,6 +201,7 @@ impl Parameters {
 
 /// The environment of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Environment {
     /// The client's machine.
     #[serde(flatten)]
@@ -241,6 +246,7 @@ pub(crate) struct Measured {
 
 /// The result of a load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LoadReport {
     /// Always `load`.
     pub benchmark: String,

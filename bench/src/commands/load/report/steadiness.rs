@@ -25,6 +25,7 @@ const COLLAPSE_FACTOR: f64 = 10.0;
 
 /// The last part of a run in which the latency stayed the same.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Steadiness {
     /// Its beginning, in seconds since the start of the measured time.
     pub from_s: f64,

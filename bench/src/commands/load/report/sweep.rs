@@ -15,6 +15,7 @@ use std::fmt::Write;
 
 /// One step of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Point {
     #[serde(rename = "asked_per_s")]
     pub target_per_s: f64,
@@ -119,6 +120,7 @@ impl Point {
 
 /// The result of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SweepReport {
     /// Always `sweep`.
     pub benchmark: String,

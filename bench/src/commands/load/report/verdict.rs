@@ -32,6 +32,7 @@ const OUTAGE_REQUESTS: f64 = 20.0;
 
 /// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
     /// The generator used all the CPU time it can get.
@@ -75,6 +76,7 @@ impl Kind {
 
 /// A reason why the metrics cannot be used as they are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problem {
     pub kind: Kind,
     /// One sentence.

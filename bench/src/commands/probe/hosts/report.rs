@@ -19,6 +19,7 @@ const ASLEEP_US: f64 = 20.0;
 
 /// The times of one size.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Row {
     bytes: usize,
     /// Messages in a second; `None` if each was sent after the last answer.
