@@ -286,6 +286,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     let run = tool(&["import"], &old, &new);
     assert!(run.code == Some(1), "{run:?}");
     assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
+    assert!(!new.exists());
 }
 
 #[test]
