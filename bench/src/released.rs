@@ -6,19 +6,22 @@
 use crate::commands::disks::analysis::report::DisksReport;
 use crate::commands::doctor::report::DoctorReport;
 use crate::commands::load::observe::is_reported_metric;
-use crate::commands::load::report::LoadReport;
 use crate::commands::load::report::sweep::SweepReport;
+use crate::commands::load::report::{Kind, LoadReport};
 use crate::commands::load::server_timings::STAGES;
 use crate::commands::predict::report::PredictionReport;
 use crate::commands::probe::report::ProbeReport;
+use corral_measure::host::origin::Origin;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
-use corral_testkit::json_fields::declared_fields;
+use corral_testkit::json_fields::{declared_fields, variant_names};
 use corral_testkit::pinned::{Names, assert_pinned, names_in};
 use corral_testkit::temp_dir;
 
 /// The keys of the map at `path` if they are names, or `*` if they are data.
 fn map_keys(path: &str) -> Names {
     match path.rsplit('.').next().unwrap() {
+        "problems" => variant_names::<Kind>(),
+        "stall_origins" => variant_names::<Origin>(),
         "stages_us" => Names::from(STAGES.map(str::to_owned)),
         // This is the only operation of the default workload.
         "latency_by_operation_us" => Names::from(["set".to_owned()]),

@@ -25,14 +25,27 @@ pub fn fields(json: &Value, path: &str, has_data_keys: &dyn Fn(&str) -> bool) ->
     names
 }
 
-/// The paths of all fields that a serialized `T` can have. `map_keys` returns the keys of the map at a path, unless
-/// they are the variants of an enum. A recursive type is expanded only once.
+/// The paths of all fields that a serialized `T` can have. `map_keys` returns the keys of the map at a path.
+/// A recursive type is expanded only once.
 pub fn declared_fields<T: schemars::JsonSchema>(map_keys: &dyn Fn(&str) -> Names) -> Names {
     let mut settings = schemars::generate::SchemaSettings::default().for_serialize();
     settings.inline_subschemas = true;
 
     let schema = settings.into_generator().into_root_schema_for::<T>();
     schema_fields(schema.as_value(), "", map_keys)
+}
+
+/// The serialized names of the unit variants of `T`.
+pub fn variant_names<T: schemars::JsonSchema>() -> Names {
+    let schema = schemars::schema_for!(T).to_value();
+
+    // Each documented variant has a subschema with `const`. The others share a list.
+    let mut names = Names::new();
+    for subschema in schema["oneOf"].as_array().into_iter().flatten().chain([&schema]) {
+        let values = subschema["enum"].as_array().into_iter().flatten().chain(subschema.get("const"));
+        names.extend(values.filter_map(Value::as_str).map(str::to_owned));
+    }
+    names
 }
 
 fn schema_fields(schema: &Value, path: &str, map_keys: &dyn Fn(&str) -> Names) -> Names {
@@ -64,7 +77,7 @@ fn schema_fields(schema: &Value, path: &str, map_keys: &dyn Fn(&str) -> Names) -
     names
 }
 
-/// The schema of the values, if `schema` describes a map whose keys are numbers or strings.
+/// The schema of the values, if `schema` describes a map.
 fn map_values(schema: &Value) -> Option<&Value> {
     if let Some(patterns) = schema["patternProperties"].as_object() {
         return patterns.values().next();

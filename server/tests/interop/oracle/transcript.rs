@@ -115,7 +115,7 @@ impl Run {
         let close = (OpCode::CloseSession.code(), Vec::new());
         if !is_refused {
             visitor.send(&self.credentials.iter().cloned().chain([close]).collect::<Vec<_>>());
-            for _ in &self.credentials {
+            if self.credentials.is_some() {
                 visitor.receive();
             }
             visitor.receive();
