@@ -39,9 +39,10 @@ fn start_with_tickets(client: &str, settings: &[&str]) -> (Server, Kdc, tempfile
 fn what_kerberos_needs_is_tried_at_the_start() {
     let (server, kdc, dir) = start_with_tickets("bob", &[]);
     drop(server);
-    let cache = dir.path().join("data/kerberos-replay-cache");
-    std::fs::remove_file(&cache).unwrap();
-    std::fs::create_dir(&cache).unwrap();
+
+    // Nobody has logged in, so the file does not exist yet. Not even root can write a directory in its place.
+    std::fs::create_dir(dir.path().join("data/kerberos-replay-cache")).unwrap();
+
     let jaas = format!("sasl.jaasFile={}", dir.path().join("jaas.conf").display());
     let mut command = corral_testkit::command(&dir.path().join("data"), &[&jaas]);
     let output = command.envs(kdc.environment()).stderr(std::process::Stdio::piped()).output().unwrap();
