@@ -36,6 +36,7 @@ os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
 
 import kazoo.testing.harness as harness
 import pytest
+from kazoo.protocol.connection import ConnectionHandler
 
 import exceptions
 
@@ -259,6 +260,22 @@ def pytest_collection_modifyitems(config, items):
     left_out = [item for item in items if exceptions.is_left_out(item.nodeid)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in left_out]
+
+
+@pytest.fixture(autouse=True)
+def order_refused_logins(request, monkeypatch):
+    """Removes a race between kazoo's threads. It reports the connection before it logs in, and `start` raises a timeout instead of
+    the expected error if the refusal arrives before that call wakes up. So the login waits for the request that `start` then queues."""
+    if request.node.name != "test_invalid_sasl_auth":
+        return
+    authenticate = ConnectionHandler._authenticate_with_sasl
+
+    def after_the_first_request(connection, *arguments):
+        while not connection.client._queue:
+            time.sleep(0.001)
+        return authenticate(connection, *arguments)
+
+    monkeypatch.setattr(ConnectionHandler, "_authenticate_with_sasl", after_the_first_request)
 
 
 @pytest.hookimpl(wrapper=True)
