@@ -34,7 +34,15 @@ fn bad_mount_options_are_found() {
         assert!(found.contains(&id), "{id} is not in {found:?}\n{table}");
         assert!(table.contains(id), "{id} is not in {found:?}\n{table}");
     }
-    assert_eq!(found[..2], ["no-barriers", "no-sync"], "possible losses come first");
+
+    // The host's file system holds the image, and may add risks of its own.
+    let findings = report["findings"].as_array().unwrap();
+    let losses = findings.iter().filter(|finding| finding["severity"] == "loss").count();
+    assert!(findings[..losses].iter().all(|finding| finding["severity"] == "loss"), "losses come first:\n{table}");
+    for id in ["no-barriers", "no-sync"] {
+        assert!(found[..losses].contains(&id), "{id} is a possible loss:\n{table}");
+    }
+
     assert_eq!(report["log"]["journal"], "journal");
     let left: Vec<_> = fs::read_dir(image.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left, ["lost+found"]);
