@@ -117,7 +117,7 @@ boot() {
     -smp "$cpus,maxcpus=8,sockets=2,cores=2,threads=2" "${options[@]}" \
     -fsdev local,id=share,path=share,security_model=none -device virtio-9p-pci,bus=pcie.0,fsdev=share,mount_tag=share \
     -kernel "$linux/vmlinuz" -initrd "$linux/initrd" \
-    -append "console=ttyS0 panic=-1 $speedups nr_cpus=$cpus program=$program" &
+    -append "console=ttyS0 panic=-1 $speedups loglevel=5 nr_cpus=$cpus program=$program" &
   qemu_pid=$!
 
   if ! wait_for 600 "$qemu_pid" test -e share/ready; then
@@ -153,7 +153,6 @@ call() {
 
   if ! wait_for 1200 "$qemu_pid" test -s share/status; then
     cat share/output
-    tail -n 40 console.log
     echo "FAILED: the case timed out, or the guest crashed"
     return 1
   fi
