@@ -112,8 +112,10 @@ boot() {
   # These shorten the boot. With norandmaps, QEMU can reuse its translations of programs.
   local speedups="quiet mitigations=off tsc=reliable no_timer_check cryptomgr.notests nowatchdog norandmaps"
   rm -f share/{ready,job}
+
+  # With thread=single, QEMU 7.2 sometimes leaves an NVMe queue unprocessed, until the guest gives up on the drive.
   exec_qemu -nodefaults -no-reboot -nic none -display none -serial file:console.log \
-    -machine q35 -accel tcg,thread=single -cpu Westmere,+rdrand -m 3G \
+    -machine q35 -accel tcg,thread=multi -cpu Westmere,+rdrand -m 3G \
     -smp "$cpus,maxcpus=8,sockets=2,cores=2,threads=2" "${options[@]}" \
     -fsdev local,id=share,path=share,security_model=none -device virtio-9p-pci,bus=pcie.0,fsdev=share,mount_tag=share \
     -kernel "$linux/vmlinuz" -initrd "$linux/initrd" \
