@@ -206,13 +206,14 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
 
     let bar = progress(survey_plan.len());
     let quota = QuotaMeter::start();
-    let first = Results::of(&survey_plan, seed, &mut files, stop, &bar);
+    let mut first = Results::of(&survey_plan, seed, &mut files, stop, &bar);
 
     let finalists = finalists(&first.measured(), auto.io, auto.sync);
     let final_plan = Plan::last(extent, &finalists).with(model_input::items(auto.io, auto.sync));
     bar.inc_length(final_plan.len() as u64);
     let results = Results::of(&final_plan, seed, &mut files, stop, &bar);
     let limit = quota.exhausted();
+    first.add_later_failures(&results);
 
     bar.set_message("removing the files");
     let file_bytes = files.bytes();
@@ -337,6 +338,24 @@ mod tests {
         assert!(floor.p50_us > 0.0, "{floor:?}");
         assert!(floor.paced_p50_us > Some(0.0), "{floor:?}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_disk_that_fails_after_the_survey_is_reported_with_its_error() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let stop = AtomicBool::new(false);
+        let mut files = Files::make(dir.path(), 1, &stop).unwrap();
+        let plan = Plan { rounds: 1, ..Plan::short(vec![Item::Commits(Cell::baseline(FLOOR_BYTES))]) };
+        let mut survey = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden());
+        assert_eq!(survey.cells().len(), 1);
+
+        fs::remove_dir_all(files.dir()).unwrap();
+        let last = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden());
+        survey.add_later_failures(&last);
+
+        assert_eq!(survey.cells().len(), 0);
+        let why = why_no_floor(&survey, dir.path());
+        assert!(why.contains("creating the file: No such file or directory"), "{why}");
     }
 
     #[test]

@@ -77,6 +77,14 @@ impl Results {
         self.rounds += 1;
     }
 
+    /// Marks the items as refused that worked here and failed in `later`. They are listed first, because their errors
+    /// come from the disk and not from an unsupported mode.
+    pub(crate) fn add_later_failures(&mut self, later: &Results) {
+        let failures: Vec<_> =
+            later.refused.iter().filter(|(item, _)| self.repeats(*item).is_some()).cloned().collect();
+        self.refused.splice(..0, failures);
+    }
+
     /// All items that work here.
     fn working(&self) -> impl Iterator<Item = (Item, &Repeats)> {
         let works = |item: &Item| !self.refused.iter().any(|(refused, _)| refused == item);
