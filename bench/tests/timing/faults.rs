@@ -43,8 +43,9 @@ fn a_missed_rate_is_not_valid() {
     let (code, report, table) = measure(&[&stub], "--duration 200ms --rate 50000000 --connections 1");
     assert!(problems(&report).contains(&"missed_rate"), "{table}");
     assert_eq!(code, Some(3));
-    assert!(table.starts_with("corral-bench: "), "{table}");
+    assert!(table.contains("result      not valid: "), "{table}");
     assert!(table.contains("\nNOT VALID "), "{table}");
+    assert!(table.lines().last().unwrap().starts_with("corral-bench: NOT VALID: "), "{table}");
     assert!(report["achieved_share"].as_f64().unwrap() < 0.5);
     assert!(report["generator"]["cpu_share"].is_number());
     assert!(report["generator"]["lateness_us"]["p99"].is_number());
