@@ -13,6 +13,7 @@ use corral_testkit::{built, external, succeed, temp_dir};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
+use std::process::Command;
 
 /// Starts programs that are built already, and keeps the benchmark short.
 const CARGO: &str = r#"#!/bin/sh
@@ -23,13 +24,32 @@ program=target/release/$4; shift 4
 exec "$program" "$@"
 "#;
 
-/// Lines of a verdict with these words need more writes or rounds than the short run here has.
-const OF_LONG_RUNS: [&str; 3] = ["This disk (", "The default settings ", "zoo.cfg    "];
 const PROGRAMS: [&str; 4] = ["corral-server", "corral-bench", "corral-cli", "corral-tool"];
 
 #[test]
 fn the_commands_of_the_readme_work() {
     the_commands_work("README.md");
+}
+
+#[test]
+fn the_sample_in_the_readme_is_like_a_real_comparison() {
+    let (_, blocks) = parse(Path::new("README.md"));
+    let (_, sample) = blocks.iter().find(|(language, _)| language == "text").expect("the README has a sample");
+
+    let dir = temp_dir();
+    for disk in ["virtio", "loop"] {
+        fs::create_dir(dir.path().join(disk)).unwrap();
+    }
+    let arguments = "disks virtio loop --rounds 1 --duration 50ms --warmup 10ms";
+    let output = succeed(Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()));
+
+    // Either directory may win here, and one round does not show by how much.
+    let sample = sample.replace("virtio", "loop");
+    let output = output.replace("virtio", "loop");
+    let (verdict, tables) = sample.split_once("\n\n").unwrap();
+    assert!(verdict.starts_with("Use loop"), "{verdict}");
+    assert!(output.starts_with("Use loop"), "{output}");
+    assert_alike(tables, &output, arguments);
 }
 
 #[test]
@@ -88,8 +108,7 @@ fn the_commands_work(page: &str) {
 /// about this machine.
 fn assert_alike(shown: &str, output: &str, commands: &str) {
     let printed: Vec<String> = output.lines().map(shape).collect();
-    let is_expected = |line: &&str| *line != "[…]" && !OF_LONG_RUNS.iter().any(|words| line.contains(words));
-    let missing = shown.lines().filter(is_expected).find(|line| !printed.contains(&shape(line)));
+    let missing = shown.lines().filter(|line| *line != "[…]").find(|line| !printed.contains(&shape(line)));
     assert!(missing.is_none(), "`{}` is not in the output of\n{commands}\n{output}", missing.unwrap());
 }
 
