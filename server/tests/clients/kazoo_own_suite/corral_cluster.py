@@ -8,7 +8,8 @@ most of a minute, or two minutes with `-n 0`.
 kazoo's tests ask their harness for a cluster, and stop and start its members. This plugin gives the harness its
 own cluster: an ensemble of three Corral processes on free loopback addresses. They get the same settings that
 the harness gives its Java servers in `zoo.cfg` and as system properties. Every pytest worker has its own
-ensemble. The tests themselves are unchanged. `exceptions.py` lists those that are left out, with the reasons.
+ensemble. The tests themselves are unchanged, but the fixture `order_refused_logins` removes a race in the client for one of
+them. `exceptions.py` lists those that are left out, with the reasons.
 
 The same plugin can run the suite against Apache's server, for comparison. Set ZOOKEEPER_CLASSPATH to its jars
 and leave CORRAL_SERVER unset. For a mixed ensemble set both, and list the ids of Apache's members in APACHE_MEMBERS,
