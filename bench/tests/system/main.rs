@@ -3,5 +3,6 @@
 
 mod doctor;
 mod hosts;
+mod io_errors;
 mod quotas;
 mod volumes;

@@ -11,6 +11,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
+use super::error::ProbeError;
 use super::files::{Target, mode};
 use super::plan::Cell;
 use super::sample::Sample;
@@ -43,12 +44,12 @@ pub fn measure(
     pause: Duration,
     time: Duration,
     stop: &AtomicBool,
-) -> Result<Sample, String> {
+) -> Result<Sample, ProbeError> {
     Committer::warmed_up(cell, target, pause, stop)?.run(target, Until { time, commits: COMMITS_MIN }, stop)
 }
 
 /// Flushes the device's cache again and again, by syncing a file without new data.
-pub fn measure_flush(file: &File, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
+pub fn measure_flush(file: &File, time: Duration, stop: &AtomicBool) -> Result<Sample, ProbeError> {
     let mut latencies = histogram();
     let start = Instant::now();
     let cpu_before_us = process_cpu_us();
@@ -56,7 +57,7 @@ pub fn measure_flush(file: &File, time: Duration, stop: &AtomicBool) -> Result<S
     let until = Until { time, commits: COMMITS_MIN };
     let mut now = start;
     while !until.is_over(latencies.len(), now - start) && !stop.load(Relaxed) {
-        file.sync_data().map_err(|error| error.to_string())?;
+        file.sync_data().map_err(|error| ProbeError::of("fdatasync", &error))?;
         let before = std::mem::replace(&mut now, Instant::now());
         latencies.saturating_record((now - before).as_nanos() as u64);
     }
@@ -96,8 +97,8 @@ impl Committer {
         target: &mut Target,
         pause: Duration,
         stop: &AtomicBool,
-    ) -> Result<Committer, String> {
-        let device = Device::open(&mode(cell)).map_err(|error| format!("io_uring: {error}"))?;
+    ) -> Result<Committer, ProbeError> {
+        let device = Device::open(&mode(cell)).map_err(|error| ProbeError::of_ring(&error))?;
 
         let pool = Pool::new(cell.bytes);
         let mut buf = pool.take(cell.bytes);
@@ -112,11 +113,16 @@ impl Committer {
     }
 
     /// Commits until `time` has passed.
-    pub(super) fn run_for(&mut self, target: &mut Target, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
+    pub(super) fn run_for(
+        &mut self,
+        target: &mut Target,
+        time: Duration,
+        stop: &AtomicBool,
+    ) -> Result<Sample, ProbeError> {
         self.run(target, Until { time, commits: 1 }, stop)
     }
 
-    fn run(&mut self, target: &mut Target, until: Until, stop: &AtomicBool) -> Result<Sample, String> {
+    fn run(&mut self, target: &mut Target, until: Until, stop: &AtomicBool) -> Result<Sample, ProbeError> {
         let mut latencies = histogram();
         let start = Instant::now();
         let cpu_before_us = process_cpu_us();
@@ -139,13 +145,13 @@ impl Committer {
             }
 
             if let Device::Ring(ring) = &mut self.device {
-                ring.wait_for_write().map_err(|error| format!("io_uring: {error}"))?;
+                ring.wait_for_write().map_err(|error| ProbeError::of_ring(&error))?;
             }
             self.device.completions(&mut self.done);
             now = Instant::now();
 
             for Completion { token, result, .. } in self.done.drain(..) {
-                result.map_err(|error| format!("writing: {error}"))?;
+                result.map_err(|error| ProbeError::of("writing", &error))?;
                 let at = self.flight.iter().position(|(started, _)| *started == token).expect("was submitted");
                 let (_, begin) = self.flight.swap_remove(at);
                 latencies.saturating_record((now - begin).as_nanos() as u64);

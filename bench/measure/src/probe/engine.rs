@@ -5,6 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "latency is measured here")]
 
+use super::error::ProbeError;
 use super::sample::Sample;
 use crate::statistics::histogram::histogram;
 use corral_engine::disk::WriteMode;
@@ -23,20 +24,19 @@ const DATA: [u8; 100] = [7; 100];
 const WARM_UP: i64 = 4;
 
 /// Commits through a log in a new directory inside `parent` for about `time`, in this mode.
-pub fn measure(parent: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
+pub fn measure(parent: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, ProbeError> {
     let dir = parent.join("engine");
-    fs::create_dir(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
+    fs::create_dir(&dir).map_err(|error| ProbeError::of("creating the directory", &error))?;
     let sample = commits(&dir, mode, time, stop);
-    let removed = fs::remove_dir_all(&dir).map_err(|error| format!("cannot remove {}: {error}", dir.display()));
+    let removed = fs::remove_dir_all(&dir).map_err(|error| ProbeError::of("removing the directory", &error));
 
     let sample = sample?;
     removed?;
     Ok(sample)
 }
 
-fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, String> {
-    let text = |error: corral_engine::StorageError| error.to_string();
-    let recovered = recover(dir, |_| ()).map_err(text)?;
+fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> Result<Sample, ProbeError> {
+    let recovered = recover(dir, |_| ())?;
     let options = LogOptions {
         files: corral_engine::disk::files::real(),
         dir: dir.to_owned(),
@@ -45,10 +45,10 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
         pipeline_depth: 1,
         group_commit_delay: Duration::ZERO,
     };
-    let device = Device::open(mode).map_err(|error| format!("io_uring: {error}"))?;
+    let device = Device::open(mode).map_err(|error| ProbeError::of_ring(&error))?;
     let (wake, ready) = channel();
     let wake = Arc::new(move || wake.send(()).unwrap_or(()));
-    let mut log = Log::open(&options, device, &recovered, wake).map_err(text)?;
+    let mut log = Log::open(&options, device, &recovered, wake)?;
 
     let mut latencies = histogram();
     let mut spent = Duration::ZERO;
@@ -57,10 +57,12 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
         // The log prepares one segment ahead, which would slow the commits down. A message says when one is ready.
         while prepared <= log.counters().segments {
             log.prepare_now();
-            ready.recv().map_err(|_| "the thread that preallocates log segments has exited")?;
-            log.submit(Duration::ZERO, |_| ()).map_err(text)?;
+            if ready.recv().is_err() {
+                return Err(ProbeError::Refused("the thread that preallocates log segments has exited".into()));
+            }
+            log.submit(Duration::ZERO, |_| ())?;
             if let Some(shortage) = log.shortage() {
-                return Err(shortage.error.to_string());
+                return Err(ProbeError::of_log(&shortage.error));
             }
             prepared += 1;
         }
@@ -69,7 +71,7 @@ fn commits(dir: &Path, mode: &WriteMode, time: Duration, stop: &AtomicBool) -> R
         let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(zxid), time_ms: 0 };
         let txn = Txn::SetData { path: "/probe", data: Some(&DATA), version: 1 };
         log.group.append(&TxnEntry { header, txn, digest: None }, Duration::ZERO);
-        log.flush_blocking(&ready).map_err(text)?;
+        log.flush_blocking(&ready)?;
         let latency = begin.elapsed();
 
         if zxid > WARM_UP {

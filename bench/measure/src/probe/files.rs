@@ -14,13 +14,14 @@
 //!
 //! **Not here**: the writes that are measured.
 
+use super::error::ProbeError;
 use super::plan::{Cell, FILE_BYTES, State};
+use super::trial::find_trial;
 use crate::host::idle::Disks;
 use crate::host::scratch::ScratchDir;
 use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
-use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, WriteMode, bulk, in_place};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
@@ -107,14 +108,28 @@ impl<'a> Files<'a> {
         self.dir.path()
     }
 
+    /// The directory that is probed, which contains [`Files::dir`].
+    pub fn parent(&self) -> &Path {
+        self.dir().parent().unwrap_or(self.dir())
+    }
+
     /// How a server writes its log here. The first call may try the disk for a second, as the server does.
     ///
     /// # Errors
-    /// One line: no log can be written here.
+    /// One line: no log can be written here, or the disk has failed.
     pub fn log_mode(&self) -> Result<WriteMode, String> {
-        let dir = self.dir.path();
-        let trial = || Trial::find(dir.parent().unwrap_or(dir), dir);
-        self.log_mode.get_or_init(|| WriteMode::choose_fastest(dir, None, None, None, trial)).clone()
+        self.log_mode.get_or_init(|| self.choose_log_mode()).clone()
+    }
+
+    fn choose_log_mode(&self) -> Result<WriteMode, String> {
+        let mut trial = Ok(None);
+        let mode = WriteMode::choose_fastest(self.dir(), None, None, None, || {
+            trial = find_trial(self.parent(), self.dir(), BlockSize::MAX);
+            trial.clone().unwrap_or_default()
+        });
+
+        trial?;
+        mode
     }
 
     /// The size of each file.
@@ -131,11 +146,11 @@ impl<'a> Files<'a> {
     }
 
     /// Prepares a file for `cell`, in its state.
-    pub fn target(&mut self, cell: &Cell) -> Result<Target, String> {
+    pub fn target(&mut self, cell: &Cell) -> Result<Target, ProbeError> {
         if let Some(why) = self.durability.why_unsynced(cell.sync)
             && cell.is_durable()
         {
-            return Err(why);
+            return Err(ProbeError::Refused(why));
         }
 
         let direct = mode(cell).prefers_direct();
@@ -160,16 +175,15 @@ impl<'a> Files<'a> {
     }
 
     /// A written file without pending writes.
-    pub fn clean(&mut self) -> Result<File, String> {
+    pub fn clean(&mut self) -> Result<File, ProbeError> {
         let (path, _) = self.written(State::Zeroed, false)?;
         OpenOptions::new().write(true).open(&path).map_err(error_context("opening the file"))
     }
 
-    /// Takes back a file from [`Files::target`].
-    pub fn put_back(&mut self, cell: &Cell, target: Target) {
+    /// Takes back a file from [`Files::target`] and syncs it. Buffered writes report their errors only then.
+    pub fn put_back(&mut self, cell: &Cell, target: Target) -> Result<(), ProbeError> {
         let Target { file, path, state, at, .. } = target;
-        // Ignore an error: the same sync failed in the cell too, or will fail in the next one.
-        let _ = file.sync_all();
+        let synced = file.sync_all().map_err(error_context("fsync"));
         if state == State::Recycled {
             drop_cache(&file);
         }
@@ -180,9 +194,10 @@ impl<'a> Files<'a> {
             let _ = fs::remove_file(path);
             self.settle();
         }
+        synced
     }
 
-    fn written(&mut self, state: State, direct: bool) -> Result<(PathBuf, u64), String> {
+    fn written(&mut self, state: State, direct: bool) -> Result<(PathBuf, u64), ProbeError> {
         if let Some(written) = self.written.get(&(state, direct)) {
             return Ok((written.path.clone(), written.next));
         }
@@ -199,7 +214,7 @@ impl<'a> Files<'a> {
     }
 
     /// Fills a file in large pieces, and syncs it.
-    fn fill(&mut self, path: &Path, state: State) -> Result<(), String> {
+    fn fill(&mut self, path: &Path, state: State) -> Result<(), ProbeError> {
         let unnamed = path.with_extension("new");
         let first = if state == State::Recycled { unnamed.as_path() } else { path };
         let mut chunk = AlignedBuf::zeroed(CHUNK);
@@ -210,7 +225,7 @@ impl<'a> Files<'a> {
         let chunks = std::iter::repeat_n(&chunk, self.bytes as usize / CHUNK).take_while(|_| !self.stop.load(Relaxed));
         let file = bulk::make_like_segment(first, chunks).map_err(error_context("filling the file"))?;
         if self.stop.load(Relaxed) {
-            return Err("interrupted".into());
+            return Err(ProbeError::Refused("interrupted".into()));
         }
 
         if state == State::Recycled {
@@ -228,7 +243,7 @@ impl<'a> Files<'a> {
 }
 
 /// Creates an empty file.
-fn make(path: &Path) -> Result<File, String> {
+fn make(path: &Path) -> Result<File, ProbeError> {
     let file = File::create(path).map_err(error_context("creating the file"))?;
     in_place::prefer(&file);
     Ok(file)
@@ -239,8 +254,8 @@ fn drop_cache(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
-fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> String {
-    move |error| format!("{what}: {error}")
+fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> ProbeError {
+    move |error| ProbeError::of(what, &error)
 }
 
 /// The mode of a cell, for the device code.
@@ -287,11 +302,11 @@ mod tests {
         files.bytes = 1 << 20;
         files.durability = Durability { only_syncs: Some("virtiofs".into()), volatile: None };
         let cell = |sync| Cell { sync, state: State::Zeroed, ..Cell::baseline(4096) };
-        assert!(files.target(&cell(LogSync::Dsync)).unwrap_err().starts_with("virtiofs"));
+        assert!(files.target(&cell(LogSync::Dsync)).unwrap_err().to_string().starts_with("virtiofs"));
         for sync in [LogSync::Fdatasync, LogSync::None] {
             let cell = cell(sync);
             let target = files.target(&cell).unwrap();
-            files.put_back(&cell, target);
+            files.put_back(&cell, target).unwrap();
         }
     }
 
@@ -312,7 +327,7 @@ mod tests {
             let offsets: Vec<_> = (0..257).map(|_| target.take(4096)).collect();
             let last = state.is_written().then_some(0);
             assert_eq!((offsets[0], offsets[255], offsets[256]), (Some(0), Some(255 * 4096), last), "{state:?}");
-            files.put_back(&cell, target);
+            files.put_back(&cell, target).unwrap();
         }
         let cell = Cell { state: State::Zeroed, ..Cell::baseline(4096) };
         assert_eq!(
@@ -327,7 +342,7 @@ mod tests {
         assert_eq!(files.target(&cell).unwrap().take(4096), Some(0), "the file is new");
         stop.store(true, Relaxed);
         files.next_round();
-        assert_eq!(files.target(&cell).unwrap_err(), "interrupted");
+        assert_eq!(files.target(&cell).unwrap_err().to_string(), "interrupted");
         drop(files);
         assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
     }

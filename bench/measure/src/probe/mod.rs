@@ -4,6 +4,7 @@ pub mod commits;
 pub mod distribution;
 pub mod echo;
 pub mod engine;
+pub mod error;
 pub mod files;
 pub mod link;
 pub mod plan;
@@ -12,6 +13,7 @@ pub mod programs;
 pub mod round_trips;
 pub mod sample;
 pub mod service_times;
+pub mod trial;
 pub mod wire;
 
 pub(crate) mod timer;

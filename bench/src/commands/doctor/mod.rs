@@ -30,10 +30,11 @@ use crate::host::raid::{self, MemberCounters};
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{Host, IS_DEBUG, Machine};
+use corral_engine::disk::WriteMode;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::messages::print_stderr;
+use corral_measure::probe::trial::find_trial;
 use corral_server::config::Config;
-use corral_server::storage::store::ChosenMode;
 use other_writers::OtherWriters;
 use report::DoctorReport;
 use snapshots::SnapshotWriter;
@@ -76,7 +77,16 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 
     // The files of a trial go with this directory.
     let scratch = ScratchDir::make(log_dir, "doctor-")?;
-    let ChosenMode { mode, trial, .. } = ChosenMode::new(server, log_dir, scratch.path())?;
+    let settings = &server.log;
+    let mut trial = Ok(None);
+    let mode =
+        WriteMode::choose_fastest(scratch.path(), settings.io.only(), settings.sync.only(), settings.block, || {
+            if settings.measure {
+                trial = find_trial(log_dir, scratch.path(), settings.block_size());
+            }
+            trial.clone().unwrap_or_default()
+        })?;
+    let trial = trial?;
     let is_log_direct = mode.is_direct_in(scratch.path());
     drop(scratch);
 

@@ -108,7 +108,7 @@ impl Diagnostics {
 fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &AtomicBool) -> Result<Cell, String> {
     let seed = seed(None);
     let mut files = Files::make(dir, seed, stop)?;
-    let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &ProgressBar::hidden());
+    let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &ProgressBar::hidden())?;
 
     let mut durable = results.cells();
     durable.retain(|(cell, _)| cell.is_durable() && results.metrics(Item::Commits(*cell)).is_some());

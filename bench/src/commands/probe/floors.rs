@@ -189,10 +189,8 @@ impl FloorsReport {
             ended = measured[at].add(&dirs[at], seed.wrapping_add(turn), stop);
         }
         bar.finish_and_clear();
+        ended?;
         let interrupted = stop.load(Relaxed);
-        if !interrupted {
-            ended?;
-        }
 
         let dir_reports: Option<Vec<DirReport>> =
             dirs.iter().zip(&measured).map(|(dir, rounds)| DirReport::new(dir, rounds)).collect();

@@ -11,9 +11,9 @@
 //!                          └─ engine, echo ────┴─ metrics ─ verdict ─ report
 //! ```
 //!
-//! **Invariants**: a mode that the file system refuses is reported with its reason, and the others go on. The
-//! files are removed, however the run ends. An interrupt ends the run early, with a report if everything was
-//! measured at least once.
+//! **Invariants**: a mode that the file system refuses is reported with its reason, and the others go on. A disk that
+//! fails in any measurement gets no floor. The files are removed, however the run ends. An interrupt ends the run
+//! early, with a report if everything was measured at least once.
 //!
 //! **Not here**: a server, and so batches and queues. One commit here is one write.
 
@@ -121,11 +121,11 @@ impl FloorRounds {
     /// Measures one round in `dir`. Takes about a third of a second.
     ///
     /// # Errors
-    /// One line: why no durable append works there.
+    /// One line: why no durable append works there, or the I/O error. The floor must not be used after that.
     pub(crate) fn add(&mut self, dir: &Path, seed: u64, stop: &AtomicBool) -> Result<(), String> {
         let mut files = Files::make(dir, seed, stop)?;
         let order = shuffled(&self.plan.items, 1, seed).remove(0);
-        self.results.add_round(&order, &mut files, stop, &ProgressBar::hidden());
+        self.results.add_round(&order, &mut files, stop, &ProgressBar::hidden())?;
         if self.results.cells().is_empty() { Err(why_no_floor(&self.results, dir)) } else { Ok(()) }
     }
 
@@ -155,8 +155,8 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
 
     let bar = progress(plan.len() + sustained.len());
     let quota = QuotaMeter::start();
-    let results = Results::of(&plan, seed, &mut files, stop, &bar);
-    let sustained = Results::of(&sustained, seed, &mut files, stop, &bar);
+    let results = Results::of(&plan, seed, &mut files, stop, &bar)?;
+    let sustained = Results::of(&sustained, seed, &mut files, stop, &bar)?;
     bar.finish_and_clear();
 
     if stop.load(Relaxed) {
@@ -206,14 +206,14 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
 
     let bar = progress(survey_plan.len());
     let quota = QuotaMeter::start();
-    let mut first = Results::of(&survey_plan, seed, &mut files, stop, &bar);
+    let mut first = Results::of(&survey_plan, seed, &mut files, stop, &bar)?;
 
     let finalists = finalists(&first.measured(), auto.io, auto.sync);
     let final_plan = Plan::last(extent, &finalists).with(model_input::items(auto.io, auto.sync));
     bar.inc_length(final_plan.len() as u64);
-    let results = Results::of(&final_plan, seed, &mut files, stop, &bar);
+    let results = Results::of(&final_plan, seed, &mut files, stop, &bar)?;
     let limit = quota.exhausted();
-    first.add_later_failures(&results);
+    first.add_later_refusals(&results);
 
     bar.set_message("removing the files");
     let file_bytes = files.bytes();
@@ -341,17 +341,17 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_after_the_survey_is_reported_with_its_error() {
+    fn a_refusal_after_the_survey_is_reported_with_its_reason() {
         let dir = tempfile::tempdir_in(".").unwrap();
         let stop = AtomicBool::new(false);
         let mut files = Files::make(dir.path(), 1, &stop).unwrap();
         let plan = Plan { rounds: 1, ..Plan::short(vec![Item::Commits(Cell::baseline(FLOOR_BYTES))]) };
-        let mut survey = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden());
+        let mut survey = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden()).unwrap();
         assert_eq!(survey.cells().len(), 1);
 
         fs::remove_dir_all(files.dir()).unwrap();
-        let last = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden());
-        survey.add_later_failures(&last);
+        let last = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden()).unwrap();
+        survey.add_later_refusals(&last);
 
         assert_eq!(survey.cells().len(), 0);
         let why = why_no_floor(&survey, dir.path());

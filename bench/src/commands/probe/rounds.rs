@@ -1,12 +1,13 @@
 //! Measures the items of a plan, round by round.
 //!
 //! **Invariants**: a round that is interrupted leaves no results, so all items have the same number of repeats. An item
-//! that was refused once is not tried again, and has no results: it did not work.
+//! that was refused once is not tried again, and has no results. A disk failure ends the plan with an error.
 //!
 //! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results ([`super::metrics`]).
 
 use super::metrics::{Measured, Metrics, Repeats};
 use corral_measure::probe::distribution::Distribution;
+use corral_measure::probe::error::{ProbeError, failure_message};
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Item, PAUSE, Plan, REST};
 use corral_measure::probe::sample::Sample;
@@ -14,6 +15,7 @@ use corral_measure::probe::{commits, echo, engine};
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::shuffled;
 use indicatif::ProgressBar;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -36,18 +38,33 @@ impl Results {
     }
 
     /// The results of all rounds of `plan`, or fewer after an interrupt.
-    pub(crate) fn of(plan: &Plan, seed: u64, files: &mut Files<'_>, stop: &AtomicBool, bar: &ProgressBar) -> Results {
+    pub(crate) fn of(
+        plan: &Plan,
+        seed: u64,
+        files: &mut Files<'_>,
+        stop: &AtomicBool,
+        bar: &ProgressBar,
+    ) -> Result<Results, String> {
         let mut results = Results::none(plan);
         for order in shuffled(&plan.items, plan.rounds, seed) {
-            results.add_round(&order, files, stop, bar);
+            results.add_round(&order, files, stop, bar)?;
         }
-        results
+        Ok(results)
     }
 
     /// Measures every item once, in this order, with new files.
-    pub(crate) fn add_round(&mut self, order: &[Item], files: &mut Files<'_>, stop: &AtomicBool, bar: &ProgressBar) {
+    ///
+    /// # Errors
+    /// One line: the I/O error of a failing disk.
+    pub(crate) fn add_round(
+        &mut self,
+        order: &[Item],
+        files: &mut Files<'_>,
+        stop: &AtomicBool,
+        bar: &ProgressBar,
+    ) -> Result<(), String> {
         if stop.load(Relaxed) {
-            return;
+            return Ok(());
         }
 
         files.next_round();
@@ -59,13 +76,13 @@ impl Results {
                 continue;
             }
 
-            let result = measure(item, self.time, files, stop);
-            if stop.load(Relaxed) {
-                return;
-            }
-            match result {
+            match measure(item, self.time, files, stop) {
+                Err(ProbeError::DiskFailed(why)) => {
+                    return Err(failure_message(files.parent(), &format!("{item}: {why}")));
+                }
+                _ if stop.load(Relaxed) => return Ok(()),
                 Ok(sample) => round.push((*item, sample)),
-                Err(why) => self.refused.push((*item, why)),
+                Err(ProbeError::Refused(why)) => self.refused.push((*item, why)),
             }
         }
 
@@ -75,14 +92,15 @@ impl Results {
             repeats.add(&sample);
         }
         self.rounds += 1;
+        Ok(())
     }
 
-    /// Marks the items as refused that worked here and failed in `later`. They are listed first, because their errors
-    /// come from the disk and not from an unsupported mode.
-    pub(crate) fn add_later_failures(&mut self, later: &Results) {
-        let failures: Vec<_> =
+    /// Marks the items as refused that worked here but not in `later`, as when the volume has filled up. They are
+    /// listed first, because they explain a missing result better than an unsupported mode does.
+    pub(crate) fn add_later_refusals(&mut self, later: &Results) {
+        let refusals: Vec<_> =
             later.refused.iter().filter(|(item, _)| self.repeats(*item).is_some()).cloned().collect();
-        self.refused.splice(..0, failures);
+        self.refused.splice(..0, refusals);
     }
 
     /// All items that work here.
@@ -133,25 +151,30 @@ impl Results {
     }
 }
 
-fn measure(item: &Item, time: Duration, files: &mut Files<'_>, stop: &AtomicBool) -> Result<Sample, String> {
+fn measure(item: &Item, time: Duration, files: &mut Files<'_>, stop: &AtomicBool) -> Result<Sample, ProbeError> {
     let mut commits = |cell: &Cell, pause| {
         let mut target = files.target(cell)?;
         let sample = commits::measure(cell, &mut target, pause, time, stop);
-        files.put_back(cell, target);
-        sample
+        match files.put_back(cell, target) {
+            Err(failure @ ProbeError::DiskFailed(_)) => Err(failure),
+            _ => sample,
+        }
     };
+    let network_error = |error: io::Error| ProbeError::Refused(error.to_string());
+
     match item {
         Item::Commits(cell) => commits(cell, Duration::ZERO),
         Item::Paced(cell) => commits(cell, PAUSE),
         Item::Rested(cell) => commits(cell, REST),
         Item::Engine => {
-            let sample = engine::measure(files.dir(), &files.log_mode()?, time, stop);
+            let mode = files.log_mode().map_err(ProbeError::Refused)?;
+            let sample = engine::measure(files.dir(), &mode, time, stop);
             files.settle();
             sample
         }
         Item::Flush => commits::measure_flush(&files.clean()?, time, stop),
-        Item::Echo => echo::measure(time, None, stop).map_err(|error| error.to_string()),
-        Item::EchoAfter(pause) => echo::measure(time, Some(*pause), stop).map_err(|error| error.to_string()),
-        Item::Message => echo::measure_message(time, stop).map_err(|error| error.to_string()),
+        Item::Echo => echo::measure(time, None, stop).map_err(network_error),
+        Item::EchoAfter(pause) => echo::measure(time, Some(*pause), stop).map_err(network_error),
+        Item::Message => echo::measure_message(time, stop).map_err(network_error),
     }
 }

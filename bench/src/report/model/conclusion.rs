@@ -348,6 +348,9 @@ impl Writer<'_> {
             Reservation::Retried => {
                 format!("A measurement of {name} failed and was repeated; find the cause before you rely on it.")
             }
+            Reservation::NoFloor => {
+                format!("The floor of {name} could not be measured; see the warning before you rely on it.")
+            }
             Reservation::SlowMember(why) => format!("Even with this choice, {why}."),
         }
     }

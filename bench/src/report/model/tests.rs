@@ -115,6 +115,29 @@ fn a_failed_disk_loses_only_by_its_results() {
 }
 
 #[test]
+fn a_failed_floor_is_a_caveat_only_for_the_recommended_disk() {
+    let caveats = |failed: usize| {
+        let mut report = two_disks([(100.0, 200.0), (900.0, 999.0)]);
+        report.dir_reports[failed].why_no_floor = Some("I/O failed".into());
+        DisksModel::new(&report.concluded(), time).conclusion.caveats
+    };
+    assert_eq!(caveats(0), ["The floor of /a could not be measured; see the warning before you rely on it."]);
+    assert_eq!(caveats(1), [""; 0]);
+}
+
+#[test]
+fn a_disk_with_a_failed_floor_loses_a_tie() {
+    for (failed, healthy) in [(0, 1), (1, 0)] {
+        let mut report = two_disks([(100.0, 200.0); 2]);
+        report.dir_reports[failed].why_no_floor = Some("I/O failed".into());
+
+        let advice = report.concluded().advice.unwrap();
+        assert_eq!(advice.cell, healthy);
+        assert!(advice.alternatives.is_empty(), "{advice:?}");
+    }
+}
+
+#[test]
 fn a_limit_of_the_host_gives_no_verdict() {
     let mut report = two_disks([(100.0, 200.0), (900.0, 999.0)]);
     report.tables[0].limit = Some("of a quota".into());

@@ -37,6 +37,8 @@ pub(crate) enum Reservation<'a> {
     Declined(&'a Table, f64),
     /// One of its measurements had to be repeated.
     Retried,
+    /// The floor of one of its directories could not be measured, for example because of an I/O error.
+    NoFloor,
     /// So many of its writes failed, which were too few to rule it out.
     Errors(&'a Table, u64),
     SlowMember(String),
@@ -281,7 +283,13 @@ impl DisksReport {
             .find(|(_, row)| row.metrics.errors > 0)
             .map(|(table, row)| Reservation::Errors(table, row.metrics.errors));
 
-        [errors, stalls.or(long_stall), slower, declined, retried, slow_member].into_iter().flatten().collect()
+        let mut dirs = self.cells[cell].log_dirs.iter().chain([&self.cells[cell].data_dir]);
+        let no_floor = dirs.any(|dir| !self.floor_failures(dir).is_empty()).then_some(Reservation::NoFloor);
+
+        [errors, no_floor, stalls.or(long_stall), slower, declined, retried, slow_member]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Finds a candidate that stalls less than the cell of `row`.

@@ -24,7 +24,7 @@ use corral_measure::load::workload::layout::Layout;
 use corral_measure::numbers::short;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A cell that could not be measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -362,10 +362,27 @@ impl DisksReport {
         for Failure { cell, why, .. } in &self.retries {
             warnings.push(format!("a measurement of {} failed and was repeated: {why}", self.full_name(*cell)));
         }
+        for dir_report in &self.dir_reports {
+            warnings.extend(self.floor_failures(&dir_report.dir));
+        }
         warnings.extend(self.validity_warnings());
 
         self.warnings = warnings;
         self
+    }
+
+    /// One line for each machine on which the floor of `dir` could not be measured.
+    pub(super) fn floor_failures(&self, dir: &Path) -> Vec<String> {
+        let failure = |dir_reports: &[DirReport]| {
+            let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == dir)?;
+            Some(format!("the floor could not be measured: {}", dir_report.why_no_floor.as_ref()?))
+        };
+        if self.hosts.is_empty() {
+            return Vec::from_iter(failure(&self.dir_reports));
+        }
+
+        let of_host = |host: &HostReport| Some(format!("host {}: {}", host.name, failure(&host.dir_reports)?));
+        self.hosts.iter().filter_map(of_host).collect()
     }
 
     /// One line for each disk that is compared with itself.

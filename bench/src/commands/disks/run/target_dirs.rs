@@ -13,6 +13,7 @@ use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_measure::host::scratch::ScratchDir;
+use corral_measure::probe::trial::find_trial;
 use corral_server::config::{self, Choice, Defaults, LogConfig};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,8 +33,8 @@ struct TargetDir {
     /// The kernel's number of its file system.
     mounted: Option<u64>,
     rounds: FloorRounds,
-    /// How fast its disk takes writes in several modes, for each block size that was needed.
-    trials: RefCell<BTreeMap<BlockSize, Option<Trial>>>,
+    /// How fast its disk takes writes in several modes, for each block size that was needed, or its I/O error.
+    trials: RefCell<BTreeMap<BlockSize, Result<Option<Trial>, String>>>,
 }
 
 impl TargetDir {
@@ -57,12 +58,12 @@ impl TargetDir {
     /// chooses, by the same trial in all calls.
     fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
         let find = || {
-            let dir = ScratchDir::make(&self.dir, "").ok()?;
-            Trial::find_with(&self.dir, dir.path(), log.block_size())
+            let Ok(dir) = ScratchDir::make(&self.dir, "") else { return Ok(None) };
+            find_trial(&self.dir, dir.path(), log.block_size())
         };
         let trial = || {
             if log.measure {
-                self.trials.borrow_mut().entry(log.block_size()).or_insert_with(find).clone()
+                self.trials.borrow_mut().entry(log.block_size()).or_insert_with(find).clone().unwrap_or_default()
             } else {
                 None
             }
@@ -88,11 +89,14 @@ impl TargetDir {
             return;
         }
 
-        self.dir_report.why_no_floor = match self.why_replaced() {
+        let failed_trial = self.trials.get_mut().values().find_map(|trial| trial.clone().err());
+        self.dir_report.why_no_floor = match self.why_replaced().or(failed_trial) {
             Some(why) => Some(why),
             None => self.rounds.add(&self.dir, seed, stop).err(),
         };
-        (self.dir_report.floor, self.dir_report.echo_p50_us) = self.rounds.floor().unzip();
+
+        let floor = if self.dir_report.why_no_floor.is_none() { self.rounds.floor() } else { None };
+        (self.dir_report.floor, self.dir_report.echo_p50_us) = floor.unzip();
     }
 }
 
@@ -263,5 +267,18 @@ mod tests {
         let why = target_dir.dir_report.why_no_floor.unwrap();
         assert!(why.contains("/disk was mounted or unmounted"), "{why}");
         assert!(target_dir.dir_report.floor.is_none(), "{why}");
+    }
+
+    #[test]
+    fn an_error_discards_the_floor_of_the_earlier_rounds() {
+        let dir = tempfile::tempdir_in(".").unwrap();
+        let stop = AtomicBool::new(false);
+        let mut target_dir = TargetDir::new(dir.path(), BlockSize::MAX);
+        target_dir.measure_floor(1, &stop);
+        assert!(target_dir.dir_report.floor.is_some());
+
+        dir.close().unwrap();
+        target_dir.measure_floor(2, &stop);
+        assert!(target_dir.dir_report.floor.is_none());
     }
 }
