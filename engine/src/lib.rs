@@ -84,3 +84,12 @@ pub use tree::Tree;
 
 /// The former name of [`Corruption`].
 pub use error::Corruption as Damage;
+
+/// A directory for a unit test. It is beside the build, because `/tmp` may be in memory, which has no direct I/O.
+#[cfg(test)]
+fn temp_dir() -> tempfile::TempDir {
+    let program = std::env::current_exe().expect("/proc is mounted");
+    let root = program.ancestors().nth(3).expect("a test program is in PROFILE/deps").join("tmp");
+    std::fs::create_dir_all(&root).expect("the build directory is writable");
+    tempfile::tempdir_in(root).expect("the build directory is writable")
+}

@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn directories_come_from_options_and_from_the_configuration() {
-        let process = tempfile::tempdir_in(".").unwrap();
+        let process = corral_testkit::temp_dir();
         let root = process.path().join("root");
         let cwd = process.path().join("cwd");
         for dir in [&root, &cwd].into_iter() {

@@ -102,7 +102,7 @@ mod tests {
     /// the log.
     #[test]
     fn a_file_for_a_measurement_is_filled_as_a_segment_is() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let segment = BulkFile::create(&RealFiles, &dir.path().join("segment")).unwrap();
         let zeros = AlignedBuf::zeroed(8192);
         let mut ones = AlignedBuf::zeroed(4096);
@@ -117,7 +117,7 @@ mod tests {
     /// not aligned is refused.
     #[test]
     fn refused_direct_writes_go_through_the_page_cache() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = dir.path().join("file");
         let bytes = [7; 100];
         let mut file = BulkFile::create(&RealFiles, &path).unwrap();

@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_file_of_any_length_is_read_as_it_is() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = dir.path().join("file");
         for len in [0, 1, 4095, 4096, CHUNK, CHUNK + 4097, 3 * CHUNK - 1] {
             let bytes: Vec<u8> = (0..len).map(|at| (at * 7 / 5) as u8).collect();
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn reads_can_be_cancelled() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = dir.path().join("file");
         std::fs::write(&path, [1]).unwrap();
         let mut series = Series::new(0, Arc::new(AtomicBool::new(true)));

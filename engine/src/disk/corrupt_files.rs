@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn the_newest_corrupt_files_are_kept_until_their_space_is_needed() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let names =
             || list(dir.path()).unwrap().iter().map(|path| fs::read_to_string(path).unwrap()).collect::<Vec<_>>();
         for name in ["log-1", "log-2", "log-3", "log-2", "log-4", "log-0"] {

@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn an_overlay_names_the_directory_with_its_files() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let upper = dir.path().canonicalize().unwrap().join("one, two");
         fs::create_dir(&upper).unwrap();
         let option = upper.display().to_string().replace(',', "\\054").replace(' ', "\\040");

@@ -87,7 +87,7 @@ mod tests {
     /// On any file system. The tests with real mounts have btrfs.
     #[test]
     fn a_new_file_is_overwritten_in_place() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let file = File::create(dir.path().join("file")).unwrap();
         prefer(&file);
         assert!(!copies(&file));

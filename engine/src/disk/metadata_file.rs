@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn values_are_read_back() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert!(MetadataFile::read(dir.path(), "metadata").unwrap().is_none());
         MetadataFile::write(&RealFiles, dir.path(), "metadata", "one=1\ntwo=zwei\n").unwrap();
         let metadata = MetadataFile::read(dir.path(), "metadata").unwrap().unwrap();
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn every_corrupt_or_missing_byte_is_detected() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         MetadataFile::write(&RealFiles, dir.path(), "metadata", "one=1\ntwo=zwei\n").unwrap();
         let path = dir.path().join("metadata");
         let good = fs::read(&path).unwrap();

@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_replaced_directory_is_noticed_and_the_old_one_is_recognized_again() {
-        let home = tempfile::tempdir_in(".").unwrap();
+        let home = crate::temp_dir();
         let [dir, away] = ["dir", "away"].map(|name| home.path().join(name));
         fs::create_dir(&dir).unwrap();
         let opened = OpenedDir::new(&dir).unwrap();
@@ -83,7 +83,7 @@ mod tests {
     /// Regression test: ext4 gives the number of a deleted directory to the next one.
     #[test]
     fn a_new_directory_is_not_taken_for_the_deleted_one() {
-        let home = tempfile::tempdir_in(".").unwrap();
+        let home = crate::temp_dir();
         let dir = home.path().join("dir");
         fs::create_dir(&dir).unwrap();
         let opened = OpenedDir::new(&dir).unwrap();

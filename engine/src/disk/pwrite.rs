@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn the_helper_announces_a_completion_and_finishes_before_it_is_dropped() {
-        let segment = NamedTempFile::new_in(".").unwrap();
+        let dir = crate::temp_dir();
+        let segment = NamedTempFile::new_in(&dir).unwrap();
         let file = Arc::new(segment.reopen().unwrap());
         let (wake, woken) = unbounded();
         let mut device = Pwrite::in_thread(LogSync::Fdatasync, Arc::new(move || wake.send(()).unwrap())).unwrap();
@@ -164,7 +165,8 @@ mod tests {
     #[test]
     #[ignore = "needs direct I/O; .ci/run runs it"]
     fn dsync_is_direct_and_stays_durable_if_a_direct_write_is_rejected() {
-        let segment = NamedTempFile::new_in(".").unwrap();
+        let dir = crate::temp_dir();
+        let segment = NamedTempFile::new_in(&dir).unwrap();
         let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
         let file = Arc::new(mode.open(segment.path()).unwrap());
         assert!(fcntl_getfl(&file).unwrap().contains(OFlags::DIRECT));

@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn small_and_large_files_are_deleted() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = |name: &str| dir.path().join(name);
         for (name, len) in
             [("small", 1), ("piece", PIECE), ("large", 3 * PIECE + 1), ("gently", 2 * PIECE), ("kept", 5)]
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_file_is_cut_off_in_pieces_unless_it_has_another_name() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = dir.path().join("file");
         let copy = dir.path().join("copy");
         let file = File::create(&path).unwrap();
@@ -184,7 +184,7 @@ mod tests {
     /// Regression test: the file was shortened under both names.
     #[test]
     fn a_file_with_another_name_stays_whole_under_it() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let path = dir.path().join("large");
         let copy = dir.path().join("copy");
         File::create(&path).unwrap().set_len(2 * PIECE).unwrap();

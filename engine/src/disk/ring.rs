@@ -433,7 +433,7 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn writes_complete_with_every_sync_and_reach_their_offsets() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         for sync in [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None] {
             let path = dir.path().join(sync.to_string());
             std::fs::write(&path, vec![0; 4 * BLOCK]).unwrap();

@@ -5,7 +5,7 @@ use super::*;
 /// Tests many power losses during a write of 512 bytes. Returns true if the durable 512 bytes before it
 /// always survive.
 fn survives(physical: BlockSize) -> bool {
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = crate::temp_dir();
     (0..20).all(|seed| {
         let path = dir.path().join("file");
         fs::write(&path, [1; 4096]).unwrap();

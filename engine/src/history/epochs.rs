@@ -507,7 +507,7 @@ mod tests {
     #[test]
     fn a_standalone_server_becomes_a_member_that_has_a_history() {
         let first = |last| {
-            let dir = tempfile::tempdir_in(".").unwrap();
+            let dir = crate::temp_dir();
             numbers(&Epochs::open(real(), dir.path(), last).unwrap())
         };
         assert_eq!([Zxid::ZERO, Zxid::new(0, 1), Zxid::new(3, 9)].map(first), [(0, 0), (1, 1), (3, 3)]);
@@ -515,7 +515,7 @@ mod tests {
 
     #[test]
     fn a_lost_history_is_remembered_until_another_is_taken_over() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert!(!Epochs::are_in(dir.path()).unwrap());
         let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         epochs.mark_history_lost().unwrap();
@@ -534,7 +534,7 @@ mod tests {
 
     #[test]
     fn a_history_stays_incomplete_until_it_is_marked_as_complete() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let open = || Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         open().set_incomplete(true).unwrap();
         let mut epochs = open();
@@ -548,8 +548,8 @@ mod tests {
     /// The data directory is put back to an old copy, or a member gets the directory of another one.
     #[test]
     fn the_newer_of_two_files_counts_and_only_its_own_member_may_use_it() {
-        let dir = tempfile::tempdir_in(".").unwrap();
-        let log = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
+        let log = crate::temp_dir();
         let open = || Epochs::open_with_copy(real(), dir.path(), log.path(), Zxid::new(3, 9));
         let mut epochs = open().unwrap();
         epochs.claim(ServerId(2));
@@ -583,8 +583,8 @@ mod tests {
     /// Otherwise a promise would be forgotten when the file beside it is corrupt.
     #[test]
     fn a_copy_that_cannot_be_written_is_deleted() {
-        let dir = tempfile::tempdir_in(".").unwrap();
-        let log = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
+        let log = crate::temp_dir();
         let open = || Epochs::open_with_copy(real(), dir.path(), log.path(), Zxid::new(3, 9));
         let mut epochs = open().unwrap();
         let copy = log.path().join(FILE);
@@ -600,7 +600,7 @@ mod tests {
 
     #[test]
     fn nothing_is_promised_on_a_disk_that_was_mounted_over_the_directory() {
-        let home = tempfile::tempdir_in(".").unwrap();
+        let home = crate::temp_dir();
         let dir = home.path().join("data");
         fs::create_dir(&dir).unwrap();
         let mut epochs = Epochs::open(real(), &dir, Zxid::new(3, 9)).unwrap();
@@ -613,7 +613,7 @@ mod tests {
     /// ZOOKEEPER-2307 and ZOOKEEPER-4269.
     #[test]
     fn the_promised_and_the_current_epoch_survive_a_restart() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         assert_eq!(numbers(&epochs), (3, 3), "an older server's data");
         epochs.promise(7).unwrap();
@@ -625,7 +625,7 @@ mod tests {
 
     #[test]
     fn a_log_of_a_later_epoch_is_refused() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         assert!(Epochs::open(real(), dir.path(), Zxid::new(4, 1)).unwrap_err().to_string().contains("epoch 3"));
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().promise(4).unwrap();
@@ -635,7 +635,7 @@ mod tests {
 
     #[test]
     fn a_corrupt_file_without_a_copy_is_refused() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().promise(4).unwrap();
         Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap().mark_history_lost().unwrap();
         fs::write(dir.path().join(FILE), "damaged").unwrap();
@@ -646,7 +646,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "is promised after")]
     fn a_promise_is_never_taken_back() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         epochs.promise(2).unwrap();
     }
@@ -654,7 +654,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "was promised before")]
     fn only_a_promised_epoch_is_taken_over() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
         epochs.take_over(4).unwrap();
     }

@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn the_marker_is_read_back_until_it_is_deleted_and_a_corrupt_one_is_none() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert_eq!(read(dir.path()), None);
         record(&RealFiles, dir.path(), Zxid::new(2, 5)).unwrap();
         assert_eq!(read(dir.path()), Some(Zxid::new(2, 5)));

@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_mark_is_read_back_until_it_is_deleted_and_a_corrupt_one_is_ignored() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert_eq!(HighWaterMark::read(dir.path()).unwrap(), None);
         let mark = HighWaterMark { history: Identity(7), logged: Zxid::new(2, 5) };
         mark.write(&RealFiles, dir.path()).unwrap();

@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn an_identity_is_read_back() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert_eq!(Identity::read(dir.path()).unwrap(), None);
         for number in [7, u64::MAX] {
             Identity(number).write(&RealFiles, dir.path()).unwrap();

@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn the_place_of_the_log_is_read_back() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert_eq!(read(dir.path()).unwrap(), None);
         let lock = File::create(dir.path().join(FILE)).unwrap();
         assert_eq!(read(dir.path()).unwrap(), None, "an earlier version has written nothing");

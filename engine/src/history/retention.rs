@@ -145,7 +145,7 @@ mod tests {
     /// Regression: they displaced all of the server's own snapshots, and the log was released too.
     #[test]
     fn snapshots_from_the_future_do_not_count_as_kept() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         for start in 7..10 {
             std::fs::write(dir.path().join(snapshot::file_name(Zxid(start))), "").unwrap();
         }

@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_deleted_directory_is_made_again_but_not_on_another_disk() {
-        let home = tempfile::tempdir_in(".").unwrap();
+        let home = crate::temp_dir();
         let [data, away] = ["data", "away"].map(|name| home.path().join(name));
         let snapshots = data.join("snapshots");
         fs::create_dir_all(&snapshots).unwrap();

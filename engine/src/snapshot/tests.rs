@@ -49,7 +49,7 @@ fn options(dir: &tempfile::TempDir, compression: Compression) -> SnapshotOptions
 fn a_snapshot_gives_the_tree_back_in_every_compression() {
     let tree = RwLock::new(grown(6000));
     for compression in Compression::ALL {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let options = options(&dir, compression);
         let taken = take(&options, &tree, 99, &AtomicBool::new(false)).unwrap().unwrap();
         assert_eq!(list(dir.path()).unwrap(), [(Zxid(6001), taken.path.clone())]);
@@ -72,7 +72,7 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
 fn every_corrupt_byte_and_every_cut_is_found() {
     let tree = RwLock::new(grown(20));
     for compression in Compression::ALL {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let taken = take(&options(&dir, compression), &tree, 0, &AtomicBool::new(false)).unwrap().unwrap();
         let whole = fs::read(&taken.path).unwrap();
         let path = dir.path().join(file_name(Zxid(1)));
@@ -107,7 +107,7 @@ fn a_block_is_written_only_if_it_can_be_read() {
 
 #[test]
 fn a_cancelled_snapshot_leaves_no_file() {
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = crate::temp_dir();
     let tree = RwLock::new(grown(100));
     let taken = take(&options(&dir, Compression::None), &tree, 0, &AtomicBool::new(true)).unwrap();
     assert!(taken.is_none());
@@ -117,7 +117,7 @@ fn a_cancelled_snapshot_leaves_no_file() {
 /// Transactions are applied while a snapshot is taken. The replay adds them to the image.
 #[test]
 fn transactions_go_on_while_a_snapshot_is_taken() {
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = crate::temp_dir();
     let tree = RwLock::new(grown(20_000));
     let start = tree.read().last_applied().0;
     let options = SnapshotOptions { rate_limit: 64 << 20, ..options(&dir, Compression::Lz4) };
@@ -165,7 +165,7 @@ fn transactions_go_on_while_a_snapshot_is_taken() {
 #[test]
 fn a_snapshot_gets_its_name_after_the_log_is_durable() {
     let tree = RwLock::new(grown(10));
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = crate::temp_dir();
     let options = options(&dir, Compression::None);
     let polls = std::cell::Cell::new(0);
     let cancel = AtomicBool::new(false);
@@ -177,7 +177,7 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
     };
     assert!(write_when_durable(&options, &tree, 1, &cancel, is_durable).unwrap().is_some());
     assert_eq!((polls.get(), list(dir.path()).unwrap().len()), (3, 1));
-    let never = tempfile::tempdir_in(".").unwrap();
+    let never = crate::temp_dir();
     let options = SnapshotOptions { dir: never.path().to_owned(), ..options };
     let stops = |_| {
         cancel.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -191,7 +191,7 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
 #[test]
 fn no_snapshot_begins_on_a_tentative_tree() {
     let tree = RwLock::new(grown(10));
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = crate::temp_dir();
     let options = options(&dir, Compression::None);
     let cancel = AtomicBool::new(false);
     tree.write().set_tentative(true);

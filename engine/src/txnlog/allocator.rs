@@ -454,7 +454,7 @@ mod tests {
 
     #[test]
     fn segments_are_zero_written_named_and_numbered() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let (wake, ready) = unbounded();
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
         let mut allocator = SegmentAllocator::start(factory(dir.path()), dir.path(), 100_000, 5, wake).unwrap();
@@ -482,7 +482,7 @@ mod tests {
     /// again.
     #[test]
     fn a_failed_segment_is_completed_without_further_writes() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut factory = factory(&dir.path().join("log"));
         let away = dir.path().join("away");
         let (mut allocator, maker) = SegmentAllocator::new(100_000, 1);
@@ -507,7 +507,7 @@ mod tests {
     /// Regression: the next segment was made only when all old ones were deleted, and writes waited for a second.
     #[test]
     fn a_segment_does_not_wait_for_deletions() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut factory = factory(dir.path());
         let old: Vec<PathBuf> = (1..=10).map(|number| factory.make(number, 8192).unwrap().path).collect();
         let left = || old.iter().filter(|path| path.exists()).count();
@@ -529,7 +529,7 @@ mod tests {
     /// Regression: a shutdown skipped the long deletions and recycled the segments after them, which left a gap.
     #[test]
     fn a_shutdown_keeps_all_segments_from_the_first_long_deletion_on() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut factory = factory(dir.path());
         let sizes = [8192, 16384, 8192, 8192, 8192];
         let old: Vec<PathBuf> =
@@ -557,7 +557,7 @@ mod tests {
     /// and only when it has heard the last report.
     #[test]
     fn the_maker_hears_what_the_log_uses() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut factory = factory(dir.path());
         let (mut allocator, maker) = SegmentAllocator::new(64 << 20, 1);
         assert!(maker.step(&mut factory), "the first segment is made in one step");
@@ -590,7 +590,7 @@ mod tests {
     /// Each segment is ready before the one in use is full, if the maker keeps up. At first they are small.
     #[test]
     fn segments_grow_to_their_usual_size_and_are_ready_in_time() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut factory = factory(dir.path());
         let (mut allocator, maker) = SegmentAllocator::new(24 << 20, 1);
         let mut sizes = Vec::new();

@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn reading_begins_at_the_last_segment_that_is_early_enough() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut rig = open(dir.path(), Zxid::ZERO);
         for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
             rig.append(zxids);
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn an_open_reader_sees_new_batches_and_deleted_segments() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut rig = open(dir.path(), Zxid::ZERO);
         for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
             rig.append(zxids);
@@ -427,7 +427,7 @@ mod tests {
     #[test]
     fn a_reused_segment_is_neither_the_end_nor_corruption() {
         for after in [[0; 2 * BLOCK], [7; 2 * BLOCK]] {
-            let dir = tempfile::tempdir_in(".").unwrap();
+            let dir = crate::temp_dir();
             let mut rig = open(dir.path(), Zxid::ZERO);
             for zxids in [1..3, 3..5, 5..7].into_iter() {
                 rig.append(zxids);
@@ -452,7 +452,7 @@ mod tests {
 
     #[test]
     fn a_reader_goes_on_where_an_earlier_one_has_stopped() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut rig = open(dir.path(), Zxid::ZERO);
         let mut positions = vec![Position::START];
         for batch in 0..5 {
@@ -477,7 +477,7 @@ mod tests {
     /// The gap arises when the log continues after a snapshot that is newer than the log.
     #[test]
     fn a_gap_in_the_log_is_an_error() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         open(dir.path(), Zxid::ZERO).append(1..5);
         open(dir.path(), Zxid(9)).append(10..12);
         let refused = read(dir.path(), 3).unwrap_err();
@@ -505,13 +505,13 @@ mod tests {
 
     #[test]
     fn an_empty_directory_is_the_end_of_the_log() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         assert_eq!(stop(dir.path()), (Zxid::ZERO, Stop::End(dir.path().to_owned(), 0)));
     }
 
     #[test]
     fn a_corrupt_batch_is_told_from_the_end_of_the_log_wherever_it_is() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let _rig = five_batches(dir.path());
         let segment_path = |number| dir.path().join(segment::file_name(number));
         assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(segment_path(3), 2 * BLOCK as u64)));
@@ -540,7 +540,7 @@ mod tests {
 
     #[test]
     fn a_corrupt_segment_header_stops_the_reader_if_the_salt_is_lost() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let _rig = five_batches(dir.path());
         let segment_path = |number| dir.path().join(segment::file_name(number));
 
@@ -565,7 +565,7 @@ mod tests {
 
     #[test]
     fn a_missing_segment_is_reported_as_corruption() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let _rig = five_batches(dir.path());
         let segment_path = |number| dir.path().join(segment::file_name(number));
 
@@ -576,7 +576,7 @@ mod tests {
 
     #[test]
     fn a_long_log_is_read_with_few_open_files() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut rig = open(dir.path(), Zxid::ZERO);
         for batch in 0..100 {
             rig.append(2 * batch + 1..2 * batch + 3);
@@ -599,7 +599,7 @@ mod tests {
 
     #[test]
     fn reach_counts_the_bytes_of_the_transactions() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let mut rig = open(dir.path(), Zxid::ZERO);
         assert_eq!(rig.log.oldest_start_within(u64::MAX), None, "there is nothing to read");
         for zxids in [1..3, 3..5, 5..7].into_iter() {

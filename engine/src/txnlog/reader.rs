@@ -497,7 +497,7 @@ mod tests {
 
     #[test]
     fn valid_records_around_a_corrupt_one_are_found_while_the_lengths_are_intact() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let (path, intact) = segment(dir.path());
         assert_eq!(open(&path, &intact).batch(FIRST).unwrap().unwrap().batch().entries().count(), 3);
         let len = u32::from_be_bytes(intact[BLOCK + BatchHeader::LEN..][..4].try_into().unwrap()) as usize;
@@ -526,7 +526,7 @@ mod tests {
 
     #[test]
     fn a_segment_with_a_corrupt_header_is_refused_but_can_be_examined() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let (path, intact) = segment(dir.path());
         for (at, batch) in [(9, true), (20, false)] {
             let mut bytes = intact.clone();
@@ -548,7 +548,7 @@ mod tests {
     /// Regression: a backup reported that the header names another segment than the file name.
     #[test]
     fn a_segment_that_is_recycled_or_deleted_while_it_is_opened_is_missing_and_not_corrupt() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let (path, intact) = segment(dir.path());
         let recycled = [&SegmentHeader { number: 9, ..HEADER }.encode()[..], &intact[BLOCK..]].concat();
         for later in [&recycled[..], &intact[..2 * BLOCK], &[]] {
@@ -567,7 +567,7 @@ mod tests {
 
     #[test]
     fn old_data_in_a_reused_file_is_told_from_a_torn_write() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let (path, mut bytes) = segment(dir.path());
         assert_eq!(open(&path, &bytes).trace(2 * FIRST, Zxid(7)).unwrap(), TailKind::Nothing);
         // With another salt the batch looks like one from an earlier use of the file.

@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn only_ends_that_nobody_asked_for_are_counted() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         assert_eq!(begin(dir.path()), 0);
         assert_eq!([begin(dir.path()), begin(dir.path())], [1, 2]);
         end(dir.path());

@@ -99,7 +99,7 @@ pub(crate) fn serve_contended(plan: Plan) {
 }
 
 fn run(plan: Plan, is_contended: bool) {
-    let dir = tempfile::tempdir_in(".").expect("there is room for a small log");
+    let dir = corral_testkit::temp_dir();
     let sleeper = |_| {
         let poll = Poll::default();
         let wake_up = WakeUp::new(&poll, Token).expect("it cannot fail");

@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn a_segment_is_filled_by_several_runs_and_a_large_transaction_gets_one_that_fits() {
         const START: Zxid = Zxid(7);
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let mut counts = Vec::new();
         for sizes in [&[4 << 20, 10][..], &[10 << 20], &[1000, 4 << 20], &[20 << 20, 5], &[6], &[]] {
             let mut log = CopiedLog::open(dir.path(), START).unwrap();

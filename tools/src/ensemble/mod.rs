@@ -462,7 +462,7 @@ mod tests {
 
     #[test]
     fn options_for_a_new_ensemble_are_refused_for_another_one_that_exists() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let base_args = ["start", "--dir", dir.path().to_str().unwrap()];
         let parse = |words: &[&str]| Line::parse_from([&base_args[..], words].concat()).start;
         create(&parse(&["--port", "2191", "-o", "tickTime=200"])).unwrap();

@@ -442,7 +442,7 @@ mod tests {
 
     #[test]
     fn client_ports_may_be_in_the_dynamic_file() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let text = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nadmin.enableServer=false\nstandaloneEnabled=false\n\
             dynamicConfigFile=/elsewhere/zoo.cfg.dynamic.100000000";
         let check = || of_file(&dir.path().join("zoo.cfg"), text, "", &Environment::new());

@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_writes_of_a_process_are_seen() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let me = std::process::id();
         // Other tests of this process may make a thread wait for the disk.
         let count = || std::iter::repeat_with(|| written(me)).flatten().next().unwrap();

@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn only_a_directory_whose_run_has_ended_is_left_over() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         fs::create_dir(parent.path().join("corral-bench-result")).unwrap();
         let [_running, killed] = ["", "probe-"].map(|purpose| ScratchDir::make(parent.path(), purpose).unwrap());
         assert_eq!(leftovers(parent.path()), BTreeSet::new());

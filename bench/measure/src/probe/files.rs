@@ -296,7 +296,7 @@ mod tests {
     /// Regression test: where `dsync` has no effect, it looked like the fastest way to commit.
     #[test]
     fn a_sync_without_effect_is_not_measured() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
         let mut files = Files::make(parent.path(), 1, &stop).unwrap();
         files.bytes = 1 << 20;
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn each_state_is_prepared_and_all_files_are_removed() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
         let mut files = Files::make(parent.path(), 1, &stop).unwrap();
         files.bytes = 1 << 20;

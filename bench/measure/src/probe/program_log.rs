@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn each_log_is_written_as_its_program_does() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         for program in Program::value_variants() {
             let Some(pattern) = program.needs().pattern else { continue };
             let mut log = Log::create(pattern, parent.path(), 1 << 20).unwrap();
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_full_file_is_replaced() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
         let files = Files::make(parent.path(), 1, &stop).unwrap();
         let mut writer = Writer::create(Program::Redis.needs().pattern, files, &stop).unwrap();

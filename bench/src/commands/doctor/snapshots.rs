@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn snapshots_are_written_until_the_end_and_removed() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let setting = format!("dataDir={}", dir.path().display());
         let (config, _) = config::load(None, &[setting], &Defaults { cores: 1 }).unwrap();
         let writer = SnapshotWriter::start(&config).unwrap();

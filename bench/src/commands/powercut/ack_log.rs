@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn the_newest_whole_state_counts() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let path = dir.path().join("notes");
         let read = || Runs::read(&path).map(|runs| runs.of(RunId(9)));
         let mut ack_log = AckLog::open(&path).unwrap();
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn new_runs_keep_the_notes_of_a_single_run_witness_and_of_each_other() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let path = dir.path().join("notes");
         let mut released = [&b"CorralPn"[..], &[1, 40, 7, 500, 2].map(u64::to_be_bytes).concat()].concat();
         released.extend(crc32c::crc32c(&released).to_be_bytes());

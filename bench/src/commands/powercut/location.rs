@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_directory_has_one_location_by_any_name_and_after_it_is_lost() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         let [dir, link, other] = ["dir", "link", "other"].map(|name| parent.path().join(name));
         fs::create_dir(&dir).unwrap();
         std::os::unix::fs::symlink("dir", &link).unwrap();

@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn each_write_has_its_place_and_is_found_there() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let run_dir = RunDir::of(dir.path());
         let run = Run::new(RunId(7), &mode(), 1 << 20, Location::default());
         assert_eq!(run_dir.run(), Ok(None));
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn the_traces_of_a_power_cut_are_kept_until_somebody_has_looked() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let run_dir = RunDir::of(dir.path());
         let run = Run::new(RunId(7), &mode(), 1 << 20, Location::default());
         let claim = run_dir.claim(&RealFiles).unwrap();
@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn files_of_the_user_are_neither_deleted_nor_truncated() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let run_dir = RunDir::of(dir.path());
         let claim = run_dir.claim(&RealFiles).unwrap();
         let user_file = run_dir.path().join("notes.txt");

@@ -21,7 +21,7 @@ const WRITES: u64 = 3000;
 /// checks what is left.
 fn cut(seed: u64, lies: f64) -> Verdict {
     let memory = Path::new("/dev/shm");
-    let dir = tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(".") }).unwrap();
+    let dir = tempfile::tempdir_in(memory).unwrap_or_else(|_| corral_testkit::temp_dir());
     let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
     let disk = SimulatedDisk::new(dir.path(), seed);
     let mut random = SmallRng::seed_from_u64(seed);
@@ -75,7 +75,7 @@ fn a_disk_that_lies_is_caught() {
 
 #[test]
 fn notes_without_writes_are_no_verdict() {
-    let dir = tempfile::tempdir_in(".").unwrap();
+    let dir = corral_testkit::temp_dir();
     let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
     let run_dir = RunDir::of(dir.path());
     let run = Run::new(RunId(1), &mode, 1 << 20, Location::default());

@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_probe_measures_or_explains_every_cell_and_cleans_up() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let (report, _) = probe(dir.path(), Extent::Quick, "quick", 1, &AtomicBool::new(false)).unwrap();
         assert_eq!(report.cells.len() + report.refused.len(), Plan::survey(Extent::Quick).items.len());
         assert!(report.floor.p50_us > 0.0);
@@ -326,7 +326,7 @@ mod tests {
 
     #[test]
     fn the_floor_has_the_requested_size() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let mut rounds = FloorRounds::new(65_536);
         assert!(rounds.floor().is_none());
         for seed in 0..2 {
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_refusal_after_the_survey_is_reported_with_its_reason() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
         let mut files = Files::make(dir.path(), 1, &stop).unwrap();
         let plan = Plan { rounds: 1, ..Plan::short(vec![Item::Commits(Cell::baseline(FLOOR_BYTES))]) };
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn an_interrupt_leaves_no_files() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let why = probe(dir.path(), Extent::Quick, "quick", 1, &AtomicBool::new(true)).unwrap_err();
         assert!(why.starts_with("interrupted"), "{why}");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);

@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_times_are_kept_for_the_device_on_which_they_were_measured() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let dir = dir.path();
         let file = dir.join(FILE);
         assert_eq!(Trial::kept(dir, dir), None);
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring and direct I/O; .ci/run runs it"]
     fn a_trial_measures_all_modes_and_leaves_nothing() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let trial = Trial::run(dir.path()).unwrap();
         assert!(MODES.iter().all(|mode| trial.times.median_us(*mode) > Some(0)), "{trial:?}");
         assert!(MODES.contains(&trial.fastest(None)));
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn the_times_count_only_for_their_block_size() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = crate::temp_dir();
         let dir = dir.path();
         for block in BlockSize::ALL {
             Trial { block, ..trial(dir, modes()) }.keep(&RealFiles, dir).unwrap();

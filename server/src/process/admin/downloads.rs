@@ -336,7 +336,7 @@ mod tests {
     /// Both know which transactions are durable, so a log that ends early is never taken for the whole.
     #[test]
     fn neither_a_download_nor_a_learner_gets_a_log_that_cannot_be_read_on() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         write_log(dir.path());
         let range = |upto| {
             let sid = ServerId(2);

@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn the_writes_of_a_process_that_cannot_be_read_are_unattributed() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let mut counters = Counters::open(&[Watched::new(u32::MAX, dir.path(), dir.path())]);
         std::fs::write(dir.path().join("file"), [7; 4096]).unwrap();
         File::open(dir.path().join("file")).unwrap().sync_all().unwrap();

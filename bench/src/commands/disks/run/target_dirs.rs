@@ -239,7 +239,7 @@ mod tests {
     /// Otherwise a comparison would take a second longer for each server, and luck could give each another mode.
     #[test]
     fn all_servers_of_a_cell_write_in_the_mode_that_was_chosen_once() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let in_dir = |io, sync| Cell { log_dir: dir.path().into(), data_dir: dir.path().into(), ..cell(io, sync) };
         let target_dirs = TargetDirs::new(&[in_dir("auto", "auto")], false);
         let with = |io, sync| target_dirs.with_mode(&in_dir(io, sync)).mode();
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn another_file_system_in_the_same_place_is_noticed() {
-        let parent = tempfile::tempdir_in(".").unwrap();
+        let parent = corral_testkit::temp_dir();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
         let mut target_dir = TargetDir::new(&dir, BlockSize::MAX);
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn an_error_discards_the_floor_of_the_earlier_rounds() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
         let mut target_dir = TargetDir::new(dir.path(), BlockSize::MAX);
         target_dir.measure_floor(1, &stop);

@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_truncated_copy_is_removed_and_not_run() {
-        let dir = tempfile::tempdir_in(".").unwrap();
+        let dir = corral_testkit::temp_dir();
         let mut shell = Command::new("sh");
         shell.args(["-c", BOOTSTRAP]).env("TMPDIR", dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut shell = shell.spawn().unwrap();
