@@ -4,6 +4,8 @@
 //! - Crates and the top-level modules of the server and of the bench import only from lower layers. Files of a crate do
 //!   not import each other in a cycle.
 //! - Unsafe code stands only in the directories of a short list.
+//! - Only tests and [`SIMULATIONS`] create a `Durable` without a write.
+//! - No temporary directory is created in the working directory, which for a test is among the sources.
 //! - Comments fit into [`COLUMNS_MAX`] columns, except in tables and code blocks.
 //! - A name in backticks in a comment exists: in the code, or in another program ([`FOREIGN`]).
 //!
@@ -121,6 +123,10 @@ const UNSAFE: [&str; 7] = [
     "net/proto/tests/",
 ];
 
+/// The simulations that have their own disk. All programs share one build of the engine, so the compiler lets any code
+/// call `Durable::simulated`.
+const SIMULATIONS: [&str; 2] = ["server/zab/src/harness/", "tools/lab/"];
+
 /// Names of Apache ZooKeeper, of the kernel and of others that comments mention.
 pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper BinaryInputArchive BlueThrottle C6 CAP_IPC_LOCK ContainerManager DEFER_TASKRUN \
     DataTree Date DigestCalculator EncryptedPrivateKeyInfo ExpiryQueue FOLLOWERINFO FS_IOC_SHUTDOWN FastLeaderElection INFORM INFORMANDACTIVATE KerberosName \
@@ -172,7 +178,25 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
     {
         complain(format!("has {unsafe_word}code; move it to engine/src/disk"));
     }
+
+    let may_simulate = is_test(name) || SIMULATIONS.iter().any(|dir| name.starts_with(dir));
+    if !may_simulate && without_tests(text).lines().filter(is_code).any(|line| line.contains("Durable::simulated")) {
+        complain("calls `Durable::simulated`; take the proof from a completed write of the log".to_owned());
+    }
+    if ["tempdir_in(\".\")", "new_in(\".\")"].iter().any(|call| text.contains(call)) {
+        complain("creates temporary files among the sources; use `temp_dir()`".to_owned());
+    }
     found
+}
+
+/// Returns true if the file with this path is compiled only for tests.
+fn is_test(name: &str) -> bool {
+    name.split('/').any(|part| part == "exhaustive" || part.trim_end_matches(".rs").ends_with("tests"))
+}
+
+/// The text of a file before its unit tests.
+fn without_tests(text: &str) -> &str {
+    text.split_once("\n#[cfg(test)]\nmod tests {").map_or(text, |(code, _)| code)
 }
 
 /// The numbers of the comment lines that are too wide and can be wrapped.
@@ -304,10 +328,6 @@ pub(crate) fn uses_above(krate: &str, name: &str, text: &str) -> Vec<String> {
 /// of each file from the crate's `src` directory, and its text. Imports from a module that contains the file
 /// do not count, and neither do tests.
 pub(crate) fn import_cycles(files: &[(String, String)]) -> Vec<String> {
-    let is_test = |name: &str| {
-        name.split('/')
-            .any(|part| part == "tests" || part == "exhaustive" || part.trim_end_matches(".rs").ends_with("tests"))
-    };
     let modules: BTreeMap<Vec<&str>, &str> =
         files.iter().filter(|(name, _)| !is_test(name)).map(|(name, text)| (module(name), text.as_str())).collect();
     let code = |text: &'_ str| text.split("\n#[cfg(test)]\nmod tests").next().map(imports).unwrap_or_default();
@@ -397,6 +417,25 @@ mod tests {
         assert_eq!(violations("net/src/a.rs", "fn a() {}\n").len(), 1);
         assert_eq!(violations("net/src/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).len(), 1);
         assert!(violations("engine/src/disk/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).is_empty());
+    }
+
+    #[test]
+    fn only_tests_and_simulations_may_forge_durability() {
+        let call = "fn a() { Durable::simulated(zxid) }";
+        for (name, before, expected) in [
+            ("server/src/a.rs", "", 1),
+            ("server/src/a.rs", "#[cfg(test)]\nmod tests;\n", 1),
+            ("server/src/a.rs", "#[cfg(test)]\nmod tests {\n", 0),
+            ("server/src/a_tests.rs", "", 0),
+            ("tools/lab/src/a.rs", "", 0),
+        ] {
+            assert_eq!(violations(name, &format!("//! Head.\n{before}{call}")).len(), expected, "{name}: {before}");
+        }
+    }
+
+    #[test]
+    fn temporary_files_among_the_sources_are_reported() {
+        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a() { tempdir_in(\".\") }\n").len(), 1);
     }
 
     #[test]
