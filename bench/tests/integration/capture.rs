@@ -6,7 +6,7 @@ use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataReques
 use corral_proto::response::Response;
 use corral_proto::{AclList, MultiOp, MultiRequest, Request};
 use corral_server::cli::client_security::client_security;
-use corral_testkit::bench::{Capture, bench, children, replay, server};
+use corral_testkit::bench::{Capture, bench, children, relative, replay, server};
 use corral_testkit::own_certificate::certify;
 use corral_testkit::{Server, WAIT_MAX, get, temp_dir};
 use serde_json::Value;
@@ -214,11 +214,11 @@ fn hashed_paths_hide_all_names() {
 #[test]
 fn what_cannot_be_used_is_named_in_one_line() {
     let (server, dir) = server(&[]);
-    let at = |name: &str| dir.path().join(name).display().to_string();
+    let at = |name: &str| relative(&dir.path().join(name));
     for (name, text) in
         [("other", "latency us 12\n"), ("newer", "corral-capture 99\n"), ("empty", "corral-capture 1\n")]
     {
-        fs::write(at(name), text).unwrap();
+        fs::write(dir.path().join(name), text).unwrap();
     }
     let address = server.address;
     for (code, arguments, words) in [
@@ -241,7 +241,7 @@ fn what_cannot_be_used_is_named_in_one_line() {
         assert!(output.status.code() == Some(code), "{arguments}: {stderr}");
         assert!(lines.len() == 1, "{arguments}: {stderr}");
         assert!(stderr.contains(words), "{arguments}: {stderr}");
-        assert!(!Path::new(&at("new")).exists());
+        assert!(!dir.path().join("new").exists());
     }
 }
 
@@ -268,7 +268,7 @@ fn each_side_may_use_tls() {
     let (settings, file) = certify(dir.path());
     let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
     let secure = server.secure.unwrap();
-    let file = file.display();
+    let file = relative(&file);
     let options = format!(" --client-configuration {file}");
     let security = client_security(Some(&dir.path().join("client.cfg"))).unwrap();
     for (number, secure_clients) in ["", " --secure-clients"].into_iter().enumerate() {
@@ -292,14 +292,14 @@ fn each_side_may_use_tls() {
         let mut lines = capture.end();
         lines.pop_if(|last| last == "1 disconnect");
         assert_eq!(lines[2..], [format!("1 create /{number} 900000"), "1 closeSession".to_owned()]);
-        let replay = format!("replay {} --hosts {secure} --json -{options}", captured.display());
+        let replay = format!("replay {} --hosts {secure} --json -{options}", relative(&captured));
         let output = bench(&replay).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
         assert_eq!((&report["errors"]["total"], &report["requests"]["answered"]), (&0.into(), &2.into()), "{report:#}");
     }
     // Without the option, both are told what is missing.
     for arguments in
-        [format!("capture --to {secure} {}", dir.path().join("new").display()), format!("load --hosts {secure}")]
+        [format!("capture --to {secure} {}", relative(&dir.path().join("new"))), format!("load --hosts {secure}")]
     {
         let output = bench(&arguments).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();

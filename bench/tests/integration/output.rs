@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use corral_testkit::bench::{interrupt, load, measure, text};
+use corral_testkit::bench::{interrupt, load, measure, relative, text};
 use corral_testkit::stub::{Fault, Stub};
 use corral_testkit::{Process, temp_root, wait_until};
 use hdrhistogram::Histogram;
@@ -29,10 +29,10 @@ fn json_goes_to_standard_output_and_the_table_then_to_standard_error() {
     }
     // The same file by another name.
     let file = temp_file();
-    let name = file.path().to_str().unwrap();
+    let name = relative(file.path());
     let mut command = load(&[&stub], &format!("--duration 50ms --json {name}"));
     command.stdout(file.reopen().unwrap()).output().unwrap();
-    assert!(serde_json::from_str::<Value>(&fs::read_to_string(name).unwrap()).is_ok());
+    assert!(serde_json::from_str::<Value>(&fs::read_to_string(&file).unwrap()).is_ok());
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn a_closed_or_full_standard_output_does_not_lose_the_json() {
     let stub = Stub::start(&[]);
     let written = |stdout: Stdio| -> (Output, Value) {
         let file = temp_file();
-        let mut command = load(&[&stub], &format!("--duration 50ms --rate 100 --json {}", file.path().display()));
+        let mut command = load(&[&stub], &format!("--duration 50ms --rate 100 --json {}", relative(file.path())));
         let output = command.stdout(stdout).output().unwrap();
         (output, serde_json::from_str(&fs::read_to_string(file.path()).unwrap()).unwrap())
     };
@@ -99,7 +99,7 @@ fn the_histogram_files_have_the_latencies_of_the_report() {
     let stub = Stub::start(&[(400, 600, Fault::Stall)]);
     let hgrm = temp_file();
     let hlog = temp_file();
-    let files = format!("--hgrm {} --hlog {}", hgrm.path().display(), hlog.path().display());
+    let files = format!("--hgrm {} --hlog {}", relative(hgrm.path()), relative(hlog.path()));
     let (_, report, _) =
         measure(&[&stub], &format!("--duration 500ms --rate 1000 --connections 2 --interval 125ms {files}"));
     let log = fs::read(hlog.path()).unwrap();

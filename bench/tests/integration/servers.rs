@@ -2,7 +2,7 @@
 
 use crate::{BURST, expire, page};
 use corral_engine::disk::filesystem::FileSystem;
-use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, server, text};
+use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, relative, server, text};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::own_certificate::certify;
 use corral_testkit::stub::Stub;
@@ -113,7 +113,7 @@ fn a_load_may_use_tls() {
     let (settings, file) = certify(dir.path());
     let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
     let arguments =
-        format!("--workload mixed {BURST} --connections 4 --json - --client-configuration {}", file.display());
+        format!("--workload mixed {BURST} --connections 4 --json - --client-configuration {}", relative(&file));
     let output = load_at(&[server.secure.unwrap()], &arguments).output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", text(&output.stderr)));
     assert_eq!(report["requests"]["answered"], 200, "{report:#}");

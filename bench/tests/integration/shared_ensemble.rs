@@ -6,7 +6,7 @@ use corral_proto::acl::{Acl, encode_acls, perms};
 use corral_proto::request::{CreateRequest, SetAclRequest};
 use corral_proto::{AclList, OpCode, Request};
 use corral_testkit::bench::{
-    bench, children, finish, interrupt, load_at, outcome, ready_workers, server, text, worker,
+    bench, children, finish, interrupt, load_at, outcome, ready_workers, relative, server, text, worker,
 };
 use corral_testkit::{Process, Server, signal, wait_until};
 use std::fs;
@@ -260,7 +260,7 @@ fn load_operations(operations: &str) -> String {
     let (server, dir) = server(&[]);
     let file = dir.path().join("workload.toml");
     fs::write(&file, format!("operation = [{operations}]")).unwrap();
-    load(&server, &format!("--workload {} --keys 200 --connections 2 --rate 20 --duration 100ms", file.display()))
+    load(&server, &format!("--workload {} --keys 200 --connections 2 --rate 20 --duration 100ms", relative(&file)))
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Workload files, session churn and lock contention.
 
-use corral_testkit::bench::{bench, children, finish, load_at, outcome, server, text, worker};
+use corral_testkit::bench::{bench, children, finish, load_at, outcome, relative, server, text, worker};
 use corral_testkit::{editors, temp_dir};
 use std::fs;
 
@@ -97,7 +97,7 @@ fn workers_with_different_files_refuse_to_run() {
     let workers = ["get", "set"].map(|name| {
         let file = dir.path().join(format!("{name}.toml"));
         fs::write(&file, format!("[[operation]]\ntype = '{name}'")).unwrap();
-        worker(&server, &format!("--workers 2 --workload {}", file.display()))
+        worker(&server, &format!("--workers 2 --workload {}", relative(&file)))
     });
     for worker in workers {
         let stderr = text(&finish(worker).stderr);

@@ -461,7 +461,7 @@ fn run(depth: usize, block: BlockSize, steps: Vec<Step>) -> Result<(), TestCaseE
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, max_shrink_iters: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 60, max_shrink_iters: 300, ..ProptestConfig::default() })]
 
     #[test]
     fn after_any_crash_recovery_returns_a_prefix_with_all_durable_records(

@@ -267,7 +267,8 @@ fn all_durable_records_survive_any_power_loss() {
         Some(seed) => run(seed, true),
         None => {
             let cases = number("CORRAL_POWER_CASES").unwrap_or(500);
-            let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+            // Each case holds descriptors and space in `/dev/shm`.
+            let threads = std::thread::available_parallelism().map_or(1, usize::from).min(8) as u64;
             std::thread::scope(|scope| {
                 for first in 0..threads {
                     scope.spawn(move || {

@@ -24,7 +24,7 @@ use std::process::Command;
 fn versions() -> Vec<PathBuf> {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/tests/released");
     let versions: Vec<_> = fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(versions.len() >= 5, "{versions:?}");
+    assert!(versions.len() >= 6, "{versions:?}");
     versions
 }
 

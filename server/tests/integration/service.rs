@@ -52,7 +52,9 @@ fn names_that_cannot_be_resolved_are_waited_for() {
 #[test]
 fn systemd_learns_that_the_server_is_ready_and_alive() {
     let dir = temp_dir();
-    let path = dir.path().join("notify");
+    // The address of a socket has at most 107 bytes, which a path in the build directory may exceed.
+    let socket_dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let path = socket_dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(WAIT_MAX)).unwrap();
     let mut command = command(&dir.path().join("data"), &["coreThreads=2"]);

@@ -2,7 +2,7 @@
 //! and has its own exit code.
 
 use crate::refused_starts::without_data_report;
-use corral_engine::disk::{LogIo, WriteMode, trial};
+use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
 use corral_testkit::{Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait};
@@ -237,7 +237,8 @@ fn a_log_of_many_segments_is_restored_with_few_open_files() {
 #[test]
 fn the_disk_of_a_log_is_measured_once() {
     let dir = temp_dir();
-    let works = WriteMode::choose(dir.path(), None, None, None).unwrap().io == LogIo::UringDirect;
+    // A trial needs direct I/O, which is also what makes `dsync` the default.
+    let works = WriteMode::choose(dir.path(), None, None, None).unwrap().sync == LogSync::Dsync;
     let with = "log.measure=true";
     let times = dir.path().join(trial::FILE);
     let trials = |settings: &[&str]| {

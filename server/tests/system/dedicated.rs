@@ -41,7 +41,8 @@ fn a_core_has_a_processor_of_its_own() {
     let [.., _, own] = processors()[..] else { panic!("this test needs two processors") };
     let dir = temp_dir();
     let pin = format!("cpu.pin={own}");
-    let server = Server::start(dir.path(), &[&pin, "cpu.busyPollUs=100", "memory.lock=true", "snapCount=10"]);
+    let server =
+        Server::start(dir.path(), &[&pin, "coreThreads=1", "cpu.busyPollUs=100", "memory.lock=true", "snapCount=10"]);
     let mut client = server.client();
     for n in 0..100 {
         create(&mut client, &format!("/{n}"), b"").unwrap();
@@ -72,7 +73,7 @@ fn a_core_has_a_processor_of_its_own() {
 #[test]
 fn a_host_that_refuses_is_one_warning_each() {
     let dir = temp_dir();
-    let server = command(dir.path(), &["cpu.pin=1023", "cpu.busyPollUs=100", "memory.lock=true"]);
+    let server = command(dir.path(), &["cpu.pin=1023", "coreThreads=1", "cpu.busyPollUs=100", "memory.lock=true"]);
     let mut limited = external("prlimit");
     limited.args(["--memlock=65536", "taskset", "-c", &processors()[0].to_string()]);
     if rustix::process::geteuid().is_root() {

@@ -45,7 +45,7 @@
 //! peer.logged(zxid, Bytes::from_static(b"an encoded transaction").into(), &mut actions);
 //! assert!(actions.is_empty());
 //!
-//! // A server gets this proof from its log. The constructor needs the engine's "simulated" feature.
+//! // A server gets this proof from its log. Only tests and simulations may use this constructor.
 //! peer.durable(now, Durable::simulated(zxid), &mut actions);
 //! assert_eq!(actions, [Action::Commit(Zxid::new(1, 1))]);
 //! ```

@@ -18,11 +18,16 @@ use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The program with its output piped. `arguments` are separated by spaces.
+/// The program with its output piped. `arguments` are separated by spaces, so a path among them must be [`relative`].
 pub fn bench(arguments: &str) -> Command {
     let mut command = Command::new(built("corral-bench"));
     command.current_dir(temp_root()).args(arguments.split_whitespace()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
+}
+
+/// The path of a temporary file from the working directory of [`bench()`]. Its absolute path may contain spaces.
+pub fn relative(path: &Path) -> String {
+    path.strip_prefix(temp_root()).unwrap_or(path).display().to_string()
 }
 
 /// Runs `doctor`. Returns its output, and its stderr as text.
@@ -164,7 +169,7 @@ pub struct Capture {
 impl Capture {
     pub fn start(to: SocketAddr, dir: &Path, options: &str) -> Capture {
         let file = dir.join("captured");
-        let arguments = format!("capture --listen 127.0.0.1:0 --to {to} {}{options}", file.display());
+        let arguments = format!("capture --listen 127.0.0.1:0 --to {to} {}{options}", relative(&file));
         let mut process = Process::spawn(&mut bench(&arguments));
         let mut output = BufReader::new(process.stdout.take().unwrap());
         let mut line = String::new();
@@ -193,7 +198,7 @@ impl Capture {
 }
 
 pub fn replay(file: &Path, server: &Server, options: &str) -> (Value, Output) {
-    let arguments = format!("replay {} --hosts {} --json -{options}", file.display(), server.address);
+    let arguments = format!("replay {} --hosts {} --json -{options}", relative(file), server.address);
     let output = bench(&arguments).output().unwrap();
     let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     (report, output)

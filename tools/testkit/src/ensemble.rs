@@ -8,8 +8,8 @@ use crate::sasl::{DIGEST, write_jaas};
 use crate::writers::AcknowledgedWrites;
 use crate::zookeeper::Release;
 use crate::{
-    NO_TRIAL, Process, WAIT_MAX, built, connect, create, dump, eventually, get, high_water_mib, overwrite, own_net,
-    pause, segments, signal, temp_dir,
+    NO_TRIAL, Process, TWO_THREADS, WAIT_MAX, built, connect, create, dump, eventually, get, high_water_mib, overwrite,
+    own_net, pause, segments, signal, temp_dir,
 };
 use corral_engine::history::restore::restore;
 use corral_engine::snapshot;
@@ -224,6 +224,9 @@ impl Ensemble {
             Implementation::Corral => {
                 let mut command = Command::new(&self.corral);
                 command.arg("--config").arg(self.config(id)).args(["-o", NO_TRIAL]);
+                if !self.config_text(id).contains("coreThreads=") {
+                    command.args(["-o", TWO_THREADS]);
+                }
                 command
             }
             Implementation::Apache(release) => {

@@ -57,7 +57,9 @@ pub fn segments(dir: &Path) -> Vec<PathBuf> {
 pub fn is_logged(dir: &Path, bytes: &[u8]) -> bool {
     let logs = ["corral-log", "version-2"].map(|name| dir.join(name));
     let files = logs.iter().flat_map(|dir| std::fs::read_dir(dir).into_iter().flatten().flatten());
-    let mut paths = files.map(|file| file.path()).filter(|path| path.to_string_lossy().contains("/log"));
+    let mut paths = files
+        .map(|file| file.path())
+        .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log")));
     paths.any(|path| std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|window| window == bytes))
 }
 

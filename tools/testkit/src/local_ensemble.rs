@@ -68,7 +68,7 @@ impl LocalEnsemble {
         let ensemble = LocalEnsemble::new(kind);
         let port = ensemble.ports.first.to_string();
         let own = match kind {
-            Kind::Corral => "log.measure=false preAllocSize=1024",
+            Kind::Corral => "log.measure=false preAllocSize=1024 coreThreads=2",
             Kind::Apache => "admin.enableServer=false",
         };
         let settings: Vec<&str> = TIMEOUTS.lines().chain(own.split(' ')).flat_map(|setting| ["-o", setting]).collect();

@@ -10,7 +10,10 @@ use std::process::{Command, ExitStatus, Stdio};
 /// Most tests do not wait until a server has tried the disk of its new log.
 pub const NO_TRIAL: &str = "log.measure=false";
 
-/// The server's binary with settings that suit tests: a free port, small segments, all four-letter words.
+/// By default a server has a thread for each CPU, and its memory and descriptors grow with their number.
+pub const TWO_THREADS: &str = "coreThreads=2";
+
+/// The server's binary with settings that suit tests: a free port, small segments, two threads, all four-letter words.
 pub fn command(dir: &Path, settings: &[&str]) -> Command {
     command_with_default_segments(dir, &[&["preAllocSize=1024"], settings].concat())
 }
@@ -26,6 +29,7 @@ pub fn command_with_default_segments(dir: &Path, settings: &[&str]) -> Command {
         "4lw.commands.whitelist=*",
         "admin.enableServer=false",
         NO_TRIAL,
+        TWO_THREADS,
     ];
 
     for setting in fixed.iter().chain(settings) {

@@ -1,11 +1,12 @@
 //! Gives every command something that it cannot use: files, options, addresses. Each must say so in one line, fail,
 //! leave the input as it was, and leave nothing new behind.
 
+use crate::common;
 use crate::common::contents;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request};
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::temp_dir;
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
@@ -39,7 +40,7 @@ const COMMANDS: [&str; 13] = [
 /// Makes the data of a server with some nodes and a snapshot, and returns a snapshot and a segment.
 fn server(dir: &Path) -> [PathBuf; 2] {
     let options = EmbeddedOptions { dir: dir.to_owned(), settings: vec!["preAllocSize=64".to_owned()] };
-    let server = Embedded::start(&options).unwrap();
+    let server = common::embedded(options);
     let mut client = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
     for nth in 0..100 {
         let path = format!("/{nth}");

@@ -14,6 +14,8 @@ use corral_proto::jute::{StrList, put_string};
 use corral_proto::request::PathVersion;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, Jute, SessionId, SubTxns, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_testkit::TWO_THREADS;
 use corral_testkit::output::{Run, run};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -211,6 +213,12 @@ pub(crate) fn command() -> Command {
 /// Runs `corral-tool log` with these arguments.
 pub(crate) fn tool<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Run {
     run(command().args(args))
+}
+
+/// Starts a server in this process, whose descriptors it shares with the other tests.
+pub(crate) fn embedded(mut options: EmbeddedOptions) -> Embedded {
+    options.settings.insert(0, TWO_THREADS.to_owned());
+    Embedded::start(&options).unwrap()
 }
 
 /// Runs the `corral-tool log` command `what` on a directory.

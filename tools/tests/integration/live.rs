@@ -1,11 +1,12 @@
 //! Runs the real binary on the files of a server that is running: it writes, takes snapshots, and deletes what it
 //! no longer needs.
 
+use crate::common;
 use corral_engine::snapshot;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::{StopGuard, temp_dir, wait_until};
 use std::path::Path;
@@ -27,7 +28,7 @@ fn with_running_server(retained: usize, check: impl FnOnce(&Path)) {
     let dir = temp_dir();
     let retained = format!("autopurge.snapRetainCount={retained}");
     let settings = ["snapCount=400", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
-    let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: dir.path().to_owned(), settings });
 
     let address = server.address();
     let stop = AtomicBool::new(false);

@@ -2,7 +2,8 @@
 //!
 //! **Not here**: the changes themselves ([`crate::members`]).
 
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use crate::common;
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble, copy};
 use corral_testkit::output::run;
 use std::fs;
@@ -29,7 +30,7 @@ fn a_restored_ensemble_ignores_the_old_members() {
 
     let options = EmbeddedOptions { dir: old.dir.join("alone"), settings: Vec::new() };
     copy("restore", &backup, &options.dir);
-    let alone = Embedded::start(&options).unwrap();
+    let alone = common::embedded(options);
     let mut shell = Command::new(env!("CARGO_BIN_EXE_corral-cli"));
     assert_eq!(run(shell.args(["-server", &alone.address().to_string(), "config"])).expect_success(), "\n");
     alone.stop().unwrap();

@@ -4,12 +4,13 @@
 //! The files were recorded from real servers, which were killed in the end: `golden/releases/record.sh`. They hold
 //! several snapshots and logs. `outside/apache.rs` has the newer releases.
 
+use crate::common;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{SessionId, Zxid};
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::temp_dir;
 use std::fs;
@@ -82,7 +83,7 @@ fn describe(client: &mut BlockingClient, path: &str, lines: &mut Vec<String>) {
 /// The nodes of the server in `dir`, as the clients with these sessions see them.
 fn nodes(dir: &Path, sessions: &[Session]) -> Vec<String> {
     let settings = ["preAllocSize=1024", "maxSessionTimeout=600000"].map(str::to_owned).to_vec();
-    let server = Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: dir.to_owned(), settings });
     let mut lines = Vec::new();
     for session in sessions {
         let mut client = BlockingClient::connect(server.address(), *session, TIMEOUT).unwrap();

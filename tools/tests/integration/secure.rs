@@ -1,6 +1,7 @@
 //! `corral-tool migrate` over TLS, with a server of ours.
 
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use crate::common;
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::run;
 use corral_testkit::own_certificate::certify;
 use corral_testkit::ports::Ports;
@@ -11,7 +12,7 @@ use std::process::Command;
 fn a_server_is_checked_over_tls() {
     let dir = temp_dir();
     let (settings, client) = certify(dir.path());
-    let server = Embedded::start(&EmbeddedOptions { dir: dir.path().join("server"), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: dir.path().join("server"), settings });
     let address = server.secure_address().unwrap().to_string();
     // Nobody listens at this port, so there is no admin server.
     let ports = Ports::reserve();

@@ -37,8 +37,10 @@ fn scratch() -> tempfile::TempDir {
         .expect("the directory is writable")
 }
 
+/// Each run holds descriptors and space in `/dev/shm`, so only a search with `CORRAL_SIM_SEEDS` uses all CPUs.
 fn threads() -> usize {
-    available_parallelism().map_or(1, usize::from)
+    let cpus = available_parallelism().map_or(1, usize::from);
+    if std::env::var_os("CORRAL_SIM_SEEDS").is_some() { cpus } else { cpus.min(4) }
 }
 
 /// Runs the default plan of a seed. If it fails, prints the command that reproduces the failure.

@@ -1,6 +1,7 @@
 //! Logs in with a password, using the settings that people have for `zkCli.sh`.
 
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use crate::common;
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::shell;
 use corral_testkit::temp_dir;
@@ -19,7 +20,7 @@ fn passwords_are_taken_from_a_jaas_file() {
     fs::write(&jaas, USERS).unwrap();
     let named = format!("java.security.auth.login.config={}", jaas.display());
     let settings = vec![format!("sasl.jaasFile={}", jaas.display())];
-    let server = Embedded::start(&EmbeddedOptions { dir: dir.path().join("data"), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: dir.path().join("data"), settings });
     let address = server.address().to_string();
     let bob = "Auth scheme: User\nip: 127.0.0.1\nsasl: bob\n";
     let by_flags = |flags: &str| run(shell(&address, &["whoami"]).env("JVMFLAGS", flags));

@@ -1,6 +1,7 @@
 //! Runs single commands, as scripts do.
 
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use crate::common;
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::Shell;
 use corral_testkit::{free_address, temp_dir};
@@ -10,7 +11,7 @@ use std::process::Command;
 fn with_server(test: impl FnOnce(&str)) {
     let dir = temp_dir();
     let options = EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() };
-    let server = Embedded::start(&options).unwrap();
+    let server = common::embedded(options);
     test(&server.address().to_string());
     server.stop().unwrap();
 }

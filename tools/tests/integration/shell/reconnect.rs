@@ -1,6 +1,7 @@
 //! Restarts the server of a running shell.
 
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use crate::common;
+use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::shell::Shell;
 use corral_testkit::{free_address, temp_dir};
 use std::process::Command;
@@ -11,7 +12,7 @@ fn a_session_survives_a_restart_of_its_server() {
     let address = free_address();
     let start = || {
         let settings = vec![format!("clientPort={}", address.port()), format!("clientPortAddress={}", address.ip())];
-        Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap()
+        common::embedded(EmbeddedOptions { dir: dir.path().to_owned(), settings })
     };
     let server = start();
     let shell = |servers: &str| {
