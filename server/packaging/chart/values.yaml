@@ -202,6 +202,7 @@ metrics:
     interval: ""
     scrapeTimeout: ""
     additionalLabels: {}
+    # These follow a relabeling that sets `instance` to NAMESPACE/POD.
     relabelings: []
     metricRelabelings: []
     selector: {}
@@ -209,7 +210,7 @@ metrics:
     jobLabel: ""
     scheme: ""
     tlsConfig: {}
-  # Corral's alert rules, and these additional ones.
+  # Corral's alert rules, and these additional ones. Corral's select this release by the labels `namespace` and `service`.
   prometheusRule:
     enabled: false
     namespace: ""

@@ -167,7 +167,24 @@ class Rendering(unittest.TestCase):
         self.assertEqual(found["PodDisruptionBudget"]["spec"]["maxUnavailable"], 1)
         self.assertTrue(found["NetworkPolicy"]["spec"]["ingress"][1]["from"])
         self.assertEqual(found["ConfigMap-dashboard"]["data"]["corral.json"], (ROOT / "docs/monitoring/grafana.json").read_text())
-        self.assertEqual(found["PrometheusRule"]["spec"]["groups"][0]["rules"][0]["expr"], 'up{job="zk-zookeeper-metrics"} == 0')
+
+    def test_a_pod_keeps_its_series_when_its_address_changes(self):
+        sources = ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"]
+        instance = {"action": "replace", "sourceLabels": sources, "separator": "/", "targetLabel": "instance"}
+        for own in (None, [], [{"targetLabel": "team", "replacement": "storage"}]):
+            monitor = objects(EVERYTHING | {"metrics.serviceMonitor.relabelings": own})["ServiceMonitor"]
+            self.assertEqual(monitor["spec"]["endpoints"][0]["relabelings"], [instance, *(own or [])])
+
+    def test_every_alert_selects_only_its_own_release(self):
+        values = {"metrics.prometheusRule.namespace": "monitoring", "metrics.serviceMonitor.jobLabel": "team"}
+        found = objects(EVERYTHING | values, "--namespace=staging")
+        service = found["Service-metrics"]["metadata"]["name"]
+        selector = rf'\w+\{{namespace="staging",service="{service}"(,value="\w+")?\}}'
+        syntax = r"sum by \(.*?\)|\w+\(|\b(or|unless|offset|\d+[mhd])\b"
+
+        for rule in found["PrometheusRule"]["spec"]["groups"][0]["rules"]:
+            self.assertRegex(rule["expr"], selector)
+            self.assertNotRegex(re.sub(f"{selector}|{syntax}", "", rule["expr"]), "[a-z]", rule["alert"])
 
     def test_reused_values_may_lack_newer_defaults(self):
         """With --reuse-values, Helm takes the defaults from the installed chart."""

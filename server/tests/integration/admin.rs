@@ -262,7 +262,8 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
                 let len = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
                 match &rest[..len] {
                     "by" => skip_to(')'),
-                    "or" => len,
+                    "or" | "unless" => len,
+                    "offset" => skip_to(')'),
                     name => {
                         let next = rest[len..].trim_start();
                         if !next.starts_with('(') && !next.starts_with("by") {

@@ -25,21 +25,25 @@ spec:
   endpoints:
     - port: http-metrics
       path: /metrics
-      {{- range $key, $value := pick . "interval" "scrapeTimeout" "relabelings" "metricRelabelings" "honorLabels" "scheme" "tlsConfig" }}
+      {{- /* By default, `instance` is the pod's address, so a replaced pod would begin new series and hide a counter's increase. */}}
+      {{- $instance := dict "action" "replace" "sourceLabels" (list "__meta_kubernetes_namespace" "__meta_kubernetes_pod_name") "separator" "/" "targetLabel" "instance" }}
+      relabelings: {{ prepend (default list .relabelings) $instance | toJson }}
+      {{- range $key, $value := pick . "interval" "scrapeTimeout" "metricRelabelings" "honorLabels" "scheme" "tlsConfig" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
       {{- end }}
 {{- end }}{{ end }}
 {{- with .Values.metrics.prometheusRule }}{{ if .enabled }}
-{{- $job := printf "job=\"%s-metrics\"" (include "corral.fullname" $) }}
+{{- /* The job does not identify a release: jobLabel changes it, and another namespace may have the same one. */}}
+{{- $release := printf "namespace=\"%s\",service=\"%s-metrics\"" (include "corral.namespace" $) (include "corral.fullname" $) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "component" "metrics" "labels" .additionalLabels) | nindent 2 }}
 spec:
   groups:
-    {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $job | fromYaml).groups | toYaml | nindent 4 }}
+    {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $release | fromYaml).groups | toYaml | nindent 4 }}
     {{- with .rules }}
     - name: {{ include "corral.fullname" $ }}-additional
       rules: {{- include "corral.render" (list $ .) | nindent 8 }}
