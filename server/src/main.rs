@@ -4,14 +4,18 @@
 //! The exit codes are Apache ZooKeeper's: 0 after SIGTERM or SIGINT, 1 after a failure, 2 for an invalid
 //! command line or configuration, 3 if the data directory cannot be used, 14 if the ports for other members
 //! cannot be used.
+//!
+//! **Invariant**: a start never exits with 2 because of a data directory. The packaged unit retries every other failure.
 
 #![expect(clippy::disallowed_methods, reason = "the entry point of the process: one thread waits for signals")]
 
 use clap::{CommandFactory, Parser};
+use corral_server::auth::session_secrets;
 use corral_server::cli::logging::{Logger, LoggingOptions, warn_of_settings};
 use corral_server::cli::{manuals, usage};
-use corral_server::config::{self, Defaults};
+use corral_server::config::{self, ConfigError, Defaults, Origin};
 use corral_server::container::{self, Launch};
+use corral_server::membership_store::is_stored_file;
 use corral_server::os::host_defaults;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
@@ -22,7 +26,7 @@ use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -93,7 +97,7 @@ fn main() -> ExitCode {
     warn_of_settings(&launch.warnings);
     let (config, warnings) = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok(loaded) => loaded,
-        Err(error) => return fail(&logger, EXIT_INVALID_CONFIG, &error.to_string()),
+        Err(error) => return fail(&logger, load_exit_code(&error, file.as_deref()), &error.to_string()),
     };
     warn_of_settings(&warnings);
 
@@ -111,6 +115,7 @@ fn main() -> ExitCode {
     }
 
     if reverts {
+        warn_of_settings(session_secrets::revert_warning(&config).as_slice());
         let report = match storage::revert(&config) {
             Ok(report) => report,
             Err(error) => return fail(&logger, EXIT_UNUSABLE_DATA, &error.to_string()),
@@ -190,6 +195,28 @@ fn serve(
         }
         (Some(error), _) | (None, Err(error)) => fail(logger, EXIT_FAILURE, &error),
     }
+}
+
+/// The exit code for an error in loading the configuration. Only a mistake in the operator's settings is final. A file
+/// that is unreadable, or that belongs to the data, may be on a disk that returns.
+fn load_exit_code(error: &ConfigError, config_file: Option<&Path>) -> u8 {
+    let is_config_file = |path: &Path| config_file == Some(path);
+    let is_final = match error {
+        ConfigError::Read { path, source } => {
+            use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+            is_config_file(path) && matches!(source.kind(), NotFound | IsADirectory | NotADirectory | PermissionDenied)
+        }
+        ConfigError::Syntax { origin, .. }
+        | ConfigError::UnknownKey { origin, .. }
+        | ConfigError::BadValue { origin, .. }
+        | ConfigError::Refused { origin, .. } => match origin {
+            Origin::File { path, .. } => is_config_file(path) || !is_stored_file(path),
+            Origin::CommandLine | Origin::Java(_) => true,
+        },
+        ConfigError::Missing { .. } => true,
+    };
+
+    if is_final { EXIT_INVALID_CONFIG } else { EXIT_UNUSABLE_DATA }
 }
 
 fn fail(logger: &Logger, code: u8, error: &str) -> ExitCode {

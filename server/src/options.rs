@@ -163,6 +163,22 @@ impl Default for SequencerOptions {
     }
 }
 
+/// The limits above which a multiRead fails with BADARGUMENTS (`multiRead.*`).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MultiReadLimits {
+    /// The number of reads.
+    pub(crate) ops: usize,
+    /// The bytes of data and names in the reply. A small request can name the same large node thousands of times.
+    pub(crate) bytes: usize,
+    /// The same for a client of Keeper. ClickHouse batches by rows what it would otherwise read one by one.
+    pub(crate) keeper_bytes: usize,
+}
+
+impl MultiReadLimits {
+    pub(crate) const DEFAULT: MultiReadLimits =
+        MultiReadLimits { ops: usize::MAX, bytes: 64 << 20, keeper_bytes: usize::MAX };
+}
+
 /// The settings for deleting empty containers and expired TTL nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReaperOptions {

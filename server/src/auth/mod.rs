@@ -1,4 +1,5 @@
-//! Loads the certificates and the SASL settings with which the server authenticates connections.
+//! Loads the certificates, SASL settings and session secrets with which the server authenticates connections.
 
 pub mod certificates;
 pub mod logins;
+pub mod session_secrets;

@@ -4,6 +4,7 @@
 //! **Not here**: how requests are carried out ([`crate::replica`]), sockets ([`crate::process`]).
 
 pub mod delivery;
+pub mod session_passwords;
 pub mod watch;
 pub mod watch_filter;
 mod watch_index;

@@ -298,7 +298,7 @@ const fn only(name: &'static str, kind: Kind, except: &'static str, reason: &'st
     Key { name, kind, support: KeySupport::Refused { reason, except: Some(except) } }
 }
 
-/// All keys. Apache's keys are those of release 3.9.5.
+/// All keys. Apache's keys are those of release 3.9.5, and the `multiRead.*` keys of 3.9.7.
 #[rustfmt::skip] // With one argument per line the table would be unreadable.
 pub const KEYS: &[Key] = &[
     // Corral's own keys: dotted, in lower camel case.
@@ -441,6 +441,9 @@ pub const KEYS: &[Key] = &[
     supported("jute.maxbuffer", Kind::Int(1024, I32), "1048575",
         "maximum size of a request in bytes, which also limits a node's data"),
     ignored("jute.maxbuffer.extrasize", INT, "a transaction may always be much longer than its request"),
+    supported("multiRead.maxOps", INT, "0", "maximum number of reads in a multiRead; 0 or less is unlimited"),
+    supported("multiRead.maxResponseBytes", INT, "67108864 (0 for clients of Keeper's extensions)",
+        "maximum bytes of data and names in a multiRead reply; 0 or less leaves only the server's memory limits"),
     supported("enforceQuota", Kind::Bool, "false",
         "rejects writes above a hard quota and reports those above a soft one; see setquota in zkCli.sh"),
     supported("extendedTypesEnabled", Kind::Bool, "false",
@@ -540,6 +543,10 @@ pub const KEYS: &[Key] = &[
         "refuses clients that have not authenticated with one of enforce.auth.schemes"),
     supported("enforce.auth.schemes", Kind::Text, "(none)",
         "schemes accepted by enforce.auth.enabled, separated by commas: digest, ip, sasl, x509"),
+    supported("sessionPassword.secrets", Kind::Text, "public",
+        "secrets for session passwords, separated by commas; the first issues them, and all are accepted; public is \
+         ZooKeeper's scheme, with which anyone can take over a session"),
+    supported("sessionPassword.secretsPath", Kind::Path, "(none)", "file with that list; overrides the inline one"),
     supported("sasl.jaasFile", Kind::Path, "(java.security.auth.login.config)",
         "JAAS file with the users who may log in with SASL"),
     supported("sasl.serverconfig", Kind::Text, "Server", "section of the JAAS file for clients"),

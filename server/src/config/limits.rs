@@ -1,10 +1,25 @@
-//! The settings that limit how many clients may connect at once (`connection_throttle_*`).
+//! The settings that limit the rate of new connections (`connection_throttle_*`), and the size of a multiRead.
 //!
-//! **Not here**: the limit itself ([`crate::requests::throttle`]).
+//! **Not here**: enforcing them ([`crate::requests::throttle`], [`crate::clients::worker`]).
 
+use super::Config;
 use super::effective::EffectiveSettings;
-use crate::options::{RandomRefusals, ThrottleOptions};
+use crate::options::{MultiReadLimits, RandomRefusals, ThrottleOptions};
 use std::time::Duration;
+
+impl Config {
+    pub(crate) fn multi_read_limits(&self) -> MultiReadLimits {
+        let given = EffectiveSettings::new(self.settings.clone());
+        let limit = |key| usize::try_from(given.int::<i64>(key)).ok().filter(|max| *max > 0).unwrap_or(usize::MAX);
+
+        let mut limits = MultiReadLimits { ops: limit("multiRead.maxOps"), ..MultiReadLimits::DEFAULT };
+        if given.get("multiRead.maxResponseBytes").is_some() {
+            limits.bytes = limit("multiRead.maxResponseBytes");
+            limits.keeper_bytes = limits.bytes;
+        }
+        limits
+    }
+}
 
 /// `None` if the number of clients is not limited.
 pub(super) fn throttle(given: &EffectiveSettings) -> Option<ThrottleOptions> {

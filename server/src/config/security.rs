@@ -13,7 +13,7 @@ use corral_net::tls::ClientAuth;
 const KEYS: &str = "ssl sasl. secureClientPort client.portUnification portUnification quorum.auth. kerberos. security. enforce.auth. \
     sessionRequireClientSASLAuth allowSaslFailedClients requireClientAuthScheme letAnySaslUserDoX superUser zookeeper.superUser \
     authProvider DigestAuthenticationProvider. SASLAuthenticationProvider. X509AuthenticationProvider. IPAuthenticationProvider. \
-    skipACL admin.forceHttps admin.portUnification admin.needClientAuth admin.snapshot.enabled audit. fips-mode";
+    skipACL admin.forceHttps admin.portUnification admin.needClientAuth admin.snapshot.enabled audit. fips-mode sessionPassword.";
 /// The audit loggers that come with ZooKeeper. They write what this server writes.
 const AUDIT_LOGGERS: &str = "org.apache.zookeeper.audit.";
 
@@ -65,6 +65,8 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
             "has no effect, as in ZooKeeper; set sessionRequireClientSASLAuth=true to require logins"),
         ("allowSaslFailedClients", enforces(Scheme::Sasl), "has no effect while logins are required; remove it"),
         ("client.secure", tls.is_none(), "is a client's setting, and does not enable TLS on a server; set secureClientPort"),
+        ("sessionPassword.secrets", given.get("sessionPassword.secretsPath").is_some(),
+            "has no effect, because sessionPassword.secretsPath overrides it; remove one of the two"),
         ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
         ("audit.impl.class", has_own_logger,
             "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),
@@ -127,6 +129,7 @@ mod tests {
             "requireClientAuthScheme=sasl",
             "allowSaslFailedClients=true sasl.jaasFile=/j sessionRequireClientSASLAuth=true",
             "fips-mode=true",
+            "sessionPassword.secrets=public sessionPassword.secretsPath=/s",
             "audit.impl.class=com.example.Audit",
             "ssl.crl.location=/missing ssl.clientAuth=none TLS",
             "ssl.trustStore.location=/t ssl.clientAuth=none TLS",

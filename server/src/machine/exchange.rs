@@ -289,8 +289,8 @@ pub(super) enum ReplicaRequest {
     },
     Renew {
         conn: ConnId,
-        id: SessionId,
-        password: Box<[u8]>,
+        /// `None` if the client's password is wrong.
+        id: Option<SessionId>,
         timeout_ms: i32,
     },
     AwaitTxn(ConnId, Zxid),

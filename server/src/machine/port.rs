@@ -80,8 +80,8 @@ impl DirectPort<'_> {
             ReplicaRequest::Open { conn, timeout_ms } => {
                 self.replica.open_session(tree, self.log, self.now, conn, timeout_ms)
             }
-            ReplicaRequest::Renew { conn, id, password, timeout_ms } => {
-                self.replica.renew_session(self.now, conn, id, &password, timeout_ms);
+            ReplicaRequest::Renew { conn, id, timeout_ms } => {
+                self.replica.renew_session(self.now, conn, id, timeout_ms);
             }
             ReplicaRequest::AwaitTxn(conn, seen) => self.replica.await_txn(tree, conn, seen),
             ReplicaRequest::ActiveSessions(sessions) => self.replica.touch(&sessions, self.now.uptime),
@@ -123,10 +123,6 @@ impl DirectPort<'_> {
 /// In a run of requests, the time to decode is measured for so many writes. For the others, it counts as a part of the
 /// next stage: a clock read takes a third of that time.
 const DECODES_TIMED: u32 = 4;
-
-/// Upper bound for the password bytes that are passed on. The right password has one byte less, so a longer
-/// one is still recognised as wrong.
-const PASSWORD_BYTES: usize = 17;
 
 /// How long `core-0` answers the reads of one run before it returns to its event loop, where writes may be waiting.
 const READ_RUN_MAX: Duration = Duration::from_micros(500);
@@ -251,14 +247,11 @@ impl Port for ReplicaPort<'_> {
         }
     }
 
-    fn renew_session(&mut self, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32) {
+    fn renew_session(&mut self, conn: ConnId, id: Option<SessionId>, timeout_ms: i32) {
         match &mut self.route {
-            Route::Direct(DirectPort { replica, now, .. }) => {
-                replica.renew_session(*now, conn, id, password, timeout_ms)
-            }
+            Route::Direct(DirectPort { replica, now, .. }) => replica.renew_session(*now, conn, id, timeout_ms),
             Route::Queue { sessions, .. } => {
-                let password = password[..password.len().min(PASSWORD_BYTES)].into();
-                sessions.put(ReplicaRequest::Renew { conn, id, password, timeout_ms });
+                sessions.put(ReplicaRequest::Renew { conn, id, timeout_ms });
             }
         }
     }

@@ -46,7 +46,7 @@ pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSi
         let scheme = if config.http.https == Https::Only { "https" } else { "http" };
         line("admin", format!("{scheme}://{address}/"));
     }
-    line("access", security::access(config, Some(is_root_open(config, server))));
+    line("access", security::access(config, &server.shared.session_passwords, Some(is_root_open(config, server))));
 
     line("data", store.data.clone());
     line("log", store.log.clone());

@@ -6,7 +6,8 @@
 //! [`crate::auth::logins`], [`super::peers::sasl`]).
 
 use super::peers::sasl;
-use crate::auth::{certificates, logins};
+use crate::auth::{certificates, logins, session_secrets};
+use crate::clients::session_passwords::SessionPasswords;
 use crate::config::{Config, Https};
 use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
@@ -20,7 +21,7 @@ pub struct Summary {
     pub warnings: Vec<String>,
 }
 
-/// Loads the stores and the JAAS file, and tests them.
+/// Loads the stores, the JAAS file and the session secrets, and tests them.
 ///
 /// # Errors
 /// One line: why a server would not start.
@@ -32,6 +33,7 @@ pub fn check(config: &Config) -> Result<Summary, String> {
         client_certificates.iter().flat_map(|certificates| certificates.warnings()).collect();
     warnings.extend(peer_certificates.iter().flat_map(|certificates| certificates.warnings()));
     let logins = logins::load(config, &mut warnings)?;
+    let session_passwords = session_secrets::load(config)?;
     warnings.extend(open_snapshots(config));
 
     let settings = config.security_settings();
@@ -40,7 +42,7 @@ pub fn check(config: &Config) -> Result<Summary, String> {
         .map(|setting| format!("security: {}={} ({})", setting.key, setting.shown().escape_debug(), setting.origin))
         .collect();
     if !settings.is_empty() {
-        lines.push(format!("access: {}", access(config, None)));
+        lines.push(format!("access: {}", access(config, &session_passwords, None)));
     }
 
     if let Some(certificates) = client_certificates {
@@ -58,9 +60,9 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     Ok(Summary { lines, warnings })
 }
 
-/// Says in one line who may connect, and who may download a snapshot. `is_root_open`: the ACL of `/` gives everybody
-/// all permissions, if that is known.
-pub(super) fn access(config: &Config, is_root_open: Option<bool>) -> String {
+/// Says in one line who may connect, download a snapshot, and resume a session. `is_root_open`: the ACL of `/` gives
+/// everybody all permissions, if that is known.
+pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open: Option<bool>) -> String {
     let clients = clients(config).unwrap_or_else(|| "anyone".to_owned());
     let members = if config.members.is_some() { format!("; members: {}", members(config)) } else { String::new() };
 
@@ -71,7 +73,20 @@ pub(super) fn access(config: &Config, is_root_open: Option<bool>) -> String {
         (Some(host), Some(true)) => format!("{operators} that reaches {host}"),
         (Some(host), None) => format!("{operators} that reaches {host}, unless the ACL of / is restricted"),
     };
-    format!("clients: {clients}{members}; snapshots: {snapshots}")
+
+    let sessions = sessions(config, passwords).map_or(String::new(), |who| format!("; sessions: {who}"));
+    format!("clients: {clients}{members}; snapshots: {snapshots}{sessions}")
+}
+
+/// Who may resume a session. `None` for a server that trusts its network anyway.
+fn sessions(config: &Config, passwords: &SessionPasswords) -> Option<String> {
+    let who = if passwords.accepts_public() { "any client that knows the id" } else { "only their owners" };
+    if passwords.has_secret() {
+        return Some(format!("{who} (secrets {})", passwords.fingerprints()));
+    }
+
+    let enforces_authentication = !config.access.enforced.is_empty() || clients(config).is_some();
+    enforces_authentication.then(|| format!("{who} (set sessionPassword.secrets)"))
 }
 
 /// The address of the admin server, if it serves snapshots.
@@ -161,10 +176,11 @@ mod tests {
         ] {
             let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
-            assert_eq!(
-                (&*access(&config, Some(is_root_open)), open_snapshots(&config).is_some()),
-                (expected, is_warned)
-            );
+            let line = access(&config, &SessionPasswords::default(), Some(is_root_open));
+            let sessions = "; sessions: any client that knows the id (set sessionPassword.secrets)";
+            assert_eq!(line.strip_suffix(sessions).unwrap_or(&line), expected);
+            assert_eq!(line.ends_with(sessions), !config.access.enforced.is_empty());
+            assert_eq!(open_snapshots(&config).is_some(), is_warned);
         }
     }
 }

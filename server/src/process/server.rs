@@ -22,6 +22,7 @@ use crate::admin::report::ServerInfo;
 use crate::admin::storage::{DirectoryStats, StorageStats, newest_snapshot};
 use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
+use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::worker::LoginOptions;
 use crate::config::Config;
 use crate::machine::{CoreExchange, Host};
@@ -88,6 +89,7 @@ pub(super) struct Opened {
     pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     /// Only if clients can log in.
     pub(super) logins: Option<LoginOptions>,
+    pub(super) session_passwords: SessionPasswords,
 }
 
 /// Creates the epoll instance of each core, and the handle through which other threads reach it.
@@ -163,7 +165,8 @@ impl Server {
         mut info: ServerInfo,
         seed: u64,
     ) -> Result<Server, String> {
-        let Opened { store, restored, listeners, own, certificates, peer_certificates, logins } = opened;
+        let Opened { store, restored, listeners, own, certificates, peer_certificates, logins, session_passwords } =
+            opened;
         let corruptions = restored.corruptions();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
@@ -220,6 +223,7 @@ impl Server {
             }),
             peer_certificates,
             logins: Logins::new(logins),
+            session_passwords,
             word_queues: Default::default(),
             info: Mutex::new(Arc::new(info)),
         });

@@ -17,8 +17,9 @@ use super::server::{Opened, Server};
 use crate::admin::environment::{environment, log_storage, user_name};
 use crate::admin::report::ServerInfo;
 use crate::auth::certificates::{self, Certificates};
-use crate::auth::logins;
+use crate::auth::{logins, session_secrets};
 use crate::cli::logging;
+use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::worker::LoginOptions;
 use crate::config::Config;
 use crate::config::processors::listed;
@@ -106,11 +107,12 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     serve(&config, credentials, data, sockets, seed)
 }
 
-/// The certificates and logins for clients and peers.
+/// The certificates, logins and secrets for clients and peers.
 struct Credentials {
     certificates: Option<Arc<Certificates<ServerOptions>>>,
     peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     logins: Option<LoginOptions>,
+    session_passwords: SessionPasswords,
     /// Only for a member of an ensemble.
     handshake: Option<PeerHandshake>,
 }
@@ -123,13 +125,14 @@ impl Credentials {
         let mut warnings: Vec<String> = certificates.iter().flat_map(|certificates| certificates.warnings()).collect();
         warnings.extend(peer_certificates.iter().flat_map(|certificates| certificates.warnings()));
         let logins = logins::load(config, &mut warnings).map_err(StartError::Sasl)?;
+        let session_passwords = session_secrets::load(config).map_err(StartError::Sasl)?;
         logging::warn_of_settings(&warnings);
 
         let handshake = match config.members {
             Some(_) => Some(PeerHandshake::load(config, peer_certificates.clone()).map_err(StartError::Sasl)?),
             None => None,
         };
-        Ok(Credentials { certificates, peer_certificates, logins, handshake })
+        Ok(Credentials { certificates, peer_certificates, logins, session_passwords, handshake })
     }
 
     /// Checks that Kerberos can write its replay cache. It can in a `dataDir` that this server is about to create.
@@ -235,7 +238,7 @@ fn serve(
     sockets: Sockets,
     seed: u64,
 ) -> Result<(Server, String), StartError> {
-    let Credentials { certificates, peer_certificates, logins, handshake } = credentials;
+    let Credentials { certificates, peer_certificates, logins, session_passwords, handshake } = credentials;
     let Data { store, restored, epochs, times } = data;
 
     let described = Described::new(config, &store);
@@ -249,7 +252,16 @@ fn serve(
     };
 
     let own = epochs.zip(sockets.peers).zip(handshake).map(|((epochs, ports), handshake)| (epochs, ports, handshake));
-    let opened = Opened { store, restored, listeners: sockets.clients, own, certificates, peer_certificates, logins };
+    let opened = Opened {
+        store,
+        restored,
+        listeners: sockets.clients,
+        own,
+        certificates,
+        peer_certificates,
+        logins,
+        session_passwords,
+    };
     let pinning = Pinning::new(&config.host.processors, sched_getaffinity(None).unwrap_or_default());
     let server = pinning
         .starting_threads(|| Server::start(config.clone(), pinning.clone(), opened, info, seed))

@@ -23,7 +23,7 @@ use super::following::{Forwarded, SessionClient};
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
-use crate::requests::session::{self, ConnId, Owner, SessionIds};
+use crate::requests::session::{ConnId, Owner, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleState};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use corral_engine::Tree;
@@ -121,17 +121,15 @@ impl Replica {
         });
     }
 
-    /// Resumes a session on another connection. Its former connection is closed only after the password is
-    /// verified. (Apache closes it before, so anybody could close it.)
-    pub fn renew_session(&mut self, now: Now, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32) {
+    /// Resumes a session on another connection, and closes its former one. `id` is `None` if the client's password is
+    /// wrong. Only a member that serves tells it so, because the client then gives up its session.
+    pub fn renew_session(&mut self, now: Now, conn: ConnId, id: Option<SessionId>, timeout_ms: i32) {
         if !self.admits(true, now.uptime) {
             return self.outbox.close(conn);
         }
 
         self.stats.count_resumption();
-        if password != session::password(id) {
-            return self.outbox.reject_session(conn);
-        }
+        let Some(id) = id else { return self.outbox.reject_session(conn) };
 
         let is_global = self.local_sessions.timeout(id).is_none() && !self.is_read_only();
         let sessions = match &mut self.role {

@@ -103,25 +103,6 @@ pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>,
     unmarked(SessionId(clock | index << shift))
 }
 
-/// The password of a session, which every member of the ensemble accepts: 16 bytes derived from the session id.
-/// It is a checksum, not a secret. Apache uses the same function (`java.util.Random` with the id as seed), so
-/// sessions survive a move between Apache's servers and this one.
-pub fn password(id: SessionId) -> [u8; 16] {
-    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
-    const MASK: u64 = (1 << 48) - 1;
-    const SECRET: u64 = 0xB341_5C00;
-
-    let mut state = (id.0 as u64 ^ SECRET ^ MULTIPLIER) & MASK;
-    let mut password = [0; 16];
-    for word in password.chunks_mut(4) {
-        state = (state.wrapping_mul(MULTIPLIER).wrapping_add(0xB)) & MASK;
-        // Java's `Random.nextBytes` emits the low byte of each word first.
-        word.copy_from_slice(&((state >> 16) as u32).to_be_bytes());
-        word.reverse();
-    }
-    password
-}
-
 impl Sessions {
     /// An empty table. `tick` is the width of a bucket.
     pub fn new(tick: Duration) -> Sessions {
@@ -371,13 +352,6 @@ mod tests {
         assert_eq!(sessions.check_learner(two, SessionId(1)), Ok(()));
         sessions.start_closing(SessionId(1));
         assert_eq!(sessions.check_learner(two, SessionId(1)), Err(ErrorCode::SessionExpired));
-    }
-
-    /// The expected value comes from `java.util.Random` (Apache ZooKeeper's `generatePasswd`).
-    #[test]
-    fn the_password_is_the_same_as_apaches() {
-        let hex: String = password(SessionId(0x1000_0001_2345_0000)).iter().map(|b| format!("{b:02x}")).collect();
-        assert_eq!(hex, "11131215ca951454d70e903523c481f1");
     }
 
     #[test]

@@ -77,10 +77,14 @@ impl Setting {
         if let Origin::File { line, .. } = self.origin { Some(line) } else { None }
     }
 
-    /// The value as operators may read it: without passwords and their hashes.
+    /// The value as operators may read it: without secrets, passwords and their hashes.
     pub fn shown(&self) -> &str {
         let key = self.key.to_ascii_lowercase();
-        if ["password", "digest"].iter().any(|secret| key.ends_with(secret)) { "(hidden)" } else { &self.value }
+        if ["password", "digest", "secrets"].iter().any(|secret| key.ends_with(secret)) {
+            "(hidden)"
+        } else {
+            &self.value
+        }
     }
 }
 

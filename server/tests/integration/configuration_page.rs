@@ -36,7 +36,7 @@ const SUBJECTS: [(&str, &str); 11] = [
         "Connections and sessions",
         "minSessionTimeout maxSessionTimeout localSessions maxCnxns clientPortListenBacklog clientTcp nio. readonlymode.",
     ),
-    ("Nodes and requests", "enforceQuota extendedTypes keeper. znode."),
+    ("Nodes and requests", "enforceQuota extendedTypes keeper. multiRead. znode."),
     (
         "Ensemble",
         "reconfigEnabled dynamicConfigFile standaloneEnabled peerType group. weight. observer syncEnabled leader replica. \
@@ -47,7 +47,7 @@ const SUBJECTS: [(&str, &str); 11] = [
     (
         "Authentication and ACLs",
         "enforce.auth. skipACL enableEagerACLCheck Digest X509 sasl. SASL sessionRequire allowSasl letAnySasl superUser \
-         zookeeper.superUser kerberos. security. quorum.auth.",
+         zookeeper.superUser kerberos. security. quorum.auth. sessionPassword.",
     ),
     ("TLS for clients", "secureClientPort client.portUnification ssl."),
     ("TLS between members", "sslQuorum portUnification ssl.quorum."),

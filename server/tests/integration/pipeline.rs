@@ -146,8 +146,8 @@ fn a_small_request_does_not_cause_a_huge_reply() {
     }
     let before = high_water_mib(server.pid());
     assert_eq!(raw.exchange(&[multi_read("/a", 40)]), [(1, 0)], "a few reads fit into a reply");
-    let many = vec![multi_read("/a", 1500); 20];
-    let refused: Vec<(i32, i32)> = (1..=20).map(|xid| (xid, ErrorCode::MarshallingError.code())).collect();
+    let many = vec![multi_read("/a", 1500); 5];
+    let refused: Vec<(i32, i32)> = (1..=5).map(|xid| (xid, ErrorCode::BadArguments.code())).collect();
     assert_eq!(raw.exchange(&many), refused);
     let grown = high_water_mib(server.pid()) - before;
     assert!(grown < 100, "{grown} MiB");

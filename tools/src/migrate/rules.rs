@@ -164,6 +164,7 @@ fn of_settings(
         findings.push(Finding::new(Severity::Change, what, action));
     }
     findings.extend(of_cleanup(&settings));
+    findings.extend(of_session_secrets(&settings));
     if local.is_some() && old_package::is_present() {
         for (what, action) in old_package::owned_data_paths(&settings) {
             findings.push(Finding::new(Severity::Note, what, action));
@@ -206,6 +207,17 @@ fn of_cleanup(settings: &[Setting]) -> Option<Finding> {
     }
     let what = "purging is off, and zkCleanup.sh does not delete Corral's snapshots and logs, so the disk will fill";
     Some(Finding::new(Severity::Note, what, "set autopurge.purgeInterval=1, and remove the cron job"))
+}
+
+/// ZooKeeper ignores these keys, so the two kinds of servers would reject each other's session passwords.
+fn of_session_secrets(settings: &[Setting]) -> Option<Finding> {
+    let key = match last_value(settings, "sessionPassword.secretsPath") {
+        Some(_) => "sessionPassword.secretsPath",
+        None if last_value(settings, "sessionPassword.secrets")? == "public" => return None,
+        None => "sessionPassword.secrets",
+    };
+    let what = format!("{key} is set, but ZooKeeper cannot verify such passwords, so clients may lose their sessions");
+    Some(Finding::new(Severity::Change, what, "remove it until all members run Corral"))
 }
 
 /// Replaces `dynamicConfigFile` by the members: those in that file if the `local` configuration file leads to it, or
@@ -413,6 +425,16 @@ mod tests {
             ["zoo.cfg:4: secureClientPort: there is no key store", "ssl.ocsp=false", "zoo.cfg:6: foo: unknown key"]
         {
             assert!(text.contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn session_secrets_must_wait_for_the_last_member() {
+        assert_eq!(findings("sessionPassword.secrets=public", &[], ""), []);
+        for line in ["sessionPassword.secrets=confidential", "sessionPassword.secretsPath=/s"] {
+            let found = findings(line, &[], "");
+            assert_eq!((found[0].0, &*found[0].2), (Severity::Change, "remove it until all members run Corral"));
+            assert!(!format!("{found:?}").contains("confidential"), "{found:?}");
         }
     }
 

@@ -258,7 +258,8 @@ impl Worker {
 
         let unsent_before = conn.out.rest().len();
         let reply = reads::ReplyTarget { xid, zxid, out: &mut conn.out, spare_buffers };
-        let is_answered = reads::answer(&view, self.slice.limits(), &mut self.watches, slot, decoded, reply);
+        let is_answered =
+            reads::answer(&view, self.slice.limits(), &self.multi_read_limits, &mut self.watches, slot, decoded, reply);
 
         if !is_answered && let Ok(read) = decoded {
             self.slice.exhaust();
@@ -277,9 +278,9 @@ impl Worker {
             Request::GetChildren(list) | Request::GetChildren2(list) => {
                 self.long_lists.push(slot, xid, read.op(), list)
             }
-            Request::MultiRead(multi) => {
-                self.long_reads.push(slot, Query::Multi(Box::new(MultiRead::standard(&multi))))
-            }
+            Request::MultiRead(multi) => self
+                .long_reads
+                .push(slot, Query::Multi(Box::new(MultiRead::standard(&multi, self.multi_read_limits.bytes)))),
             Request::GetEphemerals(prefix) => self.long_reads.push(slot, Query::Ephemerals(EphemeralScan::new(prefix))),
             _ => unreachable!("{:?} always fits into a slice", read.op()),
         }

@@ -4,14 +4,16 @@
 //! After a leader change all clients reconnect at once, and rejecting some of them would only move the load to the next
 //! server.
 //!
+//! **Invariant**: the replica learns a session's id only if the password is right, so a failed attempt cannot close,
+//! move or prolong that session.
+//!
 //! **Not here**: which sessions exist ([`crate::requests::session`]), how many clients may come at once
 //! ([`crate::requests::throttle`]).
 
 use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
-use super::{Port, Worker};
+use super::{Port, Worker, login};
 use crate::mutation::{self, Mutation};
-use crate::requests::session;
 use corral_engine::Tree;
 use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
@@ -64,8 +66,23 @@ impl Worker {
         conn.phase = Phase::Opening { read_only: request.read_only };
         match request.session_id {
             SessionId::NONE => port.open_session(tree, id, timeout_ms),
-            session => port.renew_session(id, session, request.password.unwrap_or_default(), timeout_ms),
+            _ => port.renew_session(id, self.verified_session(slot, &request), timeout_ms),
         }
+    }
+
+    /// The session that a client wants to resume, if its password is right.
+    fn verified_session(&self, slot: u32, request: &ConnectRequest<'_>) -> Option<SessionId> {
+        let session = request.session_id;
+        if self.session_passwords.verify(session, request.password.unwrap_or_default()) {
+            return Some(session);
+        }
+
+        tracing::warn!(
+            "a client at {} is refused: wrong password for session {session}; if it owns that session, check that all \
+             members have the same sessionPassword.secrets",
+            login::describe(&self.conns[slot].identities)
+        );
+        None
     }
 
     /// Offers the replica a handshake that was held. It is held again if there is still no capacity.
@@ -99,7 +116,12 @@ impl Worker {
                 conn.phase = Phase::Open(session_id);
                 conn.session = Some((session_id, timeout_ms));
                 conn.counters.active_at = now;
-                ConnectResponse { timeout_ms, session_id, password: session::password(session_id), read_only }
+                ConnectResponse {
+                    timeout_ms,
+                    session_id,
+                    password: self.session_passwords.issue(session_id),
+                    read_only,
+                }
             }
             None => {
                 conn.phase = Phase::Closing;

@@ -113,15 +113,18 @@ impl Worker {
         read: ExtendedRead<'_>,
     ) {
         let header = ReplyHeader { xid: request.xid, zxid: tree.last_applied(), error: 0 };
+        let limits = self.multi_read_limits;
         let mut multi = match read {
             ExtendedRead::Computed(read) => return self.answer_computed(now, since, slot, header, read),
-            ExtendedRead::FilteredList(read) => MultiRead::new(ReplyForm::Single, std::iter::once(read)),
-            ExtendedRead::Multi(reads) if reads.iter().len() > READS_MAX => {
+            ExtendedRead::FilteredList(read) => MultiRead::new(ReplyForm::Single, std::iter::once(read), usize::MAX),
+            ExtendedRead::Multi(reads) if reads.iter().len() > limits.ops.min(READS_MAX) => {
                 self.slice.charge(request.frame.len());
-                let header = ReplyHeader { error: ErrorCode::MarshallingError.code(), ..header };
+                let error =
+                    if reads.iter().len() > limits.ops { ErrorCode::BadArguments } else { ErrorCode::MarshallingError };
+                let header = ReplyHeader { error: error.code(), ..header };
                 return self.conns.answer(now, since, slot, OpCode::MultiRead, header, &Response::Empty);
             }
-            ExtendedRead::Multi(reads) => MultiRead::new(ReplyForm::Keeper, reads.iter()),
+            ExtendedRead::Multi(reads) => MultiRead::new(ReplyForm::Keeper, reads.iter(), limits.keeper_bytes),
         };
 
         let conn = &self.conns[slot];

@@ -193,11 +193,11 @@ impl LongReads {
             multi.set_watches(watches, read.slot);
         }
 
-        if progress.is_err()
+        if progress == Err(ErrorCode::MarshallingError)
             && let Query::Multi(multi) = &mut read.query
             && read.oversized.is_none()
-            && multi.allow_oversized(tree.bytes())
         {
+            multi.allow_oversized(tree.bytes());
             let share = read.oversized.insert(large_reads.request_oversized());
             if !share.is_granted() {
                 // It may wait for a slow client, so it keeps no memory from the others.

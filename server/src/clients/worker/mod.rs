@@ -59,10 +59,11 @@ pub use slices::SliceLimits;
 pub use stats::{WorkerCounters, WorkerStats};
 
 use crate::budget::{Bounds, BudgetState, LargeRequests};
+use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::watch::Watches;
 use crate::clients::watch_filter::FilterEntries;
 use crate::mutation::{self, Mutation};
-use crate::options::AccessOptions;
+use crate::options::{AccessOptions, MultiReadLimits};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
@@ -129,8 +130,9 @@ pub trait Port {
     fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool;
     /// Requests a new session. The caller has checked for capacity.
     fn open_session(&mut self, tree: &Tree, conn: ConnId, timeout_ms: i32);
-    /// Requests the renewal of an existing session. The caller has checked for capacity.
-    fn renew_session(&mut self, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32);
+    /// Requests the renewal of an existing session. `id` is `None` if the client's password is wrong. The caller has
+    /// checked for capacity.
+    fn renew_session(&mut self, conn: ConnId, id: Option<SessionId>, timeout_ms: i32);
 }
 
 /// The clients of one core.
@@ -145,6 +147,8 @@ pub struct Worker {
     in_flight: InFlight,
     activity: SessionActivity,
     logins: Logins,
+    session_passwords: SessionPasswords,
+    multi_read_limits: MultiReadLimits,
     /// This member has no quorum and serves only clients that accept a read-only server.
     read_only: bool,
     /// The extensions of ClickHouse Keeper that this member offers.
@@ -172,6 +176,8 @@ impl Worker {
             in_flight,
             activity: SessionActivity::default(),
             logins: Logins::default(),
+            session_passwords: SessionPasswords::default(),
+            multi_read_limits: MultiReadLimits::DEFAULT,
             read_only: false,
             features: Features::NONE,
             is_shutting_down: false,
@@ -181,6 +187,16 @@ impl Worker {
     /// Replaces [`SliceLimits::PRODUCTION`].
     pub fn set_slice_limits(&mut self, limits: SliceLimits) {
         self.slice.set_limits(limits);
+    }
+
+    /// Replaces ZooKeeper's public passwords. Call it before the first connection.
+    pub(crate) fn set_session_passwords(&mut self, passwords: SessionPasswords) {
+        self.session_passwords = passwords;
+    }
+
+    /// Replaces [`MultiReadLimits::DEFAULT`].
+    pub(crate) fn set_multi_read_limits(&mut self, limits: MultiReadLimits) {
+        self.multi_read_limits = limits;
     }
 
     /// Enters the watches of this worker into a filter. Call it before the first request.

@@ -33,13 +33,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::ops::{Range, RangeInclusive};
 
-/// Upper bound in bytes for the data and names in the reply. A small request can name the same large node thousands of
-/// times.
-const BYTES_MAX: usize = 16 << 20;
-/// The same for a client of Keeper, until its reply [may be oversized](MultiRead::allow_oversized).
-const KEEPER_BYTES_MAX: usize = 64 << 20;
-/// The length of a frame is a signed 32-bit number, and includes the header and the stat of each result.
-const OVERSIZED_BYTES_MAX: usize = i32::MAX as usize - (16 << 20);
+/// Upper bound in bytes for the data and names in a reply, until it [may be oversized](MultiRead::allow_oversized).
+const BYTES_MAX: usize = 64 << 20;
+/// Upper bound in bytes for the header and the stat of one result, and for the framing of the reply.
+const RESULT_OVERHEAD: usize = 128;
 /// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
 const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
@@ -126,7 +123,10 @@ pub(super) struct MultiRead {
     listing: Option<Listing>,
     /// The sum of all payloads.
     payload: usize,
+    /// The memory limit for that sum.
     payload_max: usize,
+    /// Its limit from `multiRead.maxResponseBytes`.
+    configured_max: usize,
     /// The number of reads in the current round, and how many of them have not begun.
     round: usize,
     left_in_round: usize,
@@ -139,15 +139,19 @@ pub(super) struct MultiRead {
 
 impl MultiRead {
     /// ZooKeeper's multiRead, which sets no watches.
-    pub(super) fn standard(request: &MultiReadRequest<'_>) -> MultiRead {
+    pub(super) fn standard(request: &MultiReadRequest<'_>, configured_max: usize) -> MultiRead {
         let read = |op| match op {
             ReadOp::GetData(path) => keeper::Read { kind: ReadKind::GetData, path, watch: false },
             ReadOp::GetChildren(path) => keeper::Read { kind: ReadKind::GetChildren, path, watch: false },
         };
-        MultiRead::new(ReplyForm::Standard, request.iter().map(read))
+        MultiRead::new(ReplyForm::Standard, request.iter().map(read), configured_max)
     }
 
-    pub(super) fn new<'a>(form: ReplyForm, ops: impl Iterator<Item = keeper::Read<'a>>) -> MultiRead {
+    pub(super) fn new<'a>(
+        form: ReplyForm,
+        ops: impl Iterator<Item = keeper::Read<'a>>,
+        configured_max: usize,
+    ) -> MultiRead {
         let mut paths = String::new();
         let mut reads = Vec::with_capacity(ops.size_hint().0);
         for keeper::Read { kind, path, watch } in ops {
@@ -163,7 +167,8 @@ impl MultiRead {
             valid: BTreeSet::new(),
             listing: None,
             payload: 0,
-            payload_max: if form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX },
+            payload_max: BYTES_MAX,
+            configured_max,
             round: reads.len(),
             left_in_round: reads.len(),
             scale: 1,
@@ -173,14 +178,10 @@ impl MultiRead {
         }
     }
 
-    /// Lets the reply have all `tree_bytes`, because ClickHouse batches by rows what it would otherwise read one by
-    /// one. Returns false for ZooKeeper's multiRead.
-    pub(super) fn allow_oversized(&mut self, tree_bytes: u64) -> bool {
-        if self.form == ReplyForm::Standard {
-            return false;
-        }
-        self.payload_max = OVERSIZED_BYTES_MAX.min(KEEPER_BYTES_MAX + tree_bytes as usize);
-        true
+    /// Raises the memory limit by `tree_bytes`, as far as the signed 32-bit length of a frame allows.
+    pub(super) fn allow_oversized(&mut self, tree_bytes: u64) {
+        let frame_max = (i32::MAX as usize).saturating_sub(RESULT_OVERHEAD * (self.reads.len() + 1));
+        self.payload_max = frame_max.min(BYTES_MAX + tree_bytes as usize);
     }
 
     /// Discards all results.
@@ -219,7 +220,7 @@ impl MultiRead {
     /// Executes one slice.
     ///
     /// # Errors
-    /// The reply would exceed its limit.
+    /// BADARGUMENTS if the reply exceeds the configured limit, and MARSHALLINGERROR if it exceeds the memory limit.
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         let acl_changes = view.tree.acl_changes();
         if self.acl_changes != acl_changes {
@@ -246,6 +247,9 @@ impl MultiRead {
                 break;
             }
 
+            if self.payload > self.configured_max {
+                return Err(ErrorCode::BadArguments);
+            }
             if self.payload > self.payload_max {
                 return Err(ErrorCode::MarshallingError);
             }

@@ -7,6 +7,7 @@ use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::mutation::{self, Mutation};
+use crate::options::MultiReadLimits;
 use crate::requests::acl::{self, AccessOptions};
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
@@ -71,6 +72,7 @@ pub(super) struct ReplyTarget<'a> {
 pub(super) fn answer(
     view: &View<'_>,
     limits: SliceLimits,
+    multi_limits: &MultiReadLimits,
     watches: &mut Watches,
     slot: u32,
     request: Result<Request<'_>, ErrorCode>,
@@ -83,7 +85,9 @@ pub(super) fn answer(
             set_watches(view, watches, slot, &request, out);
             Ok(Response::Empty)
         }
-        Ok(Request::MultiRead(request)) => read_all(view, limits, &request, &mut scratch).map(Response::Multi),
+        Ok(Request::MultiRead(request)) => {
+            read_all(view, limits, multi_limits, &request, &mut scratch).map(Response::Multi)
+        }
         Ok(request) => read(view, limits, watches, slot, request, &mut scratch),
         Err(error) => Err(error),
     };
@@ -269,16 +273,22 @@ pub(super) fn short_list(tree: &Tree, id: NodeId, limits: SliceLimits, names: &m
 fn read_all<'a>(
     view: &View<'a>,
     limits: SliceLimits,
+    multi_limits: &MultiReadLimits,
     request: &MultiReadRequest<'_>,
     names: &'a mut Vec<u8>,
 ) -> Result<Vec<MultiResult<'a>>, ErrorCode> {
+    if multi_limits.ops != usize::MAX && request.iter().nth(multi_limits.ops).is_some() {
+        return Err(ErrorCode::BadArguments);
+    }
+
     let tree = view.tree;
     let mut results = Vec::new();
     let mut lists = Vec::new();
-    let mut work = LOOKUP_COST * request.iter().take(limits.bytes / LOOKUP_COST + 1).count();
+    let mut data_bytes = 0;
+    let lookups = LOOKUP_COST * request.iter().take(limits.bytes / LOOKUP_COST + 1).count();
 
     for op in request.iter() {
-        if work + names.len() > limits.bytes {
+        if lookups + data_bytes + names.len() > limits.bytes {
             return Err(TOO_LONG);
         }
 
@@ -287,7 +297,7 @@ fn read_all<'a>(
             (_, Err(error)) => MultiResult::Error(Some(error)),
             (ReadOp::GetData(_), Ok(id)) => {
                 let data = tree.data(id);
-                work += data.map_or(0, <[u8]>::len);
+                data_bytes += data.map_or(0, <[u8]>::len);
                 MultiResult::Data { data, stat: tree.stat(id) }
             }
             (ReadOp::GetChildren(_), Ok(id)) => {
@@ -298,6 +308,10 @@ fn read_all<'a>(
             }
         };
         results.push(result);
+    }
+
+    if data_bytes + names.len() > multi_limits.bytes {
+        return Err(ErrorCode::BadArguments);
     }
 
     // The results can refer to the names only after the last one was appended.

@@ -118,10 +118,14 @@ impl Core {
         };
 
         let tick = Duration::from_millis(config.tick_ms.into());
+        // `exchange` holds the shared tree and the queues between the cores.
+        let mut machine = CoreMachine::new(shared.exchange.clone(), options, driver, tick);
+        machine.clients.worker.set_session_passwords(shared.session_passwords.clone());
+        machine.clients.worker.set_multi_read_limits(config.multi_read_limits());
+
         Ok(Core {
             index,
-            // `exchange` holds the shared tree and the queues between the cores.
-            machine: CoreMachine::new(shared.exchange.clone(), options, driver, tick),
+            machine,
             environment: ThreadEnvironment { shared: shared.clone(), conns, core_zero_io },
             housekeeping: half_tick(tick),
             busy_poll: BusyPoll::new(shared.config.host.busy_poll),

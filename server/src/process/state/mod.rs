@@ -18,6 +18,7 @@ use crate::admin::report::ServerInfo;
 use crate::admin::storage::StorageStats;
 use crate::auth::certificates::Certificates;
 use crate::budget::LargeRequests;
+use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::worker::LoginStepDone;
 use crate::config::Config;
 use crate::machine::CoreExchange;
@@ -88,6 +89,7 @@ pub(super) struct ServerState {
     /// For other servers and for operators. `None` without TLS for them.
     pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     pub(super) logins: Logins,
+    pub(super) session_passwords: SessionPasswords,
     pub(super) word_queues: [WordQueue; Lane::ALL.len()],
     pub(super) info: Mutex<Arc<ServerInfo>>,
 }

@@ -54,8 +54,7 @@ fn live(steps: &[Step], seed: u64) -> Life {
         match step {
             Step::Open(conn) => rig.open(*conn, TIMEOUT_MS),
             Step::Renew(conn, of, right) => {
-                let password = if *right { session::password(session(of)) } else { [1; 16] };
-                rig.renew(*conn, session(of), &password, 4000);
+                rig.renew(*conn, right.then(|| session(of)), 4000);
             }
             Step::Create(conn, of, node, flags) => rig.request(*conn, session(of), xid, create(path(node), *flags)),
             Step::Set(conn, of, node) => rig.request(*conn, session(of), xid, set(path(node))),

@@ -51,10 +51,10 @@ fn too_many_clients_at_once_are_disconnected() {
         random: None,
     };
     rig.replica.session_gate = SessionGate::new(FIRST, Some(Throttle::new(throttle, 1, rig.now.uptime)));
-    rig.renew(2, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(2, Some(session), TIMEOUT_MS);
     rig.open(3, TIMEOUT_MS);
     rig.open(4, TIMEOUT_MS);
-    rig.renew(5, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(5, Some(session), TIMEOUT_MS);
     let delivered = rig.settle();
     let closed = |conn: u32| delivered.contains(&format!("{conn}: close"));
     assert_eq!([1, 2, 3, 4, 5].map(closed), [true, false, false, true, true], "{delivered:?}");

@@ -24,7 +24,7 @@ mod stats;
 use super::*;
 use crate::clients::delivery::Item;
 use crate::requests::identity::Identities;
-use crate::requests::{WriteRequest, is_write, session};
+use crate::requests::{WriteRequest, is_write};
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::group::PlacedBatch;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
@@ -126,8 +126,8 @@ impl Rig {
         session
     }
 
-    fn renew(&mut self, conn: u32, session: SessionId, password: &[u8], timeout_ms: i32) {
-        self.replica.renew_session(self.now, id(conn), session, password, timeout_ms);
+    fn renew(&mut self, conn: u32, session: Option<SessionId>, timeout_ms: i32) {
+        self.replica.renew_session(self.now, id(conn), session, timeout_ms);
     }
 
     fn request(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
@@ -477,22 +477,15 @@ fn a_session_moves_to_a_connection_that_knows_its_password() {
     let mut rig = Rig::new(&dir);
     let session = rig.opened(1);
     let logged = rig.logged();
-    for (password, id) in [
-        (vec![0; 16], session),
-        (vec![], session),
-        (session::password(session)[..15].to_vec(), session),
-        (session::password(session).to_vec(), SessionId(0x777)),
-        (session::password(SessionId(0x777)).to_vec(), SessionId(0x777)),
-        (session::password(SessionId::NONE).to_vec(), SessionId::NONE),
-    ] {
-        rig.renew(2, id, &password, 5000);
+    for id in [None, Some(SessionId(0x777)), Some(SessionId::NONE)] {
+        rig.renew(2, id, 5000);
         assert_eq!(rig.apply(), ["2: no session"], "the current connection stays open");
     }
-    rig.renew(2, session, &session::password(session), 5000);
+    rig.renew(2, Some(session), 5000);
     assert_eq!(rig.apply(), ["1: close", "2: session 0x100 5000ms"], "a renewal takes no transaction");
-    rig.renew(12, session, &session::password(session), 6000);
+    rig.renew(12, Some(session), 6000);
     assert_eq!(rig.apply(), ["2: close", "12: session 0x100 6000ms"]);
-    rig.renew(12, session, &session::password(session), 7000);
+    rig.renew(12, Some(session), 7000);
     assert_eq!(rig.apply(), ["12: session 0x100 7000ms"], "a connection that renews its own session stays open");
     assert_eq!((rig.logged(), rig.replica.sessions()), (logged, 1));
 }
@@ -505,7 +498,7 @@ fn only_the_newest_connection_can_use_a_session() {
     let other = rig.opened(3);
     rig.request(1, session, 1, create("/a", 0));
     rig.request(1, session, 2, create("/b", 0));
-    rig.renew(2, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(2, Some(session), TIMEOUT_MS);
     // From here on, requests on the old connection are dropped. Earlier ones are carried out.
     rig.request(1, session, 3, create("/c", 0));
     rig.request(1, session, 4, Request::CloseSession);
@@ -551,14 +544,14 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
     assert_eq!(rig.tick(10_000), [], "the session is closed once");
     // From here on the session counts as gone, although the transaction that closes it is still in flight.
     rig.request(1, session, 3, create("/late", 0));
-    rig.renew(2, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(2, Some(session), TIMEOUT_MS);
     assert_eq!(rig.apply(), ["2: no session"]);
     assert_eq!(rig.settle(), ["1: close", "12: 1 ok @5"]);
     assert_eq!((rig.tree.find("/there"), rig.tree.find("/late")), (None, None));
     assert!(rig.tree.find("/stays").is_some());
     assert!(rig.tree.find("/theirs").is_some());
     assert_eq!((rig.replica.sessions(), rig.tree.sessions().len()), (1, 1));
-    rig.renew(2, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(2, Some(session), TIMEOUT_MS);
     assert_eq!(rig.apply(), ["2: no session"]);
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(20)), "the other session stays open");
 }
@@ -592,7 +585,7 @@ fn any_sign_of_a_client_keeps_its_session_alive() {
     rig.replica.touch(&[session], rig.now.uptime);
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(30)));
     rig.at(29_000);
-    rig.renew(2, session, &session::password(session), 20_000);
+    rig.renew(2, Some(session), 20_000);
     rig.settle();
     assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(50)), "the new timeout applies");
     rig.at(40_000);
@@ -613,7 +606,7 @@ fn close_session_gets_the_last_reply_and_leaves_nothing() {
     rig.request(1, session, 4, create("/late", 0));
     rig.request(1, session, 5, Request::CloseSession);
     assert_eq!(rig.tick(60_000), [], "a closing session does not expire");
-    rig.renew(2, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(2, Some(session), TIMEOUT_MS);
     assert_eq!(rig.settle(), ["2: no session", "1: 1 ok @2", "1: 2 ok @3", "1: 3 ok @4 last"]);
     assert_eq!((rig.tree.ephemeral_count(), rig.tree.find("/late"), rig.replica.sessions()), (0, None, 0));
     assert_eq!(rig.logged(), 4);
@@ -646,7 +639,7 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     rig.request(2, short, 1, create("/n-", 2));
     assert_eq!(rig.settle(), ["1: 1 ok @3", "2: 1 ok @4"]);
     rig.at(3000);
-    rig.renew(3, session, &session::password(session), 20_000);
+    rig.renew(3, Some(session), 20_000);
     rig.settle();
     // The power fails while these writes are in flight. No client got a reply.
     rig.request(3, session, 2, create("/lost", 0));
@@ -666,7 +659,7 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     assert_eq!(rig.replica.outstanding(), 0, "no connection has renewed the session yet");
     assert_eq!(rig.tick(6000), [short]);
     assert_eq!(rig.settle(), NOTHING, "the session has no connection");
-    rig.renew(5, session, &session::password(session), TIMEOUT_MS);
+    rig.renew(5, Some(session), TIMEOUT_MS);
     rig.request(5, session, 1, create("/n-", 2));
     rig.open(6, TIMEOUT_MS);
     assert_eq!(rig.settle(), ["5: session 0x100 9000ms", "5: 1 ok @6", "6: session 0x200 9000ms"]);

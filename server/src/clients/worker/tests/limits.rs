@@ -79,7 +79,7 @@ fn a_handshake_waits_while_the_replica_is_full() {
     assert!(!rig.worker.is_stalled());
     assert!(rig.dirty().contains(&new));
     assert_eq!(rig.port.opened, [(rig.clients[&new].id, TIMEOUT_MS)]);
-    assert_eq!(rig.port.renewed, [(rig.clients[&known].id, SessionId(5), vec![7; 16], TIMEOUT_MS)]);
+    assert_eq!(rig.port.renewed, [(rig.clients[&known].id, Some(SessionId(5)), TIMEOUT_MS)]);
     assert_eq!((rig.worker.outstanding(), rig.worker.counters().handshakes), (0, 3));
     rig.welcome(new, Some((SessionId(0x77), TIMEOUT_MS)));
     assert_eq!(rig.bytes(new).len(), 4 + 36);

@@ -17,7 +17,6 @@ use crate::clients::delivery::{Delivery, Item};
 use crate::clients::watch::WatchKind;
 use crate::requests::answer::build_reply;
 use crate::requests::sequencer::{Sequencer, SequencerOptions, TxnContext};
-use crate::requests::session;
 use corral_engine::tree::Change;
 use corral_net::{put_frame, split_frames};
 use corral_proto::acl::encode_acls;
@@ -33,6 +32,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
+use std::sync::LazyLock;
 
 mod access;
 mod limits;
@@ -69,7 +69,7 @@ struct Script {
     logged: Zxid,
     writes: VecDeque<Sent>,
     opened: Vec<(ConnId, i32)>,
-    renewed: Vec<(ConnId, SessionId, Vec<u8>, i32)>,
+    renewed: Vec<(ConnId, Option<SessionId>, i32)>,
 }
 
 impl Port for Script {
@@ -97,8 +97,8 @@ impl Port for Script {
         self.opened.push((conn, timeout_ms));
     }
 
-    fn renew_session(&mut self, conn: ConnId, id: SessionId, password: &[u8], timeout_ms: i32) {
-        self.renewed.push((conn, id, password.to_vec(), timeout_ms));
+    fn renew_session(&mut self, conn: ConnId, id: Option<SessionId>, timeout_ms: i32) {
+        self.renewed.push((conn, id, timeout_ms));
     }
 }
 
@@ -499,12 +499,13 @@ fn frame(xid: i32, op: i32, body: &[u8]) -> Vec<u8> {
 }
 
 fn hello(session_id: SessionId) -> ConnectRequest<'static> {
+    static PASSWORD_OF_5: LazyLock<[u8; 16]> = LazyLock::new(|| SessionPasswords::default().issue(SessionId(5)));
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
         timeout_ms: TIMEOUT_MS,
         session_id,
-        password: Some(&[7; 16]),
+        password: Some(&*PASSWORD_OF_5),
         read_only: None,
     }
 }

@@ -141,7 +141,7 @@ fn the_reply_has_a_read_only_flag_only_if_the_request_had_one() {
         assert_eq!(bytes.len(), 4 + len);
         let answer = ConnectResponse::decode(&bytes[4..]).unwrap();
         assert_eq!((answer.session_id, answer.timeout_ms), (SessionId(0x77), 8000));
-        assert_eq!(answer.password, session::password(SessionId(0x77)));
+        assert_eq!(answer.password, SessionPasswords::default().issue(SessionId(0x77)));
         assert_eq!(answer.read_only, read_only.map(|_| false), "this server takes writes");
         assert!(rig.worker.wants_more(a));
     }
@@ -201,11 +201,12 @@ fn the_handshake_is_passed_on_with_a_timeout_within_the_limits() {
         let new = rig.accept();
         rig.raw(new, &ConnectRequest { timeout_ms: requested, ..hello(SessionId::NONE) }.to_vec());
         assert_eq!(rig.port.opened, [(rig.clients[&new].id, given)]);
-        for password in [Some(&[7; 16][..]), None, Some(&[])] {
+        let right = hello(SessionId(5)).password;
+        for password in [right, Some(&[7; 16]), None, Some(&[])] {
             let known = rig.accept();
             let request = ConnectRequest { timeout_ms: requested, password, ..hello(SessionId(5)) };
             rig.raw(known, &request.to_vec());
-            let expected = (rig.clients[&known].id, SessionId(5), password.unwrap_or_default().to_vec(), given);
+            let expected = (rig.clients[&known].id, (password == right).then_some(SessionId(5)), given);
             assert_eq!(rig.port.renewed.pop(), Some(expected));
         }
     }
