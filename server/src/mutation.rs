@@ -135,6 +135,7 @@ mutations! {
         StoredListsOutrankEdits,
         EditsNeedOnlyAQuorum,
         ForeignListsAreUsed,
+        FilesOutrunAnUnsyncedLog,
     ]
 }
 

@@ -48,6 +48,8 @@ struct Record {
     current: u32,
     is_lost: bool,
     is_incomplete: bool,
+    /// See [`Epochs::is_founding`].
+    is_founding: bool,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
     member: Option<ServerId>,
     /// See [`Epochs::credentials`].
@@ -122,6 +124,7 @@ impl Epochs {
         let mut record = stored.newest().unwrap_or_else(|| Record {
             accepted: first,
             current: first,
+            is_founding: first > last.epoch(),
             origin: from_backup::origin(dir),
             ..Record::default()
         });
@@ -286,6 +289,12 @@ impl Epochs {
         self.replace(Record { is_incomplete, ..self.record.clone() })
     }
 
+    /// Returns true if this member has the data of a standalone server, and has not had a leader yet. The numbers do
+    /// not show that, because an ensemble that ZooKeeper has founded on such data has the same ones.
+    pub fn is_founding(&self) -> bool {
+        self.record.is_founding
+    }
+
     /// The newest epoch that this member promised.
     pub fn accepted(&self) -> u32 {
         self.record.accepted
@@ -314,7 +323,7 @@ impl Epochs {
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
-        self.replace(Record { current: epoch, is_lost: false, ..self.record.clone() })
+        self.replace(Record { current: epoch, is_lost: false, is_founding: false, ..self.record.clone() })
     }
 
     /// Writes the file again if another program has deleted it.
@@ -460,6 +469,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         current: file.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
         is_lost: file.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
         is_incomplete: file.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
+        is_founding: file.optional("founding", |state| (state == "yes").then_some(()))?.is_some(),
         member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
         origin: Origin::parse(&file)?,
@@ -476,6 +486,9 @@ impl Record {
         }
         if self.is_incomplete {
             lines += "incomplete=yes\n";
+        }
+        if self.is_founding {
+            lines += "founding=yes\n";
         }
         if let Some(member) = self.member {
             lines += &format!("member={member}\n");

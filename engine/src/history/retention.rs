@@ -10,8 +10,9 @@
 use crate::disk::removal;
 use crate::error::StorageError;
 use crate::snapshot;
-use crate::snapshot::writer::{SnapshotOptions, Taken, write_when_durable};
+use crate::snapshot::writer::{LogDependency, SnapshotOptions, Taken, write_after_log};
 use crate::tree::Tree;
+use crate::txnlog::SyncBarrier;
 use corral_proto::Zxid;
 use parking_lot::RwLock;
 use std::path::PathBuf;
@@ -37,9 +38,7 @@ pub enum SnapshotOutcome {
     BrokenOff,
 }
 
-/// Takes a snapshot unless `cancel` is set. Then deletes the `corrupt` snapshots, which it replaces, and all but the
-/// newest `keep` snapshots. With `keep` as `None`, nothing is deleted. The snapshot gets its final name
-/// only when the on-disk log has everything that is in it, which `is_durable` tells.
+/// [`take_snapshot_after`], for a log that syncs each write.
 pub fn take_snapshot(
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,
@@ -49,7 +48,23 @@ pub fn take_snapshot(
     wall_ms: i64,
     cancel: &AtomicBool,
 ) -> SnapshotOutcome {
-    let taken = match write_when_durable(options, tree, wall_ms, cancel, is_durable) {
+    let log = LogDependency { is_durable, barrier: SyncBarrier::default() };
+    take_snapshot_after(log, options, tree, corrupt, keep, wall_ms, cancel)
+}
+
+/// Takes a snapshot unless `cancel` is set. Then deletes the `corrupt` snapshots, which it replaces, and all but the
+/// newest `keep` snapshots. With `keep` as `None`, nothing is deleted. The snapshot gets its final name only when
+/// everything that is in it is durable in the `log`.
+pub fn take_snapshot_after(
+    log: LogDependency<impl Fn(Zxid) -> bool>,
+    options: &SnapshotOptions,
+    tree: &RwLock<Tree>,
+    corrupt: &[PathBuf],
+    keep: Option<usize>,
+    wall_ms: i64,
+    cancel: &AtomicBool,
+) -> SnapshotOutcome {
+    let taken = match write_after_log(options, tree, wall_ms, cancel, log) {
         Ok(Some(taken)) => taken,
         Ok(None) => return SnapshotOutcome::BrokenOff,
         Err(error) => return SnapshotOutcome::Failed(error),

@@ -147,8 +147,13 @@ impl StartPlan {
 
     /// Returns true if this member will not vote until a leader has synchronized it.
     pub fn has_lost_history(&self) -> bool {
-        let is_recorded = self.layout.member.is_some() && self.promised().is_some_and(|promised| promised.is_lost);
+        let is_recorded = self.has_other_voters() && self.promised().is_some_and(|promised| promised.is_lost);
         is_recorded || self.steps.contains(&Step::RenounceVote)
+    }
+
+    /// Returns true if another server can lead, and so repair this one. Otherwise it is judged like a standalone one.
+    fn has_other_voters(&self) -> bool {
+        self.layout.member.is_some() && self.layout.has_others
     }
 
     fn promised(&self) -> Option<Promised> {
@@ -345,7 +350,7 @@ impl StartPlan {
         let keep_copy = self.check_digests(&contents)?;
 
         let Contents { log, unneeded, partial_tree, .. } = contents;
-        self.check_standalone(log.log_last)?;
+        self.check_alone(log.log_last)?;
 
         // A leader can still complete the tree of a member that was in the middle of a synchronization.
         if let Some(corruption) = partial_tree
@@ -388,9 +393,9 @@ impl StartPlan {
         is_before(last, reached).then_some(Loss::LogEnd { last, reached })
     }
 
-    /// A standalone server has no leader that could complete the data of a former member.
-    fn check_standalone(&self, last_logged: Zxid) -> Result<(), Refusal> {
-        if self.layout.member.is_some() {
+    /// Without other voters, there is no leader that could complete the data.
+    fn check_alone(&self, last_logged: Zxid) -> Result<(), Refusal> {
+        if self.has_other_voters() {
             return Ok(());
         }
         let Some(promised) = self.promised() else { return Ok(()) };

@@ -25,6 +25,7 @@ use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
+use crate::txnlog::SyncBarrier;
 use crate::yielding::Yielder;
 use bytes::BufMut;
 use corral_proto::{SessionId, Zxid};
@@ -55,6 +56,14 @@ pub struct SnapshotOptions {
     pub compression: Compression,
     /// Upper bound for bytes written per second. 0: no limit.
     pub rate_limit: u64,
+}
+
+/// The log without which a snapshot cannot be restored.
+pub struct LogDependency<F> {
+    /// Returns true once the log has reported this transaction as durable.
+    pub is_durable: F,
+    /// The barrier of that log.
+    pub barrier: SyncBarrier,
 }
 
 /// A completed snapshot.
@@ -96,6 +105,17 @@ pub fn write_when_durable(
     cancel: &AtomicBool,
     is_durable: impl Fn(Zxid) -> bool,
 ) -> Result<Option<Taken>, StorageError> {
+    write_after_log(options, tree, wall_ms, cancel, LogDependency { is_durable, barrier: SyncBarrier::default() })
+}
+
+/// Like [`write_when_durable`], and passes the log's barrier before the file gets its name.
+pub(crate) fn write_after_log(
+    options: &SnapshotOptions,
+    tree: &RwLock<Tree>,
+    wall_ms: i64,
+    cancel: &AtomicBool,
+    log: LogDependency<impl Fn(Zxid) -> bool>,
+) -> Result<Option<Taken>, StorageError> {
     let began = Instant::now();
     let (start, sessions) = {
         let tree = tree.read();
@@ -110,7 +130,7 @@ pub fn write_when_durable(
     let header = Header { start, wall_ms, compression: options.compression };
 
     let published = match write_file(options, &unnamed, &header, &sessions, tree, cancel) {
-        Ok(Some(file)) => publish(options, file, &unnamed, &path, cancel, is_durable),
+        Ok(Some(file)) => publish(options, file, &unnamed, &path, cancel, log),
         unfinished => unfinished,
     };
     if !matches!(published, Ok(Some(_))) {
@@ -156,14 +176,15 @@ fn publish(
     unnamed: &Path,
     path: &Path,
     cancel: &AtomicBool,
-    is_durable: impl Fn(Zxid) -> bool,
+    log: LogDependency<impl Fn(Zxid) -> bool>,
 ) -> Result<Option<WrittenFile>, StorageError> {
-    while !is_durable(file.footer.end) {
+    while !(log.is_durable)(file.footer.end) {
         if cancel.load(Ordering::Relaxed) {
             return Ok(None);
         }
         std::thread::sleep(WAIT);
     }
+    log.barrier.sync()?;
 
     options.files.rename(unnamed, path).map_err(StorageError::io("rename the snapshot to", path))?;
     sync_dir(&*options.files, &options.dir)?;

@@ -36,11 +36,11 @@ impl Position {
     /// The position before the first batch of the first segment.
     pub const START: Position = Position { segment: 0, offset: 0 };
 
-    fn to_u64(self) -> u64 {
+    pub(super) fn to_u64(self) -> u64 {
         (u64::from(self.segment) << 32) | u64::from(self.offset)
     }
 
-    fn from_u64(value: u64) -> Position {
+    pub(super) fn from_u64(value: u64) -> Position {
         Position { segment: (value >> 32) as u32, offset: value as u32 }
     }
 }

@@ -27,6 +27,7 @@ use super::options::LogOptions;
 use super::recovery::{Extent, Recovered};
 use super::segment::{Segment, file_name};
 use super::segment_factory::{Reserve, SegmentFactory};
+use super::sync_barrier::SyncBarrier;
 use super::sync_horizon::SyncHorizon;
 use crate::disk::device::Device;
 use crate::disk::durability::Durability;
@@ -42,7 +43,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-/// Proof that every transaction up to this one is on the disk. Only a completed write creates one.
+/// Proof that every transaction up to this one is on the disk. Only a completed write creates one. With
+/// `log.sync=none`, a power loss can still undo that write until the next [`SyncBarrier::sync`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Durable(Zxid);
 
@@ -119,6 +121,7 @@ pub struct Log<D: Disk> {
     renewal: Renewal,
     full: FullSegments,
     sync_horizon: SyncHorizon,
+    barrier: SyncBarrier,
     /// Counts the full segments that [`Log::find_missing`] has checked.
     checked_segments: usize,
     poisoned: Option<PathBuf>,
@@ -233,6 +236,7 @@ impl<D: Disk> Log<D> {
             renewal: Renewal::None,
             full: FullSegments::of(recovered),
             sync_horizon: recovered.reach.clone(),
+            barrier: SyncBarrier::new(options, recovered),
             checked_segments: 0,
             poisoned: None,
             counters: LogCounters::default(),
@@ -249,6 +253,16 @@ impl<D: Disk> Log<D> {
     /// Directory of the segments.
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// The barrier to pass before a file that depends on this log becomes durable.
+    pub fn barrier(&self) -> &SyncBarrier {
+        &self.barrier
+    }
+
+    /// Everything before this position survives a power loss, in every mode.
+    fn synced_to(&self) -> Position {
+        self.barrier.synced().unwrap_or(self.durable_to)
     }
 
     /// Number of writes in flight.
@@ -377,10 +391,11 @@ impl<D: Disk> Log<D> {
 
     /// Hands a batch to the disk, at the end of the current segment, which has space for it.
     fn write(&mut self, batch: SealedBatch, now: Duration, mut each: impl FnMut(&PlacedBatch)) {
+        let synced_to = self.synced_to();
         let len = batch.padded_len();
         let current = self.current.as_mut().expect("there is a segment with room");
         let at = Position { segment: current.segment.header.number, offset: current.at };
-        let placed = batch.place(current.segment.header.salt, at, self.end, self.end_crc, self.durable_to);
+        let placed = batch.place(current.segment.header.salt, at, self.end, self.end_crc, synced_to);
 
         self.end_crc = batch_crc(&placed.bytes);
         current.at += len as u32;
@@ -479,7 +494,7 @@ impl<D: Disk> Log<D> {
     /// The full segments from number `from` on that a durable batch in a later segment follows, and the number after
     /// them. `None` if the log has not moved past segment `from` yet.
     pub fn finished_segments(&self, from: u32) -> Option<(Vec<PathBuf>, u32)> {
-        let next = self.durable_to.segment;
+        let next = self.synced_to().segment;
         (from < next).then(|| (self.full.paths_in(from..next), next))
     }
 
@@ -548,7 +563,7 @@ impl<D: Disk> Log<D> {
         let is_durable = upto.counter() == 0 || upto <= self.durable;
         assert!(is_durable, "{upto} is in a snapshot before it is durable here, up to {}", self.durable);
 
-        let Obsolete { mut recycle, mut delete } = self.full.obsolete(upto, self.durable_to.segment);
+        let Obsolete { mut recycle, mut delete } = self.full.obsolete(upto, self.synced_to().segment);
         self.full.forget(recycle.len(), delete.len());
         let first = self.full.extents().chain(self.current.as_ref().map(Current::extent)).next();
         if let Some(after) = first.and_then(|extent| extent.after) {
@@ -594,6 +609,7 @@ impl<D: Disk> Log<D> {
         if let Some(path) = &self.poisoned {
             return Err(StorageError::Poisoned { path: path.clone() });
         }
+        self.barrier.check()?;
 
         let mut completions = std::mem::take(&mut self.completions);
         self.disk.completions(&mut completions);
@@ -647,6 +663,7 @@ impl<D: Disk> Log<D> {
             assert!(write.last >= self.durable && write.end > self.durable_to, "the durable end never decreases");
             self.durable = write.last;
             self.durable_to = write.end;
+            self.barrier.advance(write.end);
 
             self.counters.records += u64::from(write.records);
             self.counters.batches += 1;

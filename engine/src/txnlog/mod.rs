@@ -8,6 +8,7 @@
 //! - [`segment_factory`]: creates, reuses and deletes segments in steps that are safe against a power loss between any
 //!   two.
 //! - [`log`]: writes batches to the disk in order, and says what is durable.
+//! - [`SyncBarrier`]: syncs a log whose writes are not synced, before another file depends on it.
 //! - [`full_segments`]: the segments that are only read, until they are not needed any more.
 //! - [`reach`]: how far back a learner can be sent the log instead of a snapshot.
 //! - [`reader`]: reads one segment back.
@@ -35,6 +36,7 @@ pub mod reader;
 pub mod recovery;
 pub mod segment;
 pub mod segment_factory;
+mod sync_barrier;
 pub mod sync_horizon;
 
 pub use chain::LogRecord;
@@ -45,6 +47,7 @@ pub use live_reader::{LiveLogReader, Stop};
 pub use log::{Durable, Log, Released};
 pub use options::LogOptions;
 pub use recovery::{Recovered, recover, recover_after};
+pub use sync_barrier::SyncBarrier;
 
 /// The newest version of the log format, which compacted segments have.
 pub const NEWEST_FORMAT: u32 = compacted::VERSION;

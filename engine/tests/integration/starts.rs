@@ -338,6 +338,17 @@ fn a_member_that_has_lost_its_history_does_not_serve_an_empty_tree_standalone() 
     assert!(refused.contains("has lost its history"), "{refused}");
 }
 
+/// Regression: it started, and waited for ever for a leader.
+#[test]
+fn a_sole_voter_that_has_lost_its_history_is_refused_like_a_standalone_server() {
+    let home = member();
+    lose_history(&layout(home.path()));
+
+    let sole_voter = DataLayout { has_others: false, ..layout(home.path()) };
+    let refused = start(real(), sole_voter).unwrap_err().to_string();
+    assert_eq!(refused, start(real(), standalone(home.path())).unwrap_err().to_string());
+}
+
 #[test]
 fn a_log_directory_that_is_yet_to_be_created_recovers_like_an_empty_one() {
     let home = memory_dir();

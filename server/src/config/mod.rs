@@ -13,7 +13,7 @@
 //! written, and only [`crate::membership_store`] reads the data directory.
 //!
 //! **Not here**: creating directories, resolving host names, the choice behind `auto`, the syntax of the
-//! command line. Every configuration error ends the process with exit code 2, as in ZooKeeper.
+//! command line, exit codes.
 
 mod access;
 pub mod client;
@@ -224,11 +224,6 @@ impl Config {
     /// Removes the evidence of a loss that does not count with this configuration.
     pub(crate) fn discount_evidence(&self, inventory: &mut Inventory) {
         inventory.trusts_digests = self.rules.digests;
-
-        // An unsynced log may lose its end, which is also why it has no high-water mark.
-        if self.log.sync.only() == Some(LogSync::None) {
-            inventory.committed = None;
-        }
     }
 
     /// Returns true if this server may use the data of an ensemble's member.

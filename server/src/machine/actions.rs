@@ -291,6 +291,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         loop {
             if let Some(credentials) = self.replica.take_credentials() {
+                self.barrier().sync()?;
                 retry_while_full(environment, |_| Ok(credentials.store(&mut self.peers().epochs)))?;
                 environment.show_credentials(&credentials);
             }
@@ -334,6 +335,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 environment.listen(port).map_err(TurnError::Listen)?;
             }
             Action::StoreMembership(membership) => {
+                self.barrier().sync()?;
                 retry_while_full(environment, |environment| Ok(environment.store_membership(&membership)))?
             }
             Action::Drop(link, why) => {
@@ -347,6 +349,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             Action::Promise(epoch) => retry_while_full(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
             Action::AdoptEpoch(epoch) => {
                 self.check_position();
+                self.barrier().sync()?;
                 retry_while_full(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
                 self.history.remove_initialize_files();
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));

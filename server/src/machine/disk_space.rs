@@ -17,7 +17,8 @@ use super::{CoreEnvironment, ReplicaDriver};
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::history::purge::{PurgeOrder, Purged};
-use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
+use corral_engine::snapshot::writer::LogDependency;
 use corral_engine::txnlog::segment_factory::Reserve;
 use corral_engine::{Corruption, StorageError, snapshot};
 use std::io::{Read, Write};
@@ -213,19 +214,23 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let tree = &self.exchange.tree;
         let options = &self.options.snapshots;
         let corrupt = self.scrubbing.corrupt_snapshots();
+        let barrier = self.barrier();
         let epochs = &mut self.peers.as_mut().expect("a standalone server always serves").epochs;
 
         let applied = tree.read().last_applied();
         let was_incomplete = epochs.is_incomplete();
         let was_tentative = tree.read().is_tentative();
         let keep = environment.retained_snapshots();
-        let is_uncommitted = applied > self.served;
+        let zab = self.replica.zab();
+        let is_sole_voter = zab.membership().voters().eq([zab.options().me]);
+        let is_uncommitted = applied > self.served && !is_sole_voter;
 
         let mut outcome = SnapshotOutcome::BrokenOff;
         tree.write().set_tentative(false);
         let _ = environment.run_blocking(&mut || {
+            let log = LogDependency { is_durable: |_| true, barrier: barrier.clone() };
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
-                Ok(()) => take_snapshot(options, tree, |_| true, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
+                Ok(()) => take_snapshot_after(log, options, tree, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             if matches!(options.dir.join(snapshot::file_name(applied)).try_exists(), Ok(false)) {

@@ -1,7 +1,7 @@
 //! The log's part of a turn on `core-0`: batches go to the disk, and what the disk has finished is durable.
 //!
 //! **Invariants**: the replica hears that a transaction is durable only when the disk confirms it; an error of the disk
-//! is final.
+//! is final; in every mode, the log is synced before a file that depends on it becomes durable.
 //!
 //! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write
 //! ([`crate::replica`]).
@@ -9,9 +9,11 @@
 use super::member::OPEN;
 use super::{CoreEnvironment, ReplicaDriver, TurnError, TurnEvent};
 use crate::budget::BudgetState;
+use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use crate::stages::LoggedBatch;
 use corral_engine::disk::{Disk, LogIo};
+use corral_engine::txnlog::SyncBarrier;
 use corral_zab::LogState;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering;
@@ -85,6 +87,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         })?;
 
         if let Some(durable) = durable {
+            // Other members store a new configuration because of this acknowledgement.
+            if self.replica.zab().membership().pending().is_some() {
+                log.barrier().sync()?;
+            }
+
             environment.observe(TurnEvent::Durable(durable.upto()));
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);
@@ -97,6 +104,14 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.replica.record_steps(now);
         self.exchange.durable.store(self.replica.durable_upto().0, Ordering::SeqCst);
         Ok(())
+    }
+
+    /// The barrier to pass before storing a snapshot, a high-water mark, the epochs or a membership.
+    pub(super) fn barrier(&self) -> SyncBarrier {
+        if mutation::is_on(Mutation::FilesOutrunAnUnsyncedLog) {
+            return SyncBarrier::default();
+        }
+        self.log().barrier().clone()
     }
 
     /// Bytes that the log still has to write. At the bound, a learner reads no more from its leader, and no write is

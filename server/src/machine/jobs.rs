@@ -3,12 +3,14 @@
 //!
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them ([`crate::process`]).
 
+use corral_engine::disk::files::Files;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::purge::{PurgeOrder, Purged};
 use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
+use corral_engine::txnlog::SyncBarrier;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
@@ -24,16 +26,37 @@ pub enum Job {
         wall_ms: i64,
         /// Corrupt snapshots that this one replaces.
         corrupt: Vec<PathBuf>,
+        /// The barrier of the log.
+        barrier: SyncBarrier,
     },
     /// Write down how far the log has reached, and its commit point. It has no result, and may fail without
     /// consequences.
-    RecordHighWaterMark(SnapshotDir, HighWaterMark, Zxid),
+    RecordHighWaterMark(LogProgress),
     /// Delete the snapshots that are not retained. It never runs beside a snapshot.
     Purge(SnapshotDir, PurgeOrder),
     /// Check the files of the history.
     Scrub(ScrubOrder),
     /// Compact these segments of the log.
     Compact(Vec<PathBuf>),
+}
+
+/// A high-water mark and a commit point that are yet to be stored.
+pub struct LogProgress {
+    pub(super) dir: SnapshotDir,
+    pub(super) mark: HighWaterMark,
+    pub(super) committed: Zxid,
+    pub(super) barrier: SyncBarrier,
+}
+
+impl LogProgress {
+    /// Syncs the log if necessary, and then writes the mark.
+    ///
+    /// # Errors
+    /// The directory was replaced, or a disk has failed.
+    pub fn store(self, files: &dyn Files) -> Result<(), StorageError> {
+        self.barrier.sync()?;
+        self.dir.store_progress(files, self.mark, self.committed)
+    }
 }
 
 /// What a job has found or done.

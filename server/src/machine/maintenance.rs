@@ -4,11 +4,11 @@
 //! **Not here**: how often snapshots are due ([`corral_engine::snapshot::schedule`]); the repair of corruption
 //! ([`super::scrubbing`]); log retention ([`super::retention`]); the threads that do the work ([`super::jobs`]).
 
-use super::jobs::{Job, JobEvent};
+use super::jobs::{Job, JobEvent, LogProgress};
 use super::{CoreEnvironment, ReplicaDriver};
 use crate::coverage::Probe;
 use crate::replica::Now;
-use corral_engine::disk::{Disk, LogSync};
+use corral_engine::disk::Disk;
 use corral_engine::histogram::Histogram;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::snapshot::schedule::Schedule;
@@ -208,7 +208,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let applied = self.exchange.tree.read().last_applied();
         let corrupt = self.scrubbing.corrupt_snapshots();
         let dir = self.history.snapshots().clone();
-        if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, corrupt }) {
+        if !environment.begin(Job::Snapshot { dir, wall_ms: now.wall_ms, corrupt, barrier: self.barrier() }) {
             return;
         }
 
@@ -269,18 +269,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Records now and then how far the log has reached. Without syncs it may end earlier after a power loss, which was
-    /// accepted with that setting.
+    /// Records now and then how far the log has reached.
     fn record_high_water_mark(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
         let durable = self.replica.durable_upto();
         let is_due = now >= self.maintenance.next_mark_at && durable > self.maintenance.marked_upto;
-        if !is_due || self.options.log.mode.sync == LogSync::None {
-            return;
-        }
-
-        let dir = self.history.snapshots().clone();
-        let mark = self.history.high_water_mark(durable);
-        if environment.begin(Job::RecordHighWaterMark(dir, mark, self.served)) {
+        if is_due && environment.begin(Job::RecordHighWaterMark(self.log_progress())) {
             self.maintenance.marked_upto = durable;
             self.maintenance.next_mark_at = now + HIGH_WATER_MARK_TICKS * self.options.tick;
         }
@@ -291,13 +284,19 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// # Errors
     /// The directory was replaced, or the disk refuses it. That does no harm.
     pub fn persist_log_end(&self) -> Result<(), StorageError> {
-        let durable = self.replica.durable_upto();
-        if durable <= Zxid::ZERO || self.options.log.mode.sync == LogSync::None {
+        if self.log.is_none() || self.replica.durable_upto() <= Zxid::ZERO {
             return Ok(());
         }
+        self.log_progress().store(&*self.options.log.files)
+    }
 
-        let mark = self.history.high_water_mark(durable);
-        self.history.snapshots().store_progress(&*self.options.log.files, mark, self.served)
+    fn log_progress(&self) -> LogProgress {
+        LogProgress {
+            dir: self.history.snapshots().clone(),
+            mark: self.history.high_water_mark(self.replica.durable_upto()),
+            committed: self.served,
+            barrier: self.barrier(),
+        }
     }
 
     /// The oldest zxid after which a learner can be sent the on-disk log instead of a snapshot. `None` if

@@ -183,6 +183,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
 
+        if peers.epochs.is_founding() {
+            self.replica.tell(Duration::ZERO, |peer, _| peer.declare_founding());
+        }
         if self.history.initialize_files().next().is_some() {
             self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());
         }

@@ -53,7 +53,7 @@ pub use clients::Clients;
 pub use corral_zab::{PeerPort, half_tick};
 pub use error::TurnError;
 pub use exchange::{CoreExchange, Host};
-pub use jobs::{Job, JobEvent, Jobs, RestoreObserver, ScrubEvent};
+pub use jobs::{Job, JobEvent, Jobs, LogProgress, RestoreObserver, ScrubEvent};
 pub use member::{MemberOptions, ReplicaDriver};
 pub use port::ReplicaPort;
 pub use scrubbing::ScrubOptions;

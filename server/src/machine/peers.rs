@@ -16,6 +16,18 @@ pub(super) struct Arrival {
     pub(super) decoder: SnapshotDecoder,
     /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
     pub(super) replaced: Option<TreeSample>,
+    pub(super) own_data: OwnData,
+}
+
+/// Where the history comes from that a leader is about to replace or truncate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnData {
+    /// From an ensemble.
+    Replicated,
+    /// From a standalone server, so no other member need ever have had it.
+    Standalone,
+    /// From a standalone server whose clients have written nothing.
+    OnlySessions,
 }
 
 /// The links to other members, and the state that belongs to them.

@@ -2,7 +2,8 @@
 //! it.
 //!
 //! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
-//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
+//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file. The
+//! writes of a formerly standalone server are never discarded: the server stops instead.
 //!
 //! **Invariants**: the log is closed and no job runs while the files change; a full disk blocks the member but is not
 //! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree; the stored
@@ -11,7 +12,7 @@
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them
 //! ([`corral_zab::sync`]).
 
-use super::peers::Arrival;
+use super::peers::{Arrival, OwnData};
 use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -80,14 +81,15 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         let discards = upto < self.replica.epochs().last;
-        if discards && self.was_standalone() {
+        let own_data = self.own_data();
+        if own_data == OwnData::Standalone && discards {
             return Err(self.standalone_data_refusal());
         }
 
         let segments = self.segment_paths();
         self.close_log(environment)?;
         let committed = self.known_committed()?;
-        if self.replica.zab().loss(committed, upto) == Loss::Committed {
+        if own_data != OwnData::OnlySessions && self.replica.zab().loss(committed, upto) == Loss::Committed {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let log = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
@@ -169,11 +171,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
         let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
         let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
+        let own_data = self.own_data();
 
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        self.peers().arrival = Some(Arrival { link, decoder, replaced });
+        self.peers().arrival = Some(Arrival { link, decoder, replaced, own_data });
         Ok(())
     }
 
@@ -201,11 +204,15 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Ok(())
     }
 
-    /// Returns true if this is a standalone server that has just become a member. Its new ensemble should begin with
-    /// its data, so it never gives that up.
-    fn was_standalone(&self) -> bool {
+    fn own_data(&self) -> OwnData {
         let MemberEpochs { current, last, .. } = self.replica.epochs();
-        current == FIRST_AS_MEMBER && last.epoch() == 0 && last > Zxid::ZERO
+        if current != FIRST_AS_MEMBER || last.epoch() > 0 || last == Zxid::ZERO {
+            return OwnData::Replicated;
+        }
+
+        let tree = self.exchange.tree.read();
+        let has_root_acl = tree.find("/").is_some_and(|root| tree.stat(root).aversion > 0);
+        if has_root_acl || tree.newest_write() > Zxid::ZERO { OwnData::Standalone } else { OwnData::OnlySessions }
     }
 
     fn standalone_data_refusal(&self) -> TurnError {
@@ -218,7 +225,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        let Arrival { link, decoder, replaced } =
+        let Arrival { link, decoder, replaced, own_data } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let tree = decoder.finish();
         let zxid = tree.last_applied();
@@ -228,7 +235,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             Some(sample) => !sample.is_continued_by(&tree),
             None => !self.replica.zab().shares_cluster_id_with_leader(),
         };
-        if is_unrecognized && self.was_standalone() {
+        let discards = is_unrecognized || self.replica.zab().loss(self.replica.epochs().last, zxid) == Loss::Committed;
+        if own_data == OwnData::Standalone && discards {
             return Err(self.standalone_data_refusal());
         }
 
@@ -241,7 +249,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
+        if own_data == OwnData::OnlySessions {
+            self.supersede(&segments, environment)?;
+        } else {
+            self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
+        }
         self.history.release()?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
@@ -285,6 +297,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         let end = tree.last_txn().min(self.replica.durable_upto());
         drop(tree);
+        self.barrier().sync()?;
         let recorded = fuzzy_range::record(&*snapshots.files, &snapshots.dir, end);
         if let Err(error) = recorded.and_then(|()| self.peers().epochs.set_incomplete(false)) {
             tracing::warn!("{error}; this server cannot be backed up or reverted until it has been restarted");
@@ -385,6 +398,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Closes the log before the history on the disk is truncated or replaced.
     fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+        self.barrier().sync()?;
         self.log = None;
         self.maintenance.forget_high_water_mark();
         self.scrubbing.reset();

@@ -12,9 +12,9 @@ use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::compaction::compact;
 use corral_engine::history::purge::purge;
-use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
 use corral_engine::history::scrub::{ScrubOrder, check};
-use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::snapshot::writer::{LogDependency, SnapshotOptions};
 use rustix::process::setpriority_process;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -102,17 +102,17 @@ fn snapshot(
     let exchange = &shared.exchange;
     let keep = shared.config.snapshots.retain;
     match job {
-        Job::Snapshot { dir, wall_ms, corrupt } => {
-            let is_durable = |upto| exchange.is_durable(upto);
+        Job::Snapshot { dir, wall_ms, corrupt, barrier } => {
+            let log = LogDependency { is_durable: |upto| exchange.is_durable(upto), barrier };
             let taken = match dir.check() {
-                Ok(()) => take_snapshot(options, &exchange.tree, is_durable, &corrupt, keep, wall_ms, run.cancel),
+                Ok(()) => take_snapshot_after(log, options, &exchange.tree, &corrupt, keep, wall_ms, run.cancel),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             Some(JobEvent::Snapshot(taken))
         }
         Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
-        Job::RecordHighWaterMark(dir, mark, committed) => {
-            if let Err(error) = dir.store_progress(&RealFiles, mark, committed) {
+        Job::RecordHighWaterMark(progress) => {
+            if let Err(error) = progress.store(&RealFiles) {
                 tracing::warn!(
                     "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
                 );

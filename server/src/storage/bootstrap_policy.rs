@@ -10,7 +10,7 @@ use corral_zab::election::BootstrapPolicy;
 
 /// Reads the settings, and the file `initialize`, which is deleted when a leader synchronizes this member.
 pub(crate) fn bootstrap_policy(config: &Config, history: &History, epochs: &Epochs) -> BootstrapPolicy {
-    if epochs.current() > 0 {
+    if epochs.current() > 0 && !epochs.is_founding() {
         return BootstrapPolicy::Unknown;
     }
     if history.initialize_files().next().is_some() {
@@ -19,8 +19,7 @@ pub(crate) fn bootstrap_policy(config: &Config, history: &History, epochs: &Epoc
 
     match config.db_autocreate {
         Some(true) => BootstrapPolicy::IsNew,
-        None => BootstrapPolicy::Unknown,
-        Some(false) => {
+        Some(false) if !epochs.is_founding() => {
             tracing::warn!(
                 "this server has no data, and db.autocreate is false: it does not vote until a leader has \
                  synchronized it. If the whole ensemble is new, create {} and start the server again",
@@ -28,5 +27,6 @@ pub(crate) fn bootstrap_policy(config: &Config, history: &History, epochs: &Epoc
             );
             BootstrapPolicy::MayHaveLostData
         }
+        _ => BootstrapPolicy::Unknown,
     }
 }

@@ -10,12 +10,13 @@
 //! A member that joins later is told the result by the members that already follow or lead. It follows that leader if a
 //! quorum names it and the leader itself confirms it.
 //!
-//! A *newcomer* is a member that has never synchronized with a leader, so its `currentEpoch` is 0. Newcomers elect one
-//! of themselves only if all voters take part, because a missing voter may have the data: when one server grows into
-//! three, the two new ones are a quorum, and would begin with an empty tree. (Apache's servers do that.) The operator
-//! can declare the whole ensemble new, with `db.autocreate=true` or an `initialize` file ([`BootstrapPolicy`]).
+//! An ensemble's first election needs all voters, because a missing one may have the newest data: when a standalone
+//! server grows into three, the other two are a quorum, and would begin with an empty tree or an older copy. (Apache's
+//! servers do that.) The operator can waive this, with `db.autocreate=true` or an `initialize` file
+//! ([`BootstrapPolicy`]). A member that has had a leader never waits for this reason.
 //!
-//! For the same reason a newcomer does not help to elect an older history while a voter is missing. Its disk may have
+//! A *newcomer* is a member that has neither synchronized with a leader nor run standalone, so its `currentEpoch` is 0.
+//! It does not help to elect the history of an existing ensemble while a voter is missing. Its disk may have
 //! been replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
 //! ([`Election::may_count`]).
 //!
@@ -84,8 +85,8 @@ pub use BootstrapPolicy as Newcomer;
 /// disks were replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BootstrapPolicy {
-    /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but newcomers elect one of
-    /// themselves only if all voters take part.
+    /// There is neither `db.autocreate` nor an `initialize` file. The member votes, but the ensemble's first
+    /// election needs all voters.
     #[default]
     Unknown,
     /// `db.autocreate=true` or an `initialize` file declares that the member and its ensemble are new.
@@ -171,7 +172,9 @@ pub struct Election {
     finish_at: Option<Duration>,
     /// The whole ensemble is configured as new ([`BootstrapPolicy::IsNew`]).
     is_declared_new: bool,
-    /// A quorum of newcomers waits for the other voters.
+    /// This member has the data of a standalone server, and has not had a leader yet.
+    is_founding: bool,
+    /// The first election has a quorum, and waits for the other voters.
     is_held_back: bool,
     /// The voters whose latest vote says that they would lead only with all voters, because of an edit.
     need_all: BTreeSet<ServerId>,
@@ -206,6 +209,7 @@ impl Election {
             repeat_at: Duration::MAX,
             finish_at: None,
             is_declared_new: false,
+            is_founding: false,
             is_held_back: false,
             need_all: BTreeSet::new(),
             supporters: BTreeMap::new(),
@@ -216,10 +220,14 @@ impl Election {
         }
     }
 
-    /// Declares the whole ensemble new ([`BootstrapPolicy::IsNew`]), so that a quorum of newcomers may elect one of
-    /// themselves.
+    /// Declares the whole ensemble new ([`BootstrapPolicy::IsNew`]), so that its first election needs only a quorum.
     pub(crate) fn declare_new(&mut self) {
         self.is_declared_new = true;
+    }
+
+    /// Declares that this member has the data of a standalone server, and has not had a leader yet.
+    pub(crate) fn declare_founding(&mut self) {
+        self.is_founding = true;
     }
 
     /// The members are others now, or a change is pending.
@@ -260,7 +268,7 @@ impl Election {
         }
     }
 
-    /// The voters that a quorum of newcomers waits for. Empty in any other case.
+    /// The voters that the ensemble's first election waits for. Empty in any other case.
     pub fn missing_voters(&self) -> Vec<ServerId> {
         if !self.is_held_back {
             return Vec::new();
@@ -269,8 +277,7 @@ impl Election {
     }
 
     /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False
-    /// for a newcomer while a voter is missing, unless the leader was a standalone server until now: then there is no
-    /// older ensemble.
+    /// for a newcomer while a voter is missing, unless this was the ensemble's first election.
     pub fn may_count(&self) -> bool {
         self.may_count
     }
@@ -299,14 +306,9 @@ impl Election {
     /// Returns true if the leader in `vote` is known to have every transaction that this member may have acknowledged.
     fn is_safe_with(&self, vote: Vote) -> bool {
         let is_newcomer = self.own.epoch == 0;
-        // No earlier ensemble exists if all members are new, or if the leader was a standalone server. Such a server
-        // gets the epoch `FIRST_AS_MEMBER` when it first starts in an ensemble, while its transactions have epoch 0.
-        let is_first = vote.epoch == 0
-            || (vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO);
-
         let ensemble = self.membership.ensemble();
         !is_newcomer
-            || is_first
+            || self.is_first(vote)
             // No voter that is ahead of that leader would follow it.
             || self.need_all.contains(&vote.leader)
             || self.is_declared_new
@@ -322,13 +324,25 @@ impl Election {
             || received.any(|ballot| ballot.has_no_more_than(vote))
     }
 
-    /// Returns true unless the winner is a newcomer and another member may have the data. An interrupted first
-    /// synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
+    /// Returns true if neither this member nor the candidate in `vote` is known to have had a leader. An interrupted
+    /// first synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
+    fn is_first(&self, vote: Vote) -> bool {
+        // Such a server gets its epoch when it first starts in an ensemble, while its transactions have epoch 0.
+        let was_standalone =
+            vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO;
+        vote.epoch <= 0 || was_standalone && (self.own.epoch == 0 || self.is_founding)
+    }
+
+    /// Returns true unless this is the ensemble's first election, and another voter may have newer data.
     fn may_end(&self) -> bool {
-        // The declaration that the ensemble is new may be stale, so it is ignored if any vote has a nonzero epoch.
-        let has_data = |ballot: &ReceivedVote| ballot.vote.epoch != 0;
-        self.vote.epoch > 0
-            || (self.is_declared_new && !self.ballots.values().chain(self.settled.values()).any(has_data))
+        // The declaration that the ensemble is new may be stale, so it is ignored if a vote shows newer data.
+        let has_more = |ReceivedVote { vote, .. }: &ReceivedVote| match vote.epoch {
+            0 => false,
+            NO_CANDIDATE => true,
+            epoch => (epoch, vote.zxid) > (self.vote.epoch, self.vote.zxid),
+        };
+        !self.is_first(self.vote)
+            || (self.is_declared_new && !self.ballots.values().chain(self.settled.values()).any(has_more))
             || mutation::is_on(Mutation::NewcomersElectEachOther)
             || !self.membership.ensemble().voters().any(|voter| self.may_have_more(voter))
     }
@@ -377,6 +391,7 @@ impl Election {
     pub(crate) fn established(&mut self, epoch: i64) {
         assert!(self.state != PeerState::Looking, "an epoch is established after the election");
         self.vote.epoch = epoch;
+        self.is_founding = false;
     }
 
     /// Handles a notification from another member. Returns the result if this ends the election.

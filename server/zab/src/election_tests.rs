@@ -191,7 +191,27 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
     assert_eq!(elect(old, None), (Some(old), false));
     assert_eq!(elect(old, Some(vote(3, Zxid::new(4, 6).0, 4))), (Some(old), true));
     // A standalone server has become a member.
-    assert_eq!(elect(vote(2, 7, 1), None), (Some(vote(2, 7, 1)), true));
+    let standalone = vote(2, 7, 1);
+    assert_eq!(elect(standalone, None).0, None);
+    assert_eq!(elect(standalone, Some(vote(3, 0, 0))), (Some(standalone), true));
+}
+
+#[test]
+fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election() {
+    let waits = |declarations: &[fn(&mut Election)], other: Vote| {
+        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        for declare in declarations {
+            declare(&mut election);
+        }
+        election.start(NOW, Zxid(5), 1, &mut vec![]);
+        deliver(&mut election, 2, notification(Looking, other, 1));
+        election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]).is_none()
+    };
+
+    assert!(waits(&[Election::declare_founding], vote(2, 7, 1)));
+    assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 1)));
+    assert!(!waits(&[Election::declare_founding], vote(2, 7, 2)), "server 2 has had a leader");
+    assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");
 }
 
 /// Regression: the third member had a newer history than the leader that it had just joined. The new one took this for

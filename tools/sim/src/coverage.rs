@@ -61,6 +61,8 @@ corral_engine::probes! {
     PredecessorReturned,
     /// Edited files have changed the voters.
     EditActivated,
+    /// A power cut has taken committed transactions from logs that were not synced.
+    UnsyncedCommitsLost,
 }
 
 thread_local! {

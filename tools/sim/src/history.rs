@@ -139,6 +139,11 @@ impl History {
         assert!(known == tree, "R6: two members have different trees after {after}");
     }
 
+    /// The number of transactions that were committed when the newest epoch was established.
+    pub(super) fn committed_before_epoch(&self) -> usize {
+        self.epochs.last_key_value().map_or(0, |(_, count)| *count)
+    }
+
     /// Number of established epochs.
     pub(super) fn epochs(&self) -> usize {
         self.epochs.len()

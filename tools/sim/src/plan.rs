@@ -420,6 +420,7 @@ fn draw_drill(seed: u64, settings: &Settings, random: &mut SmallRng) -> Option<D
 
     match seed % 16 {
         3 => Some(Drill::Foreign),
+        6 | 9 => Some(Drill::PowerCuts),
         12 => Some(Drill::Fork),
         _ => None,
     }

@@ -82,6 +82,8 @@ pub enum Drill {
     Foreign,
     /// A follower returns with a later epoch, from a clone of this ensemble.
     Fork,
+    /// All servers restart with `log.sync=none`, and then lose power together several times.
+    PowerCuts,
 }
 
 /// The settings of a run in which an operator changes the members.

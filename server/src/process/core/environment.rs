@@ -128,7 +128,8 @@ impl CoreZeroIo {
             }
             member_epochs.accepted = own.accepted();
             member_epochs.current = own.current();
-            replica.peer.is_lost = own.is_lost();
+            // No leader could give a sole voter its vote back, so the start has judged its data instead.
+            replica.peer.is_lost = own.is_lost() && history.layout().has_others;
             replica.peer.newcomer = bootstrap_policy(config, &history, &own);
 
             if config.reconfig.is_some() && !history.is_from_backup() {

@@ -485,11 +485,11 @@ fn notify(votes: Outbox, out: &mut Vec<Action>) {
     out.extend(votes.into_iter().map(|(to, notification)| Action::Notify(to, notification)));
 }
 
-/// Logs why members without data do not elect a leader.
+/// Logs why an ensemble's first election waits.
 fn warn_of_missing(voters: Vec<ServerId>) {
     tracing::warn!(
-        "no leader is elected yet: this server and the others that vote have no data, and server {} may have it, but does \
-         not take part in this election. Start it if it is not running. If the whole ensemble is new, set \
+        "no leader is elected yet: a new ensemble needs all voters to find the newest data, and server {} may have it, \
+         but does not take part in this election. Start it if it is not running. To do without its data, set \
          db.autocreate=true or create a file named initialize in dataDir, and restart this server",
         list(voters, " or server ")
     );

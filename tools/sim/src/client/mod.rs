@@ -273,6 +273,13 @@ impl Client {
         Client { accepts_read_only: false, is_quiet: false, ..self }
     }
 
+    /// A client of the same kind that has seen nothing yet. `count` clients exist, and none has had its number.
+    pub(super) fn successor(&self, count: usize) -> Client {
+        let new = Client::new(self.number + count, self.settings, self.random.clone());
+        let Client { accepts_read_only, is_quiet, answers, extended_answers, .. } = *self;
+        Client { accepts_read_only, is_quiet, answers, extended_answers, ..new }
+    }
+
     /// Plans a change of the members, and a read of them right behind it.
     pub(super) fn plan_change(&mut self, request: ChangeRequest) {
         self.planned.extend([Purpose::Reconfigure(Box::new(request)), Purpose::GetConfig]);

@@ -87,6 +87,8 @@ pub(super) struct SimulatedMember {
     data_dir: PathBuf,
     log_home: PathBuf,
     pub(super) sim_disk: SimulatedDisk,
+    /// It runs with `log.sync=none`.
+    pub(super) is_unsynced: bool,
     /// The block size of its disk.
     physical: BlockSize,
     pub(super) life: Option<Box<Life>>,
@@ -180,6 +182,7 @@ impl SimulatedMember {
             data_dir,
             log_home,
             sim_disk,
+            is_unsynced: false,
             physical,
             life: None,
             lives: 0,
@@ -315,10 +318,11 @@ impl SimulatedMember {
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];
         let io = if self.random.random_bool(self.settings.pwrite) { LogIo::Pwrite } else { LogIo::UringDirect };
+        let sync = if self.is_unsynced { LogSync::None } else { LogSync::Dsync };
         let log_options = LogOptions {
             files,
             dir: log_dir,
-            mode: WriteMode { io, sync: LogSync::Dsync, block, why: String::new() },
+            mode: WriteMode { io, sync, block, why: String::new() },
             segment_bytes: self.settings.segment_bytes,
             pipeline_depth: self.random.random_range(1..=3),
             group_commit_delay: Duration::ZERO,

@@ -9,6 +9,7 @@
 use super::super::coverage::Probe;
 use super::super::history::{Entry, fingerprint};
 use super::{SimulatedMember, Started};
+use corral_engine::history::restore::restore;
 use corral_proto::Zxid;
 
 /// A change of the whole history that a leader has ordered, and that has begun.
@@ -34,6 +35,20 @@ impl SimulatedMember {
     /// Number of its transactions up to and including `zxid`.
     pub(in super::super) fn count_upto(&self, zxid: Zxid) -> usize {
         self.entries.partition_point(|(own, _)| *own <= zxid)
+    }
+
+    /// Cuts the power of a stopped member that does not sync its log. Only what is left counts as durable.
+    pub(in super::super) fn lose_unsynced_log(&mut self) {
+        self.sim_disk.lose_power();
+        if self.durable == 0 || self.is_lost {
+            return;
+        }
+
+        let layout = self.layout(false);
+        match restore(&layout.snapshot_dir(), &layout.log_dir(), 1, |_| ()) {
+            Ok(restored) => self.durable = self.durable.min(self.count_upto(restored.recovered.last)),
+            Err(error) => panic!("a power cut has cost server {} more than its last writes: {error}", self.id),
+        }
     }
 
     /// The replacement that has begun is complete, and the history now ends with `end`.

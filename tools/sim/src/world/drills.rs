@@ -35,13 +35,14 @@ impl World {
         match drill {
             Drill::Outage => self.outage(),
             Drill::Predecessor | Drill::Clone => self.duplicate_a_voter(drill == Drill::Clone),
+            Drill::PowerCuts => self.cut_power_without_syncs(),
             Drill::Edit => self.edit_the_voters(),
             Drill::Foreign | Drill::Fork => self.attach_the_wrong_volume(drill == Drill::Fork),
         }
     }
 
     /// Returns false if `is_done` has not become true in this time.
-    fn wait_for(&mut self, timeout: Duration, is_done: impl Fn(&World) -> bool) -> bool {
+    pub(super) fn wait_for(&mut self, timeout: Duration, is_done: impl Fn(&World) -> bool) -> bool {
         let deadline = self.now + timeout;
         while !is_done(self) && self.now < deadline {
             self.step();
@@ -49,7 +50,7 @@ impl World {
         is_done(self)
     }
 
-    fn run_for_ticks(&mut self, choices: &[u32]) {
+    pub(super) fn run_for_ticks(&mut self, choices: &[u32]) {
         let time = self.plan.settings.tick() * pick(&mut self.random, choices);
         let until = self.within(20_000) + time;
         self.wait_for(until - self.now, |_| false);

@@ -360,6 +360,8 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 world.members[index].complete_replacement(end);
                 world.crashes.steps.push(Step::Replaced);
             }
+            // A power cut has left this member more than the quorum. The checks of the history still apply.
+            TurnEvent::LosesCommitted(_) if world.members[index].is_unsynced => {}
             TurnEvent::LosesCommitted(upto) => {
                 panic!("R5: server {} is about to lose committed transactions after {upto}", index + 1)
             }
@@ -388,10 +390,10 @@ impl Jobs for SimulatedEnvironment<'_> {
                 let at = self.world.within(20_000);
                 self.world.at(at, Event::Snapshot(self.process.id));
             }
-            Job::RecordHighWaterMark(dir, mark, committed) => {
+            Job::RecordHighWaterMark(progress) => {
                 let before = self.file_calls();
                 // A full disk refuses the high-water mark, which does no harm.
-                let _ = dir.store_progress(&self.world.members[self.index()].sim_disk, mark, committed);
+                let _ = progress.store(&self.world.members[self.index()].sim_disk);
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Purge(_, order) => {

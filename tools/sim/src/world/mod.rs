@@ -12,7 +12,7 @@
 //! - `sessions`: what clients may expect of their sessions.
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `operator`: requests changes of the members. `membership`: checks what the servers make of them.
-//! - `drills`: lasting outages, replaced and cloned hosts, and edited files.
+//! - `drills`: lasting outages, replaced and cloned hosts, and edited files. `power_cuts`: logs without syncs.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -27,6 +27,7 @@ mod faults;
 mod links;
 mod membership;
 mod operator;
+mod power_cuts;
 mod properties;
 mod resources;
 mod script;
@@ -572,10 +573,14 @@ impl World {
                 self.on_core(id.member, core, Cause::Timer, |_, _, process| process.wakes_at[core] = Duration::MAX);
             }
             Event::DiskDone(id) if self.is_alive(id) => {
-                let sim_disk = &self.members[id.member].sim_disk;
+                let SimulatedMember { sim_disk, is_unsynced, .. } = &self.members[id.member];
                 if sim_disk.in_flight() > 0 {
                     let which = self.random.random_range(0..sim_disk.in_flight());
-                    sim_disk.finish(which);
+                    if *is_unsynced {
+                        sim_disk.finish_too_early(which);
+                    } else {
+                        sim_disk.finish(which);
+                    }
                     self.prompt(id);
                 }
             }

@@ -9,7 +9,8 @@ use super::super::network::{LifeId, Pipe};
 use super::environment::SimulatedEnvironment;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
+use corral_engine::snapshot::writer::LogDependency;
 use corral_proto::peer::PeerState;
 use corral_server::machine::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
 use std::sync::atomic::AtomicBool;
@@ -37,6 +38,10 @@ pub(super) enum Cause {
 fn epochs(member: &ReplicaDriver<SimulatedDisk, Pipe>) -> (u32, u32) {
     let epochs = member.replica.epochs();
     (epochs.accepted, epochs.current)
+}
+
+fn is_reconfiguring(member: &ReplicaDriver<SimulatedDisk, Pipe>) -> bool {
+    member.replica.zab().membership().pending().is_some()
 }
 
 impl World {
@@ -111,7 +116,8 @@ impl World {
         let has_work = has_work || self.has_unread(machine, process, core);
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
-        let has_reason = changes_history || machine.driver.as_ref().map(epochs) != epochs_before;
+        let syncs_a_change = self.members[index].is_unsynced && machine.driver.as_ref().is_some_and(is_reconfiguring);
+        let has_reason = changes_history || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
@@ -249,17 +255,17 @@ impl World {
             return self.at(at, Event::Snapshot(id));
         }
 
-        let Some(Job::Snapshot { dir, wall_ms, corrupt }) = process.snapshot_job.take() else {
+        let Some(Job::Snapshot { dir, wall_ms, corrupt, barrier }) = process.snapshot_job.take() else {
             unreachable!("checked above")
         };
         dir.check().expect("nobody changes the directories");
         let exchange = process.exchange.clone();
         let options = process.snapshots.clone();
-        let is_durable = |upto| exchange.is_durable(upto);
+        let log = LogDependency { is_durable: |upto| exchange.is_durable(upto), barrier };
         let never = AtomicBool::new(false);
 
         self.begin_operation(id.member, Operation::Snapshot);
-        let ended = take_snapshot(&options, &exchange.tree, is_durable, &corrupt, Some(KEEP), wall_ms, &never);
+        let ended = take_snapshot_after(log, &options, &exchange.tree, &corrupt, Some(KEEP), wall_ms, &never);
         if self.end_operation(id.member) {
             return self.crash_if_due(id.member);
         }

@@ -287,6 +287,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
                 vec![(Kind::Aimed(vec![crash(step, restart)]), 60)]
             })
         }
+        Mutation::FilesOutrunAnUnsyncedLog => with_drill(seed, Drill::PowerCuts),
         Mutation::ClusterIdsAreIgnored => with_drill(seed, Drill::Foreign),
         Mutation::LeadersResignForForeignHistories => with_drill(seed, Drill::Fork),
         Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),

@@ -1,0 +1,81 @@
+//! The drill for `log.sync=none`: all servers lose power at once, and keep any part of what they had not synced.
+//!
+//! That may cost the last writes, so the model forgets the commits that no quorum still has, and the clients that have
+//! seen them. Everything else must hold as usual: each server starts, keeps its vote, and serves again.
+//!
+//! **Invariant**: the model never forgets what an established epoch began with.
+//!
+//! **Not here**: the other drills (`drills`).
+
+use super::super::change::Who;
+use super::super::coverage::Probe;
+use super::super::settings::pick;
+use super::*;
+
+const CUTS: usize = 4;
+
+impl World {
+    pub(super) fn cut_power_without_syncs(&mut self) {
+        for index in 0..self.members.len() {
+            self.die(index, false, self.now);
+            self.members[index].is_unsynced = true;
+        }
+
+        for _ in 0..CUTS {
+            self.run_for_ticks(&[0, 1, 2, 4]);
+            self.precede_cut();
+            self.run_for_ticks(&[0, 0, 1]);
+            self.cut_all_power();
+        }
+    }
+
+    /// Begins something that the next cut may interrupt: a change of the members, or a synchronization.
+    fn precede_cut(&mut self) {
+        if self.plan.settings.reconfig.is_some() && self.random.random() {
+            let change = pick(&mut self.random, &[Change::Promote, Change::AddVoter, Change::Replace(Who::Leader)]);
+            self.plan_change(change, None);
+        } else if self.random.random() {
+            let victim = self.random.random_range(0..self.members.len());
+            let back = self.within(30_000);
+            self.die(victim, false, back);
+        }
+    }
+
+    fn cut_all_power(&mut self) {
+        self.trace(None, || "all servers lose power, and what they have not synced".to_owned());
+        for index in 0..self.members.len() {
+            self.die(index, false, self.now);
+            self.members[index].lose_unsynced_log();
+        }
+        self.forget_lost_commits();
+
+        // A server that starts late may have kept more than the new leader.
+        for index in 0..self.members.len() {
+            let delay_max_us = pick(&mut self.random, &[1_000, 1_000, 80_000]);
+            let back = self.within(delay_max_us);
+            self.members[index].held_until = back;
+            self.at(back, Event::Start(index));
+        }
+
+        let count = self.clients.len();
+        for host in &mut self.clients {
+            host.client = host.client.successor(count);
+        }
+        self.operator = Operator::default();
+        self.live_sessions = LiveSessions::new(&self.plan.settings);
+        self.disturb(Duration::MAX);
+    }
+
+    fn forget_lost_commits(&mut self) {
+        let is_on_quorum = |zxid| {
+            let has_it = |voter| self.members.iter().any(|member| member.id == voter && member.counts_for(zxid));
+            self.configurations.is_quorum_for(zxid, has_it)
+        };
+        let last_kept = self.history.committed.iter().rposition(|(zxid, _)| is_on_quorum(*zxid));
+        let kept = last_kept.map_or(0, |index| index + 1).max(self.history.committed_before_epoch());
+
+        Probe::UnsyncedCommitsLost.hit_if(kept < self.history.committed.len());
+        self.history.committed.truncate(kept);
+        self.committed_at.truncate(kept);
+    }
+}
