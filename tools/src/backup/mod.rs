@@ -9,16 +9,20 @@
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
 //! - [`copied_log`] is the log of a base.
-//! - [`restore`] restores a backup to the point in time that `restore_point` finds.
+//! - [`manifest`] lists what a successful run has left, and `verifier` checks a backup against it.
+//! - [`restore`] restores a backup to the point in time that `restore_point` finds, reading its log with `replay`.
 //!
 //! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any
 //! corruption. A copied snapshot is verified completely, and copied transactions are read back.
 
 pub mod base;
 pub mod copied_log;
+pub mod manifest;
+mod replay;
 pub mod restore;
 mod restore_point;
 mod source;
+mod verifier;
 
 use crate::failure::Failure;
 use crate::log::counted;
@@ -28,11 +32,12 @@ use crate::prediction::{Depth, Server};
 use base::Base;
 use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
-use corral_engine::disk::replace_file::sync_dir;
+use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
+use manifest::Manifest;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use source::{End, Extended, Source};
@@ -97,15 +102,30 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     Ok(writeln!(out, "{summary}")?)
 }
 
-/// Extends the newest base, or starts a new one. Returns a line that says where the copy ends.
+/// Copies what is new, and then records it in the manifest. Returns a line that says where the copy ends.
 fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<String, Failure> {
+    let mut manifest = Manifest::begin(to, warn)?;
     copy_cluster_id(source, to, warn)?;
 
     // A killed run may have renamed its base backup without syncing the directory.
     sync_dir(&RealFiles, to)?;
 
+    let summary = copy_history(source, to, &manifest, warn)?;
+
+    manifest.standalone = matches!(source.files.promised(), Ok(None));
+    manifest.commit(to)?;
+    Ok(summary)
+}
+
+/// Extends the newest base, or starts a new one. Returns a line that says where the copy ends.
+fn copy_history(
+    source: &Source<'_>,
+    to: &Path,
+    manifest: &Manifest,
+    warn: &mut dyn FnMut(&str),
+) -> Result<String, Failure> {
     if let Some(newest) = Base::list(to)?.first()
-        && let Some(summary) = extend_base(source, newest, warn)?
+        && let Some(summary) = extend_base(source, newest, manifest, warn)?
     {
         return Ok(summary);
     }
@@ -132,10 +152,19 @@ fn copy_cluster_id(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -
 
 /// Appends the new transactions to `base`. Returns a line that says where the copy ends, or `None` if a new base backup
 /// is needed.
-fn extend_base(source: &Source<'_>, base: &Base, warn: &mut dyn FnMut(&str)) -> Result<Option<String>, Failure> {
-    if let Some(why) = base.missing_snapshot()? {
+fn extend_base(
+    source: &Source<'_>,
+    base: &Base,
+    manifest: &Manifest,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Option<String>, Failure> {
+    if let Some(why) = manifest.missing_from(base)? {
         warn(&format!("{why}; starting a new base backup"));
         return Ok(None);
+    }
+
+    if !base.has_log()? {
+        make_dir(&RealFiles, &base.log())?;
     }
 
     let start = base.start()?;

@@ -4,7 +4,10 @@
 //!
 //! **Not here**: which transaction that is (`restore_point`).
 
+use super::base::Base;
+use super::replay::Replay;
 use super::restore_point::{RestorePoint, Target, find};
+use super::verifier::Verifier;
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
 use crate::log::writer::SEGMENT_BYTES;
@@ -15,7 +18,6 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::{from_backup, identity};
-use corral_engine::txnlog::recover_after;
 use corral_proto::Zxid;
 use corral_server::conversion::summary;
 use std::fs::{File, TryLockError};
@@ -45,6 +47,10 @@ pub struct Options {
     /// copy; specify this for all of them
     #[arg(long)]
     new_cluster_id: bool,
+    /// If files of the backup are missing, truncated or corrupt, restore the transactions before the damage and lose
+    /// the later ones
+    #[arg(long)]
+    allow_incomplete: bool,
 }
 
 /// Restores, and reports what the new server has.
@@ -52,19 +58,20 @@ pub struct Options {
 /// # Errors
 /// See [`Failure`]. Nothing new is left then.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir, zxid, time, new_cluster_id } = options;
+    let Options { from, to, log_dir, zxid, time, new_cluster_id, allow_incomplete } = options;
     refuse_inside(to, from)?;
     if let Some(log_dir) = log_dir {
         refuse_inside(log_dir, from)?;
     }
     let _lock = lock_shared(from, warn)?;
+    let verifier = Verifier::open(from, *allow_incomplete, warn)?;
 
     let target = match (*time, *zxid) {
         (Some(time_ms), _) => Target::At(time_ms),
         (None, Some(zxid)) => Target::Upto(zxid),
         (None, None) => Target::Newest,
     };
-    let RestorePoint { base, tree, upto, others } = find(from, target, warn)?;
+    let RestorePoint { base, tree, replay, upto, others } = find(from, target, &verifier, warn)?;
     if !others.is_empty() {
         let others = others.iter().map(|other| format!("{} ({})", other.zxid, format_ms(other.time_ms)));
         warn(&format!(
@@ -74,13 +81,15 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         ));
     }
 
-    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from)? };
+    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from, &verifier, warn)? };
     let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
-    let time_ms = replay(&mut server, &base.log(), upto)?;
+    let time_ms = apply_log(&mut server, &base, replay, upto)?;
     server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = server.tree.difference() {
         warn(&format!("{difference}: some data was corrupted before or after it was copied"));
     }
+
+    verifier.check_end(&base, warn)?;
 
     // A standalone server would keep showing the old members, and clients that follow that node would move to them.
     if !server.tree.config().0.is_empty() {
@@ -94,26 +103,29 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
     writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
-    if last.epoch() > 0 {
+
+    // A standalone server also has a later epoch after its counter has wrapped.
+    if last.epoch() > 0 && !verifier.manifest.standalone {
         warn(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
-             `corral-tool restore {} NEW_DIR --zxid {last}{}`",
+             `corral-tool restore {} NEW_DIR --zxid {last}{}{}`",
             from.display(),
-            if *new_cluster_id { " --new-cluster-id" } else { "" }
+            if *new_cluster_id { " --new-cluster-id" } else { "" },
+            if *allow_incomplete { " --allow-incomplete" } else { "" }
         ));
     }
     Ok(())
 }
 
-/// Applies the transactions in `log` up to `upto`. Returns the timestamp of the last one, if there is any.
-fn replay(server: &mut NewServer, log: &Path, upto: Zxid) -> Result<Option<i64>, Failure> {
+/// Applies the transactions in `base` up to `upto`. Returns the timestamp of the last one, if there is any.
+fn apply_log(server: &mut NewServer, base: &Base, replay: Replay, upto: Zxid) -> Result<Option<i64>, Failure> {
     let mut applied = Ok(());
     let mut time_ms = None;
-    recover_after(log, server.tree.last_applied(), |record| {
-        if applied.is_ok() && record.entry.header.zxid <= upto {
-            applied = server.apply(&record.entry).map(drop);
-            time_ms = Some(record.entry.header.time_ms);
+    replay.run(base, server.tree.last_applied(), |entry| {
+        if applied.is_ok() && entry.header.zxid <= upto {
+            applied = server.apply(entry).map(drop);
+            time_ms = Some(entry.header.time_ms);
         }
     })?;
 
@@ -121,13 +133,18 @@ fn replay(server: &mut NewServer, log: &Path, upto: Zxid) -> Result<Option<i64>,
     Ok(time_ms)
 }
 
-fn read_origin(backup: &Path) -> Result<Origin, Failure> {
-    Origin::read(backup).map_err(|error| match error {
+fn read_origin(backup: &Path, verifier: &Verifier, warn: &mut dyn FnMut(&str)) -> Result<Origin, Failure> {
+    let origin = Origin::read(backup).map_err(|error| match error {
         StorageError::Corrupt { file, why, .. } => {
             Failure::Failed(format!("{}: {why}; restore without this file by adding --new-cluster-id", file.display()))
         }
         error => error.into(),
-    })
+    })?;
+
+    if verifier.manifest.has_origin && origin == Origin::default() {
+        verifier.report_damage(&format!("{}: the file with the cluster id is missing", backup.display()), warn)?;
+    }
+    Ok(origin)
 }
 
 /// Waits until no backup is running, and keeps others from beginning: they rename files.

@@ -12,18 +12,21 @@
 //! **Invariant**: the backup is only read.
 
 use super::base::{self, Base};
+use super::replay::Replay;
+use super::verifier::Verifier;
 use crate::failure::Failure;
 use crate::time::format_ms;
+use corral_engine::Tree;
 use corral_engine::history::restore::derive_fuzzy_end;
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::reader::load;
-use corral_engine::txnlog::{LiveLogReader, recover_after, segment};
-use corral_engine::{StorageError, Tree};
+use corral_engine::txnlog::LiveLogReader;
 use corral_proto::Zxid;
 use std::path::Path;
 
 /// The most other transactions that are named.
 const OTHERS_MAX: usize = 4;
+const NOTHING_INTACT: &str = "no base of this backup can be restored; use another copy";
 
 /// A transaction and its time, in ms since 1970.
 #[derive(Clone, Copy)]
@@ -48,6 +51,7 @@ pub(super) struct RestorePoint {
     pub(super) base: Base,
     /// The tree of the base's snapshot.
     pub(super) tree: Tree,
+    pub(super) replay: Replay,
     /// The last transaction to restore.
     pub(super) upto: Zxid,
     /// Earlier transactions after which the clock passed the same moment, newest first.
@@ -58,33 +62,41 @@ pub(super) struct RestorePoint {
 ///
 /// # Errors
 /// The backup does not have it, or cannot be read.
-pub(super) fn find(backup: &Path, target: Target, warn: &mut dyn FnMut(&str)) -> Result<RestorePoint, Failure> {
+pub(super) fn find(
+    backup: &Path,
+    target: Target,
+    verifier: &Verifier,
+    warn: &mut dyn FnMut(&str),
+) -> Result<RestorePoint, Failure> {
     let bases = Base::list(backup)?;
-    if bases.is_empty() {
-        return Err(Failure::Usage(format!("{}: there is no backup here", backup.display())));
-    }
-
     let found = match target {
-        Target::Newest => find_zxid(bases, None),
-        Target::Upto(zxid) => find_zxid(bases, Some(zxid)),
-        Target::At(time_ms) => find_time(bases, time_ms, warn),
+        Target::Newest => find_zxid(bases, None, verifier, warn),
+        Target::Upto(zxid) => find_zxid(bases, Some(zxid), verifier, warn),
+        Target::At(time_ms) => find_time(bases, time_ms, verifier, warn),
     }?;
     found.map_err(|why| Failure::Failed(format!("{}: {why}", backup.display())))
 }
 
 /// Looks for a transaction, by default the last one. Returns a message if there is none.
-fn find_zxid(bases: Vec<Base>, zxid: Option<Zxid>) -> Result<Result<RestorePoint, String>, Failure> {
+fn find_zxid(
+    bases: Vec<Base>,
+    zxid: Option<Zxid>,
+    verifier: &Verifier,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Result<RestorePoint, String>, Failure> {
     // The first state that the base after this one has.
     let mut next: Option<Zxid> = None;
     for base in bases {
-        let Scan { tree, first, last, .. } = Scan::of(&base, i64::MAX)?;
+        let Some(Scan { tree, replay, first, last, .. }) = Scan::verified(&base, i64::MAX, verifier, warn)? else {
+            continue;
+        };
         let upto = zxid.unwrap_or(last);
         if upto < first.zxid {
             next = Some(first.zxid);
             continue;
         }
         if upto <= last {
-            return Ok(Ok(RestorePoint { base, tree, upto, others: Vec::new() }));
+            return Ok(Ok(RestorePoint { base, tree, replay, upto, others: Vec::new() }));
         }
 
         let why = match next {
@@ -94,13 +106,17 @@ fn find_zxid(bases: Vec<Base>, zxid: Option<Zxid>) -> Result<Result<RestorePoint
         return Ok(Err(why));
     }
 
-    Ok(Err(format!("the backup begins with transaction {}", next.unwrap_or_default())))
+    match next {
+        Some(first) => Ok(Err(format!("the backup begins with transaction {first}"))),
+        None => Ok(Err(NOTHING_INTACT.to_owned())),
+    }
 }
 
 /// Looks for a moment. Returns a message if the backup does not have it.
 fn find_time(
     bases: Vec<Base>,
     time_ms: i64,
+    verifier: &Verifier,
     warn: &mut dyn FnMut(&str),
 ) -> Result<Result<RestorePoint, String>, Failure> {
     // The first state of the last base that was scanned.
@@ -126,13 +142,14 @@ fn find_time(
             }
         }
 
-        let scan = match Scan::of(&base, time_ms) {
+        let scan = match Scan::verified(&base, time_ms, verifier, warn) {
             Err(error) if found.is_some() => {
                 warn(&format!("{error}; skipping this part of the backup"));
                 continue;
             }
             scan => scan?,
         };
+        let Some(scan) = scan else { continue };
         let newer_base_start = next.replace(scan.first);
         let Some((candidate, others)) = scan.passes.end() else { continue };
         let Timed { zxid: upto, time_ms: passed_ms } = candidate;
@@ -151,10 +168,10 @@ fn find_time(
                         format_ms(next_ms)
                     )));
                 }
-                found = Some((RestorePoint { base, tree: scan.tree, upto, others }, passed_ms));
+                found = Some((RestorePoint { base, tree: scan.tree, replay: scan.replay, upto, others }, passed_ms));
             }
             Some((_, best_ms)) if is_better(*best_ms) => {
-                found = Some((RestorePoint { base, tree: scan.tree, upto, others }, passed_ms));
+                found = Some((RestorePoint { base, tree: scan.tree, replay: scan.replay, upto, others }, passed_ms));
             }
             Some((found, _)) if !is_other_history => found.others.push(candidate),
             Some(_) => {}
@@ -166,13 +183,17 @@ fn find_time(
     }
     let why = match next {
         Some(first) => format!("the backup begins at {}, with transaction {}", format_ms(first.time_ms), first.zxid),
-        None => String::new(),
+        None => NOTHING_INTACT.to_owned(),
     };
     Ok(Err(why))
 }
 
 /// The last transaction of a base, from the end of its log.
 fn last_zxid(base: &Base) -> Result<Zxid, Failure> {
+    if !base.has_log()? {
+        return base.start();
+    }
+
     let mut log = LiveLogReader::open(&base.log(), Zxid(i64::MAX))?;
     while log.next_batch(|_| ())?.is_continue() {}
     Ok(log.last().max(base.start()?))
@@ -182,6 +203,7 @@ fn last_zxid(base: &Base) -> Result<Zxid, Failure> {
 struct Scan {
     /// The tree of its snapshot.
     tree: Tree,
+    replay: Replay,
     /// The first state that can be restored.
     first: Timed,
     last: Zxid,
@@ -189,18 +211,44 @@ struct Scan {
 }
 
 impl Scan {
-    /// Reads a whole base, to find out when the clock passed `time_ms`.
-    fn of(base: &Base, time_ms: i64) -> Result<Scan, Failure> {
-        if let Some(why) = base.missing_snapshot()? {
-            return Err(Failure::Failed(format!("{why}; move the base away to restore an earlier one")));
-        }
+    /// Checks and reads a base. Returns `None` if damage that the operator has accepted leaves nothing of it.
+    fn verified(
+        base: &Base,
+        time_ms: i64,
+        verifier: &Verifier,
+        warn: &mut dyn FnMut(&str),
+    ) -> Result<Option<Scan>, Failure> {
+        let damage = match verifier.manifest.missing_from(base)? {
+            Some(why) => why,
+            None => match Scan::of(base, time_ms, Replay::Whole) {
+                Ok(scan) => return Ok(Some(scan)),
+                Err(failure) => failure.to_string(),
+            },
+        };
+        verifier.report_damage(&damage, warn)?;
 
+        let why = match Scan::of(base, time_ms, Replay::IntactPrefix) {
+            Ok(scan) if scan.last > Zxid::ZERO => return Ok(Some(scan)),
+            Ok(_) => format!("{}: no transaction can be restored", base.dir.display()),
+            Err(failure) => failure.to_string(),
+        };
+        warn(&format!("{why}; skipping this part of the backup"));
+        Ok(None)
+    }
+
+    /// Reads a base, to find out when the clock passed `time_ms`.
+    fn of(base: &Base, time_ms: i64, replay: Replay) -> Result<Scan, Failure> {
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
                 let Footer { start, end, .. } = base::check(&path)?;
                 // An empty range may be that of a leader's snapshot, whose real end earlier releases did not record.
-                let first = if start == end { derive_fuzzy_end(&path, &base.log())? } else { end };
+                let can_derive = start == end && replay == Replay::Whole && base.has_log()?;
+                let mut first = if can_derive { derive_fuzzy_end(&path, &base.log())? } else { end };
+
                 let (tree, summary) = load(&path, 0, |_| ())?;
+                if start == end && replay == Replay::IntactPrefix {
+                    first = first.max(tree.newest_write());
+                }
                 (tree, first, Some(summary.header.wall_ms))
             }
             None => (Tree::new(0), Zxid::ZERO, None),
@@ -217,24 +265,21 @@ impl Scan {
             passes.add(Timed { zxid: start, time_ms: taken_ms });
         }
 
-        let recovered = recover_after(&base.log(), start, |record| {
-            let header = &record.entry.header;
+        let last = replay.run(base, start, |entry| {
+            let header = &entry.header;
             if header.zxid >= first {
                 first_ms.get_or_insert(header.time_ms);
                 passes.add(Timed { zxid: header.zxid, time_ms: header.time_ms });
             }
         })?;
 
-        // A finished copy is closed and has no torn end.
-        if let Some((file, offset)) = recovered.torn
-            && segment::parse_name(&file).is_some_and(|(_, end)| end.is_some())
-        {
-            let why = "the transactions that were copied cannot be read".to_owned();
-            return Err(StorageError::Corrupt { file, offset, why }.into());
+        if last < first {
+            let why = format!("the snapshot needs the log up to transaction {first}, but that ends with {last}");
+            return Err(Failure::Failed(format!("{}: {why}", base.dir.display())));
         }
 
         let first = Timed { zxid: first, time_ms: first_ms.or(taken_ms).unwrap_or_default() };
-        Ok(Scan { tree, first, last: recovered.last, passes })
+        Ok(Scan { tree, replay, first, last, passes })
     }
 }
 

@@ -17,6 +17,7 @@ use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::output::{Run, run};
 use corral_testkit::{StopGuard, temp_dir, wait_until};
+use corral_tools::backup::manifest::Manifest;
 use corral_tools::log::writer::Writer;
 use std::fs;
 use std::io::Write;
@@ -167,6 +168,7 @@ fn write_backup(backup: &Path, txns: &[(i64, i64)]) {
         writer.append(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 1000 }, digest: None }).unwrap();
     }
     writer.finish().unwrap();
+    Manifest::default().commit(backup).unwrap();
 }
 
 #[test]
@@ -285,7 +287,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let copied = restored(base).last_applied();
     assert!(copied > Zxid::ZERO);
     assert!(copied < whole);
-    tool(&["restore"], &[&copies, &new]).expect_success();
+    assert!(tool(&["restore"], &[&copies, &new]).expect_exit(0).contains("cannot be checked"));
     assert_eq!(restored(&new).last_applied(), copied);
 
     // Once the corruption is gone, the copy goes on. So it does up to a segment whose header is corrupt.
@@ -376,6 +378,7 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     writer.finish().unwrap();
     let options = SnapshotOptions { files: real(), dir: snapshots, compression: Default::default(), rate_limit: 0 };
     take(&options, &image.finish_fuzzy(Zxid(1)).into(), 0, &AtomicBool::new(false)).unwrap();
+    Manifest::default().commit(&backup).unwrap();
 
     for zxid in ["1", "3"] {
         let run = tool(&["restore", "--zxid", zxid], &[&backup, &new]);

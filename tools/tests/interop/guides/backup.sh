@@ -12,6 +12,8 @@ prints last_zxid run zk1 backup snapshot.bin
 
 cli zk1 set /app/config bad
 run zk1 backup '# incremental'
+run zk1 backup vault s/vault/zk4/
+prints manifest.json on zk4 sh -c 'tar -tf zk1-*.tar'
 run zk4 backup 'systemctl stop'
 for host in zk1 zk2 zk3; do run $host backup --time "s/--time [^ ]*/--time $time/"; done
 run zk4 backup 'systemctl start'

@@ -2,6 +2,8 @@
 //!
 //! **Not here**: corruption inside a log (`log_corruption.rs`), and backups of a running server (`backup.rs`).
 
+mod copies;
+
 use crate::common::*;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
@@ -156,7 +158,7 @@ fn a_base_without_its_snapshot_is_neither_restored_nor_continued() {
     let rig = Rig::new();
     rig.adopt(5);
     rig.back_up().expect_success();
-    let snapshots = rig.backup.join("base-000001-0000000000000005/corral-snapshots");
+    let snapshots = rig.backup.join("base-000001-0000000000000005-v2/corral-snapshots");
     fs::remove_file(snapshots.join(snapshot::file_name(Zxid(5)))).unwrap();
     assert!(rig.restore().expect_exit(1).contains("the snapshot of this base is missing"));
     assert!(rig.back_up().out.contains("a complete copy"));
@@ -382,7 +384,7 @@ fn every_tool_reports_a_refusal_with_its_remedy() {
     fails("log repair", |rig| rig.corrupt(25, 200));
     fails("ZooKeeper", |rig| {
         fs::create_dir(rig.data.join("version-2")).unwrap();
-        fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../golden/log.100000001")).unwrap();
+        fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../../golden/log.100000001")).unwrap();
     });
 }
 
