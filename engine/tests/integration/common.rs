@@ -67,7 +67,7 @@ pub(crate) fn seeded() -> SmallRng {
 
 /// The mode of a log on [`ManualDisk`]. The test itself decides when a write is durable.
 pub(crate) fn held_mode() -> WriteMode {
-    mode(LogIo::Pwrite, LogSync::None)
+    mode(LogIo::Pwrite, LogSync::Fdatasync)
 }
 
 pub(crate) fn mode(io: LogIo, sync: LogSync) -> WriteMode {

@@ -18,3 +18,4 @@ mod quarantine;
 mod restore;
 mod starts;
 mod truncation;
+mod unsynced_log;

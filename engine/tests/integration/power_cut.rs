@@ -63,7 +63,7 @@ impl Home {
         let log = LogOptions {
             files,
             dir: self.log(),
-            mode: WriteMode { block: self.1, ..mode(LogIo::Pwrite, LogSync::None) },
+            mode: WriteMode { block: self.1, ..mode(LogIo::Pwrite, LogSync::Fdatasync) },
             segment_bytes: SEGMENT_BYTES,
             pipeline_depth: 1,
             group_commit_delay: Duration::ZERO,

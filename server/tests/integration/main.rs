@@ -11,6 +11,7 @@ mod download;
 mod durability;
 mod elections;
 mod ensemble;
+mod first_election;
 mod fuzzy_snapshots;
 mod in_place;
 mod keeper;

@@ -135,3 +135,29 @@ pub(super) fn restart_single_voter(implementation: Implementation) -> Outcome {
     drop(mounts);
     trial.finish()
 }
+
+pub(super) fn standalone_joins_last(implementation: Implementation) -> Outcome {
+    let mut trial = Trial::new(implementation, Ensemble::new(3, 0));
+    trial.ensemble.unset(1, &["server."]);
+    trial.join(1);
+    let copy = trial.snapshot_volume(1);
+    trial.await_writes_at(&[1]);
+    trial.reset_outages();
+    trial.ensemble.kill(1);
+
+    for id in 1..=3 {
+        trial.set_voters(id, &[1, 2, 3]);
+    }
+    for id in [2, 3] {
+        trial.install_volume(id, copy.path());
+        trial.start(id);
+    }
+    if trial.is_corral() {
+        trial.assert_writes_wait();
+    } else {
+        trial.await_writes_at(&[2, 3]);
+    }
+
+    trial.join(1);
+    trial.finish()
+}

@@ -6,6 +6,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the test measures outages, and the environment selects its rows")]
 
+mod disks;
 mod member_lists;
 mod recovery;
 mod routine;
@@ -77,6 +78,24 @@ const ROWS: &[Row] = &[
         name: "single-voter",
         description: "`reconfig` leaves one voter, which restarts with its old, read-only `zoo.cfg`",
         run: member_lists::restart_single_voter,
+        prevented_loss: None,
+    },
+    Row {
+        name: "standalone",
+        description: "A standalone server grows to three, and starts after two older copies",
+        run: member_lists::standalone_joins_last,
+        prevented_loss: Some("the writes since the copy"),
+    },
+    Row {
+        name: "power-cut",
+        description: "All members lose power after a snapshot, with `forceSync=no`",
+        run: disks::power_cut_without_syncs,
+        prevented_loss: None,
+    },
+    Row {
+        name: "disk-returns",
+        description: "A follower's disk fails, is unmounted, and returns",
+        run: disks::disk_returns,
         prevented_loss: None,
     },
     Row {

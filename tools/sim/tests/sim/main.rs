@@ -15,7 +15,7 @@ mod probes;
 
 use corral_engine::disk::metered::Metered;
 use corral_sim::plan::Plan;
-use corral_sim::settings::KEEPER_SEEDS;
+use corral_sim::settings::{Drill, KEEPER_SEEDS};
 use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
 use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, with_small_volumes, without_a_disk};
 use std::panic::catch_unwind;
@@ -79,6 +79,19 @@ fn writes_never_block_for_good_on_the_smallest_volume() {
     };
     let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
     assert!(counts.commits > 300 * seeds, "{counts:?}");
+}
+
+#[test]
+fn power_cuts_without_syncs_cost_only_the_last_writes() {
+    let scratch = scratch();
+    let run = |seed| {
+        let mut plan = default_plan(seed);
+        plan.size.steps = 500;
+        plan.settings.drill = Some(Drill::PowerCuts);
+        catch_unwind(|| simulate(plan, scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
+    };
+    let (_, coverage) = in_parallel(1..1 + number("CORRAL_SIM_SEEDS", 12), threads(), run);
+    assert!(!coverage.unreached().contains(&"UnsyncedCommitsLost"));
 }
 
 /// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log,

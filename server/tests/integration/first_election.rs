@@ -1,0 +1,116 @@
+//! Standalone servers become an ensemble, and the one with the longest history starts last.
+//!
+//! **Not here**: members without any data (`members.rs`).
+
+use corral_engine::disk::files::real;
+use corral_engine::history::epochs::Epochs;
+use corral_proto::Zxid;
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
+use std::fs;
+
+const CORRAL: Implementation = Implementation::Corral;
+const SMALL_SEGMENTS: [&str; 1] = ["preAllocSize=64"];
+
+/// Runs a member's directory as a standalone server that creates these nodes, after as many idle sessions.
+fn run_standalone(ensemble: &Ensemble, id: usize, sessions: usize, paths: &[&str]) {
+    let mut server = Server::start(ensemble.dir(id), &SMALL_SEGMENTS);
+    for _ in 0..sessions {
+        server.client();
+    }
+    for path in paths {
+        create(&mut server.client(), path, b"").unwrap();
+    }
+    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
+}
+
+/// Servers 2 and 3 have a copy of the data of server 1 that lacks `/late`.
+fn with_older_copies() -> Ensemble {
+    let ensemble = Ensemble::new(3, 0);
+    run_standalone(&ensemble, 1, 0, &["/early"]);
+    for id in [2, 3] {
+        succeed(external("cp").arg("-a").arg(ensemble.dir(1).join(".")).arg(ensemble.dir(id)));
+        fs::write(ensemble.dir(id).join("myid"), id.to_string()).unwrap();
+    }
+    run_standalone(&ensemble, 1, 0, &["/late"]);
+    ensemble
+}
+
+/// Lets servers 2 and 3 begin without server 1. Their leader orders a truncation before its first write, and sends a
+/// snapshot after it.
+fn initialize_without_the_first(ensemble: &mut Ensemble, writes: bool) {
+    for id in [2, 3] {
+        fs::write(ensemble.dir(id).join("initialize"), "").unwrap();
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_all();
+
+    if writes {
+        create(&mut connect(&[ensemble.address(2)]), "/new", b"").unwrap();
+    }
+}
+
+/// Regression: the copies elected a leader, and the last writes were lost.
+#[test]
+fn only_the_first_election_waits_for_all_voters() {
+    let mut ensemble = with_older_copies();
+    for id in [2, 3] {
+        ensemble.start(id, &CORRAL);
+    }
+    for id in [2, 3] {
+        ensemble.await_log(id, "and server 1 may have it");
+    }
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    for id in [2, 3] {
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_all();
+    assert!(get(&mut connect(&[ensemble.address(2)]), "/late").is_some());
+}
+
+/// Regression: the refusal ended with the ensemble's first write.
+#[test]
+fn a_server_that_was_left_out_keeps_its_writes() {
+    for writes in [false, true] {
+        let mut ensemble = with_older_copies();
+        initialize_without_the_first(&mut ensemble, writes);
+
+        ensemble.start(1, &CORRAL);
+        assert_eq!(eventually("server 1 exits", || ensemble.try_wait(1)).code(), Some(1));
+        assert!(ensemble.log_text(1).contains("had its own data before it became a member"));
+        assert!(get(&mut Server::start(ensemble.dir(1), &SMALL_SEGMENTS).client(), "/late").is_some());
+    }
+}
+
+/// Regression: it was refused, or reported lost writes.
+#[test]
+fn a_server_that_has_only_seen_sessions_joins_without_an_alarm() {
+    for writes in [false, true] {
+        let mut ensemble = Ensemble::new(3, 0);
+        for (id, sessions) in [(1, 5), (2, 1), (3, 1)] {
+            run_standalone(&ensemble, id, sessions, &[]);
+        }
+        initialize_without_the_first(&mut ensemble, writes);
+
+        ensemble.start(1, &CORRAL);
+        ensemble.await_all();
+        assert!(!ensemble.all_log_text().contains("given-up"));
+    }
+}
+
+/// A standalone server never clears the record of a loss. Regression: as a sole voter, it then waited for ever.
+#[test]
+fn a_sole_voter_serves_what_a_standalone_server_would() {
+    let mut ensemble = Ensemble::new(1, 0);
+    ensemble.set("standaloneEnabled=false");
+    run_standalone(&ensemble, 1, 0, &["/kept"]);
+    Epochs::open(real(), ensemble.dir(1), Zxid(2)).unwrap().mark_history_lost().unwrap();
+
+    ensemble.start_all(&CORRAL);
+    assert!(get(&mut connect(&[ensemble.address(1)]), "/kept").is_some());
+}
