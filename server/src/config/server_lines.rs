@@ -13,7 +13,7 @@
 use super::effective::{EffectiveSettings, bad, missing};
 use super::file::{Origin, Setting};
 use super::{ConfigError, Members};
-use crate::membership_store::MergedMembers;
+use crate::membership_store::{MY_ID, MergedMembers};
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 use corral_zab::configuration::server_id;
@@ -76,7 +76,7 @@ pub(super) fn own_line<'a>(
     }
     let Some(text) = my_id? else { return Ok(None) };
 
-    let path = data_dir.join("myid");
+    let path = data_dir.join(MY_ID);
     let value = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
     let Ok(id) = server_id(value) else {
         return Err(wrong_id(path, format!("{value:?} is not a server number"), listed));
@@ -138,7 +138,7 @@ pub(super) fn members(
 
     let Some(own) = own else {
         let wrong = "the file is missing, it must contain the number of this server".to_owned();
-        return Err(wrong_id(data_dir.join("myid"), wrong, listed));
+        return Err(wrong_id(data_dir.join(MY_ID), wrong, listed));
     };
 
     // What the ensemble has agreed on must not keep a member from starting.

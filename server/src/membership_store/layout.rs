@@ -19,6 +19,14 @@ pub(super) const CONFIGURED: &str = "configured";
 /// A marker that this server has stopped because its id moved to another host.
 pub(super) const REPLACED: &str = "replaced";
 
+/// The file in `dataDir` that has the server id.
+pub(crate) const MY_ID: &str = "myid";
+
+/// Returns true if `path` has the name of a file that is read from `dataDir` while the configuration is loaded.
+pub fn is_stored_file(path: &Path) -> bool {
+    path.ends_with(MY_ID) || path.parent().is_some_and(|dir| dir.ends_with(DIR))
+}
+
 /// The file of the pending configuration beside the configuration file.
 pub(super) fn pending_beside(config_file: &Path) -> PathBuf {
     with_suffix(config_file, ".dynamic.next")

@@ -25,6 +25,8 @@ mod stored;
 mod writer;
 
 pub use dropped_voters::MissingVoters;
+pub(crate) use layout::MY_ID;
+pub use layout::is_stored_file;
 pub use members::{MemberAddress, Members};
 pub(crate) use merge::{MergedMembers, merge};
 pub use plan::{MembershipPlan, MembershipStep};

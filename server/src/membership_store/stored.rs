@@ -90,7 +90,7 @@ impl StoredMembers {
             stored.last_configured = read_configuration(&dir.join(layout::CONFIGURED), read_own).ok().flatten();
         }
 
-        stored.my_id = read_optional(&parsed.data_dir.join("myid"), &read);
+        stored.my_id = read_optional(&parsed.data_dir.join(layout::MY_ID), &read);
         Ok(stored)
     }
 

@@ -4,7 +4,9 @@
 //! Helm chart are tested in `interop`.
 
 use crate::refused_starts::without_data_report;
-use corral_testkit::{Server, free_address, http, temp_dir};
+use corral_engine::disk::files::RealFiles;
+use corral_engine::history::identity::Identity;
+use corral_testkit::{Server, assert_refused, command, free_address, http, temp_dir};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -33,6 +35,44 @@ fn the_packaged_configuration_is_valid() {
 fn the_journal_keeps_every_line_of_the_audit_log() {
     let unit = std::fs::read_to_string(packaging("debian/corral-server.corral.service")).unwrap();
     assert!(unit.lines().any(|line| line == "LogRateLimitIntervalSec=0"), "{unit}");
+}
+
+#[test]
+fn the_unit_gives_up_only_on_an_invalid_configuration() {
+    let unit = std::fs::read_to_string(packaging("debian/corral-server.corral.service")).unwrap();
+    for expected in ["Restart=on-failure", "RestartPreventExitStatus=2", "StartLimitIntervalSec=0"] {
+        assert!(unit.lines().any(|line| line == expected), "{expected}");
+    }
+}
+
+/// Regression: the exit code was 2, so a member stayed down after its disk had returned.
+#[test]
+fn a_fault_in_the_data_directory_has_an_exit_code_that_the_unit_retries() {
+    let members = ["server.1=127.0.0.1:1:2", "server.2=127.0.0.1:3:4", "server.3=127.0.0.1:5:6"];
+
+    // The volume is not mounted.
+    let dir = temp_dir();
+    let dynamic = format!("dynamicConfigFile={}", dir.path().join("members").display());
+    assert_refused(dir.path(), &members, 3, &["myid", "missing"]);
+    assert_refused(dir.path(), &[&dynamic], 3, &["members", "cannot be read"]);
+    assert_refused(dir.path(), &[members[0], members[1], "tickTime=soon"], 2, &["tickTime"]);
+    assert_eq!(command(dir.path(), &members).arg("--check-config").output().unwrap().status.code(), Some(2));
+
+    for name in ["myid", "membership/zoo.cfg.dynamic", "membership/zoo.cfg.dynamic.next", "membership/own"] {
+        let dir = temp_dir();
+        std::fs::create_dir(dir.path().join("membership")).unwrap();
+        std::fs::write(dir.path().join("myid"), "1").unwrap();
+        Identity(1).write_all(&RealFiles, dir.path(), &[&dir.path().join("membership")]).unwrap();
+
+        let file = dir.path().join(name);
+        std::fs::write(&file, "server.1=corrupt\ncorrupt=1\n").unwrap();
+        assert_refused(dir.path(), &members, 3, &[name]);
+
+        // Not even root can read a directory as a file.
+        std::fs::remove_file(&file).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        assert_refused(dir.path(), &members, 3, &[name, "cannot be read"]);
+    }
 }
 
 /// Returns one object of the Kubernetes manifest.

@@ -112,7 +112,7 @@ impl Host {
             let status = process.try_wait().unwrap();
             let output = fs::read_to_string(&stdout).unwrap() + &fs::read_to_string(&stderr).unwrap();
             if let Some(status) = status {
-                assert!(matches!(status.code(), Some(2 | 3)), "the server ended with {status}: {output}");
+                assert_eq!(status.code(), Some(3), "the server ended with {status}: {output}");
                 return Some(Err(output.split_once("corral-server: ").expect(&output).1.to_owned()));
             }
 
