@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. The annotation `runbook` is a page of the manual, which the package installs in /usr/share/doc/corral-server.
-# Every selector names the job. Replace that matcher if your job has another name, as the Helm chart does.
+# To limit the rules to one ensemble, replace the matchers for `job`, as the Helm chart does.
 groups:
   - name: corral
     rules:
@@ -11,103 +11,103 @@ groups:
           runbook: docs/troubleshooting.md#the-server-is-down
       - alert: CorralCrashed
         # The counter survives restarts. The second term covers an outage that is longer than the range of the first.
-        expr: increase(unrecoverable_error_count{job="corral"}[15m]) > 0 or unrecoverable_error_count{job="corral"} > last_over_time(unrecoverable_error_count{job="corral"}[1d] offset 15m)
+        expr: increase(unrecoverable_error_count{job!=""}[15m]) > 0 or unrecoverable_error_count{job!=""} > last_over_time(unrecoverable_error_count{job!=""}[1d] offset 15m)
         annotations:
           summary: "{{ $labels.instance }} restarted after an unclean shutdown"
           runbook: docs/troubleshooting.md#the-server-is-down
       - alert: CorralDoesNotServe
-        expr: server_state{job="corral",value="none"} == 1
+        expr: server_state{job!="",value="none"} == 1
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} has no leader and serves no clients"
           runbook: docs/troubleshooting.md#no-leader
       - alert: CorralMemberMissing
-        expr: synced_followers{job="corral"} < quorum_size{job="corral"} - 1
+        expr: synced_followers{job!=""} < quorum_size{job!=""} - 1
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} is the leader, but not all voters are following it"
           runbook: docs/troubleshooting.md#a-member-is-missing
       - alert: CorralElections
-        expr: increase(looking_count{job="corral"}[15m]) > 2
+        expr: increase(looking_count{job!=""}[15m]) > 2
         annotations:
           summary: "{{ $labels.instance }} has frequent leader elections"
           runbook: docs/troubleshooting.md#no-leader
       - alert: CorralLogDiskStuck
-        expr: log_waits_ms{job="corral"} > 1000
+        expr: log_waits_ms{job!=""} > 1000
         annotations:
           summary: "the log disk of {{ $labels.instance }} is not completing writes"
           runbook: docs/troubleshooting.md#slow-writes
       - alert: CorralDirectoryHangs
-        expr: directory_waits_ms{job="corral"} > 10000
+        expr: directory_waits_ms{job!=""} > 10000
         annotations:
           summary: "the data or log directory of {{ $labels.instance }} is unresponsive"
           runbook: docs/troubleshooting.md#slow-writes
       - alert: CorralLogDiskSlow
-        expr: histogram_quantile(0.99, sum by (le, job, namespace, instance) (rate(log_write_seconds_bucket{job="corral"}[5m]))) > 0.05
+        expr: histogram_quantile(0.99, sum by (le, job, namespace, instance) (rate(log_write_seconds_bucket{job!=""}[5m]))) > 0.05
         for: 10m
         annotations:
           summary: "the p99 log write latency of {{ $labels.instance }} is above 50 ms"
           runbook: docs/troubleshooting.md#slow-writes
       - alert: CorralLogDiskFull
-        expr: log_disk_bytes_left{job="corral"} < 2000000000 or increase(log_segment_failures{job="corral"}[5m]) > 0
+        expr: log_disk_bytes_left{job!=""} < 2000000000 or increase(log_segment_failures{job!=""}[5m]) > 0
         annotations:
           summary: "the log disk of {{ $labels.instance }} is almost full"
           runbook: docs/troubleshooting.md#disk-full
       - alert: CorralSnapshotsFail
-        expr: increase(snapshot_failures{job="corral"}[1h]) > 0
+        expr: increase(snapshot_failures{job!=""}[1h]) > 0
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots, so its log keeps growing"
           runbook: docs/troubleshooting.md#disk-full
       - alert: CorralDiskDamaged
-        expr: increase(scrub_damaged_files{job="corral"}[1d]) > 0
+        expr: increase(scrub_damaged_files{job!=""}[1d]) > 0
         annotations:
           summary: "{{ $labels.instance }} found corrupt or missing files and is replacing them"
           runbook: docs/troubleshooting.md#corruption
       - alert: CorralTreesDiffer
         # The second term covers a mismatch that is found before the first scrape after an outage.
-        expr: increase(digest_mismatches_count{job="corral"}[5m]) > 0 or (digest_mismatches_count{job="corral"} > 0 unless digest_mismatches_count{job="corral"} offset 5m)
+        expr: increase(digest_mismatches_count{job!=""}[5m]) > 0 or (digest_mismatches_count{job!=""} > 0 unless digest_mismatches_count{job!=""} offset 5m)
         annotations:
           summary: "the data of {{ $labels.instance }} has diverged from the leader's"
           runbook: docs/troubleshooting.md#diverged-trees
       - alert: CorralDuplicateServerId
-        expr: increase(duplicate_server_id_count{job="corral"}[10m]) > 0
+        expr: increase(duplicate_server_id_count{job!=""}[10m]) > 0
         annotations:
           summary: "{{ $labels.instance }} sees two servers with one id; its log has both addresses"
           runbook: docs/troubleshooting.md#duplicate-server-id
       - alert: CorralForeignServer
-        expr: increase(foreign_server_count{job="corral"}[10m]) > 0
+        expr: increase(foreign_server_count{job!=""}[10m]) > 0
         annotations:
           summary: "{{ $labels.instance }} refuses a server with foreign data; its log has the address"
           runbook: docs/troubleshooting.md#foreign-server
       - alert: CorralMemberListMismatch
-        expr: member_list_mismatch{job="corral"} > 0
+        expr: member_list_mismatch{job!=""} > 0
         for: 15m
         annotations:
           summary: "the configuration of {{ $labels.instance }} lists other members than the ensemble has"
           runbook: docs/troubleshooting.md#member-list-mismatch
       - alert: CorralCertificateExpires
-        expr: tls_certificate_days_left{job="corral"} < 14
+        expr: tls_certificate_days_left{job!=""} < 14
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value }} days"
           runbook: docs/troubleshooting.md#tls-and-logins
       - alert: CorralMemberCertificateExpires
-        expr: quorum_tls_certificate_days_left{job="corral"} < 14
+        expr: quorum_tls_certificate_days_left{job!=""} < 14
         annotations:
           summary: "the peer certificate of {{ $labels.instance }} expires in {{ $value }} days"
           runbook: docs/troubleshooting.md#tls-and-logins
       - alert: CorralCertificateRejected
-        expr: tls_reload_rejected{job="corral"} > 0
+        expr: tls_reload_rejected{job!=""} > 0
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} has rejected its changed certificate files, and may fail to restart with them"
           runbook: docs/troubleshooting.md#tls-and-logins
       - alert: CorralConnectionsRefused
-        expr: increase(connection_rejected{job="corral"}[5m]) > 0
+        expr: increase(connection_rejected{job!=""}[5m]) > 0
         annotations:
           summary: "{{ $labels.instance }} is refusing client connections"
           runbook: docs/troubleshooting.md#connections-are-refused
       - alert: CorralFewDescriptorsLeft
-        expr: open_file_descriptor_count{job="corral"} > 0.8 * max_file_descriptor_count{job="corral"}
+        expr: open_file_descriptor_count{job!=""} > 0.8 * max_file_descriptor_count{job!=""}
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} has almost no file descriptors left"

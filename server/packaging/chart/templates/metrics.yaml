@@ -43,7 +43,7 @@ kind: PrometheusRule
 metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "component" "metrics" "labels" .additionalLabels) | nindent 2 }}
 spec:
   groups:
-    {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $release | fromYaml).groups | toYaml | nindent 4 }}
+    {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $release | replace "job!=\"\"" $release | fromYaml).groups | toYaml | nindent 4 }}
     {{- with .rules }}
     - name: {{ include "corral.fullname" $ }}-additional
       rules: {{- include "corral.render" (list $ .) | nindent 8 }}
