@@ -48,7 +48,7 @@ fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), Stor
 }
 
 fn write(layout: &DataLayout, count: u32) {
-    let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
+    let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::Fdatasync), 32 << 10, 1);
     for _ in 0..count {
         run.commit_one(100);
     }

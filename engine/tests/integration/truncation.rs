@@ -36,7 +36,7 @@ struct Store {
 
 impl Store {
     fn new() -> Store {
-        let mode = mode(LogIo::Pwrite, LogSync::None);
+        let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
         Store { snapshots: memory_dir(), log: memory_dir(), history: Vec::new(), from: 0, mode }
     }
 

@@ -351,7 +351,8 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 world.crashes.steps.push(Step::Serves);
             }
             TurnEvent::AdoptedEpoch(epoch) => {
-                self.changes_history |= world.members[index].is_lost || world.members[index].gives_up_history;
+                let member = &world.members[index];
+                self.changes_history |= member.is_lost || member.gives_up_history || member.is_unsynced;
                 world.took_over(index, epoch);
             }
             TurnEvent::Truncated(end) => {
