@@ -87,7 +87,7 @@ fn complete(write: Write, sync: LogSync) -> Completion {
     }
 }
 
-fn write_durably(write: &Write, sync: LogSync) -> io::Result<WriteTimes> {
+pub(super) fn write_durably(write: &Write, sync: LogSync) -> io::Result<WriteTimes> {
     let begin = Instant::now();
     let write_all = || write.file.write_all_at(&write.data, write.offset);
     match write_all() {

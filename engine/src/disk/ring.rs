@@ -10,15 +10,18 @@
 //! Kernels before 6.1 lack these flags. There the ring has none, and is used only for writes, syncs and the one-shot
 //! poll. Completions then interrupt the thread, and appear in the queue without a system call.
 //!
+//! The kernel hands syncs and some writes to worker threads, and cancels them if it cannot start one
+//! (`io_uring/io-wq.c`). The ring's owner then repeats the whole write with blocking calls, which need no thread.
+//!
 //! **Invariants**: the memory and the file of a write stay alive until its completion was collected; a short
 //! write is an error (a block is written completely or not at all); if the mode needs a sync after a write, the
-//! write is reported only after the sync has succeeded.
+//! write is reported only after the sync has succeeded; a sync that ran and failed is not repeated.
 //!
 //! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`docs/internals/design.md`).
 
 #![expect(clippy::disallowed_methods, reason = "the time that the device takes is measured here")]
 
-use super::{Completion, Disk, LogSync, Write, WriteTimes};
+use super::{Completion, Disk, LogSync, Write, WriteTimes, pwrite};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use std::collections::{BTreeMap, VecDeque};
@@ -38,6 +41,9 @@ const SOCKET_BIT: u64 = 1 << 62;
 
 /// Upper bound for the sockets that a ring watches. With more, epoll is as fast.
 const WATCHED_MAX: usize = 32;
+
+/// The minimum time between two warnings about cancelled writes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The next number of a ring or a watch. None is used twice in a process, so a watch of one ring means nothing to
 /// another.
@@ -93,6 +99,8 @@ pub struct Ring {
     /// The sockets that are watched, with their numbers.
     watched: BTreeMap<WatchId, (RawFd, u32)>,
     events: Vec<(WatchId, SocketEvent)>,
+    /// When a cancelled write was last reported.
+    warned_at: Option<Instant>,
 }
 
 struct InFlight {
@@ -130,6 +138,16 @@ fn build(entries: u32) -> io::Result<IoUring> {
     Ok(ring)
 }
 
+/// Returns true if an operation with this result has not run. A sync that was interrupted has run, and may have
+/// consumed the report of a failed writeback.
+fn was_not_attempted(result: i32, is_sync: bool) -> bool {
+    match -result {
+        libc::ECANCELED => true,
+        libc::EAGAIN | libc::EINTR => !is_sync,
+        _ => false,
+    }
+}
+
 impl Ring {
     /// Creates a ring. Only the calling thread may use it.
     pub fn new(sync: LogSync) -> io::Result<Ring> {
@@ -143,6 +161,7 @@ impl Ring {
             poll_armed: false,
             watched: BTreeMap::new(),
             events: Vec::new(),
+            warned_at: None,
         })
     }
 
@@ -333,6 +352,7 @@ impl Ring {
         let is_sync = entry.user_data() & SYNC_BIT != 0;
         let at = self.in_flight.iter().position(|pending| pending.write.token == token).expect("completed once");
         let pending = &mut self.in_flight[at];
+        assert_eq!(is_sync, pending.written.is_some(), "a sync is submitted only after its write has completed");
 
         let age = match pending.begun {
             Some(begun) => *now.get_or_insert_with(Instant::now) - begun,
@@ -346,7 +366,10 @@ impl Ring {
 
         let result = entry.result();
         let len = pending.write.data.len();
-        if result < 0 {
+        if was_not_attempted(result, is_sync) {
+            self.repeat_blocking(at, &io::Error::from_raw_os_error(-result), age);
+            *now = None;
+        } else if result < 0 {
             self.finish(at, Err(io::Error::from_raw_os_error(-result)), took);
         } else if !is_sync && result as usize != len {
             // There was no space for the rest (write(2)).
@@ -357,6 +380,24 @@ impl Ring {
             self.queue_sync(at);
         } else {
             self.finish(at, Ok(()), took);
+        }
+    }
+
+    /// Writes and syncs the write in flight with index `at` in this thread. It has spent `waited` in the ring.
+    fn repeat_blocking(&mut self, at: usize, cause: &io::Error, waited: Duration) {
+        if self.warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_at = Some(Instant::now());
+            tracing::warn!(
+                "io_uring did not run a log write, so it is repeated with slower blocking calls: {cause}. The thread \
+                 limit is probably reached; raise ulimit -u, pids.max or TasksMax, or set log.io=pwrite"
+            );
+        }
+
+        // The ring's files are not opened with `O_DSYNC`.
+        let sync = if self.sync == LogSync::Dsync { LogSync::Fdatasync } else { self.sync };
+        match pwrite::write_durably(&self.in_flight[at].write, sync) {
+            Ok(took) => self.finish(at, Ok(()), WriteTimes { write: waited + took.write, ..took }),
+            Err(error) => self.finish(at, Err(error), WriteTimes::default()),
         }
     }
 
@@ -429,6 +470,21 @@ mod tests {
     use std::sync::Arc;
 
     const BLOCK: usize = BlockSize::MIN.bytes();
+
+    #[test]
+    fn only_an_operation_that_has_not_run_is_repeated() {
+        for (result, write, sync) in [
+            (-libc::ECANCELED, true, true),
+            (-libc::EAGAIN, true, false),
+            (-libc::EINTR, true, false),
+            (-libc::EIO, false, false),
+            (-libc::ENOSPC, false, false),
+            (0, false, false),
+        ] {
+            assert_eq!(was_not_attempted(result, false), write, "a write with {result}");
+            assert_eq!(was_not_attempted(result, true), sync, "a sync with {result}");
+        }
+    }
 
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]

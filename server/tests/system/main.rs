@@ -14,3 +14,4 @@ mod read_only_config;
 mod server_ids;
 mod service;
 mod small_volumes;
+mod thread_limit;
