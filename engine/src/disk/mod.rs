@@ -27,6 +27,7 @@ use bytes::Bytes;
 use durability::Durability;
 use mode_error::ModeError;
 use ring_support::RingRefusal;
+use stack::StorageStack;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -197,7 +198,8 @@ impl WriteMode {
             direct => direct,
         };
 
-        let durability = Durability::of(dir);
+        let stack = StorageStack::of(dir);
+        let durability = Durability::from(&stack);
         let ignores_dsync = durability.why_unsynced(LogSync::Dsync);
         let configured_io = io;
         let (io, mut why) = match io {
@@ -226,7 +228,8 @@ impl WriteMode {
         }
         let (io, sync) = fastest;
 
-        let alignment = if io == LogIo::UringDirect { direct.ok().flatten() } else { None };
+        let is_cached = direct.as_ref().is_ok_and(|alignment| stack.caches_direct_writes(*alignment));
+        let alignment = if io == LogIo::UringDirect && !is_cached { direct.ok().flatten() } else { None };
         let (block, why_block) = block_size::choose(block, alignment)?;
         // The largest block size was already tested above.
         if io == LogIo::UringDirect
@@ -236,6 +239,9 @@ impl WriteMode {
             return Err(ModeError::BlockRejected { block_bytes: block.bytes(), dir: dir.to_owned() });
         }
 
+        if is_cached {
+            why.push_str("; this file system caches small writes even with O_DIRECT");
+        }
         let _ = write!(why, "; blocks of {block} B: {why_block}");
         if let Some(unsynced) = durability.why_unsynced(sync) {
             let _ = write!(why, "; NOT DURABLE: {unsynced}, so a power loss loses acknowledged writes");
@@ -259,11 +265,15 @@ impl WriteMode {
 
     /// True if writes to a new segment in `dir` bypass the page cache. It tests that with a temporary file.
     pub fn is_direct_in(&self, dir: &Path) -> bool {
-        let falls_back = self.io == LogIo::Pwrite && Durability::of(dir).why_unsynced(self.sync).is_some();
-        self.prefers_direct() && !falls_back && direct::test(dir, self.block).is_ok()
+        let stack = StorageStack::of(dir);
+        let falls_back = self.io == LogIo::Pwrite && Durability::from(&stack).why_unsynced(self.sync).is_some();
+        self.prefers_direct()
+            && !falls_back
+            && direct::test(dir, self.block).is_ok_and(|alignment| !stack.caches_direct_writes(alignment))
     }
 
-    /// The unit in which the page cache writes, if this mode goes through it.
+    /// The page size, if this mode goes through the page cache. The storage may write
+    /// [larger units](StorageStack::torn_write_risk).
     pub fn page_bytes(&self) -> Option<u64> {
         (!self.prefers_direct()).then(|| rustix::param::page_size() as u64)
     }

@@ -5,15 +5,19 @@
 use super::directories::nearest_existing;
 use crate::cli::logging::warn_of_settings;
 use crate::config::Config;
-use corral_engine::disk::WriteMode;
 use corral_engine::disk::block_size::BlockSize;
 use corral_engine::disk::stack::{Risk, StorageStack};
+use corral_engine::disk::{LogIo, LogSync, WriteMode};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use std::path::PathBuf;
 
 /// The warnings that can be given without opening the log.
 pub fn storage_warnings(config: &Config) -> Vec<String> {
-    warnings(&inspect(config), config.log.block_size(), None)
+    // `auto` is assumed to get direct I/O. A configured `pwrite` is buffered by default.
+    let io = config.log.io.only().unwrap_or(LogIo::UringDirect);
+    let sync = config.log.sync.only().unwrap_or(LogSync::Fdatasync);
+    let mode = WriteMode { io, sync, block: config.log.block_size(), why: String::new() };
+    warnings(&inspect(config), mode.block, mode.page_bytes())
 }
 
 /// Logs the risks of a server that writes its log in `mode`.

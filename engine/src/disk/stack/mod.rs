@@ -12,6 +12,7 @@ mod sysfs;
 pub use risks::{Risk, Volatile};
 
 use super::block::BlockDevice;
+use super::block_size::BlockSize;
 use super::filesystem::FileSystem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,6 +21,8 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default)]
 pub struct StorageStack {
     file_system: Option<FileSystem>,
+    /// The block size of a local file system. Remote ones report their transfer size in its place.
+    block_bytes: Option<u64>,
     /// The devices directly below the file system. A btrfs, or an XFS with an external log, has several.
     members: Vec<BlockDevice>,
     /// How many devices of a btrfs are missing, if the kernel reports that.
@@ -133,6 +136,39 @@ impl StorageStack {
         self.upper.as_ref()?.ignores_dsync()
     }
 
+    /// Whether a small direct write that succeeds still goes through a cache. `alignment` is what the file system
+    /// reports for direct I/O.
+    ///
+    /// OpenZFS reports its record size or nothing, and caches every write of less than a record.
+    pub(super) fn caches_direct_writes(&self, alignment: Option<u64>) -> bool {
+        match alignment {
+            Some(bytes) => bytes > BlockSize::MAX.bytes() as u64,
+            None => self.storing_kind() == Some("zfs"),
+        }
+    }
+
+    /// The stack that stores the files, which is not this one for an overlay.
+    fn storing(&self) -> &StorageStack {
+        self.upper.as_deref().unwrap_or(self)
+    }
+
+    fn storing_kind(&self) -> Option<&str> {
+        self.storing().file_system.as_ref().map(|system| system.kind.as_str())
+    }
+
+    /// The name and the size in bytes of the unit that a buffered write overwrites. `None` if the file system writes
+    /// each change to new blocks.
+    fn writeback_unit(&self, page_bytes: u64) -> Option<(&'static str, u64)> {
+        if self.storing().is_btrfs_raid || matches!(self.storing_kind(), Some("zfs" | "bcachefs")) {
+            return None;
+        }
+
+        match self.storing().block_bytes {
+            Some(bytes) if bytes > page_bytes => Some(("file system blocks", bytes)),
+            _ => Some(("pages", page_bytes)),
+        }
+    }
+
     /// Whether `device`, or one below it, is known to have a volatile cache.
     fn needs_flushes(&self, device: &BlockDevice) -> bool {
         if self.state(device).is_read_only {
@@ -161,5 +197,37 @@ impl StorageStack {
         let drive_reports_cache = state.drive_cache.as_ref().is_some_and(|mode| mode.starts_with("write back"));
         let is_nvme_with_cache = device.name.starts_with("nvme") && device.fua == Some(true);
         device.is_write_back() || drive_reports_cache || is_nvme_with_cache || device.file.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stack(kind: &str, block_bytes: u64) -> StorageStack {
+        let system = FileSystem { dir: "/x".into(), kind: kind.into(), device: "/dev/x".into(), options: "rw".into() };
+        StorageStack { file_system: Some(system), block_bytes: Some(block_bytes), ..StorageStack::default() }
+    }
+
+    #[test]
+    fn a_buffered_write_overwrites_a_whole_file_system_block() {
+        let xfs = stack("xfs", 65_536);
+        let overlay = StorageStack { upper: Some(Box::new(xfs.clone())), ..stack("overlay", 4096) };
+        for large in [xfs, overlay] {
+            let risk = large.torn_write_risk(BlockSize::MAX, Some(4096)).unwrap();
+            assert!(risk.what.contains("file system blocks of 65536 B"), "{risk}");
+            assert_eq!(large.torn_write_risk(BlockSize::MAX, None), None, "direct I/O");
+        }
+        assert_eq!(stack("xfs", 4096).torn_write_risk(BlockSize::MAX, Some(4096)), None);
+    }
+
+    #[test]
+    fn zfs_caches_writes_below_its_record_size_and_tears_none() {
+        let zfs = stack("zfs", 131_072);
+        assert!(zfs.caches_direct_writes(Some(131_072)));
+        assert!(zfs.caches_direct_writes(None));
+        assert!(!zfs.caches_direct_writes(Some(4096)));
+        assert!(!stack("xfs", 65_536).caches_direct_writes(None));
+        assert_eq!(zfs.torn_write_risk(BlockSize::MAX, Some(4096)), None);
     }
 }

@@ -98,8 +98,8 @@ impl StorageStack {
             let remedy = "use a disk with power-loss protection or with physical blocks of at most 4096 B";
             (format!("{} has physical blocks", device.name), bytes, remedy)
         } else {
-            let bytes = page_bytes.filter(|bytes| *bytes > block_bytes)?;
-            ("the page cache writes pages".to_owned(), bytes, "use direct I/O with log.io=auto and log.sync=dsync")
+            let (name, bytes) = self.writeback_unit(page_bytes?).filter(|(_, bytes)| *bytes > block_bytes)?;
+            (format!("the page cache writes {name}"), bytes, "use direct I/O with log.io=auto and log.sync=dsync")
         };
 
         let default_suffices = unit_bytes <= BlockSize::MAX.bytes() as u64;

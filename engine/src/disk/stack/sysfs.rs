@@ -42,6 +42,7 @@ impl StorageStack {
         let upper_dir = file_system.as_ref().and_then(FileSystem::upper_dir);
 
         let mut stack = StorageStack {
+            block_bytes: file_system.as_ref().and_then(|system| block_bytes(root, system)),
             file_system,
             journal: device.as_ref().and_then(|device| ext4_journal(root, device)),
             members: Vec::from_iter(device),
@@ -116,6 +117,14 @@ impl DeviceState {
             is_offline: matches!(read("device/state").as_deref(), Some("offline" | "transport-offline" | "dead")),
         }
     }
+}
+
+/// The block size of a file system on a local device. A recorded copy of `/sys` and `/proc` does not contain it.
+fn block_bytes(root: &Path, system: &FileSystem) -> Option<u64> {
+    if root != Path::new("/") || system.is_served() || !system.device.starts_with("/dev/") {
+        return None;
+    }
+    rustix::fs::statvfs(system.dir.as_str()).ok().map(|volume| volume.f_frsize)
 }
 
 /// The directories of the paths to a multipath namespace. The path to nvme1n2 through nvme3 is nvme1c3n2.
