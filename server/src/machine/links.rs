@@ -10,16 +10,20 @@
 //!
 //! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`super::CoreEnvironment`]).
 
-use super::deferred::{DeferredRequests, bytes_of};
+mod oversized;
+
+use super::deferred::{DeferredRequests, bytes_of, session_of};
 use super::send_queue::{SendQueue, StreamChunk};
 use crate::budget::BudgetState;
 use crate::coverage::Probe;
 use bytes::{Buf, BytesMut};
+use corral_proto::jute::JuteError;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_proto::{Jute, SessionId};
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use crossbeam::channel::Receiver;
+use oversized::OversizedRequest;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -50,6 +54,8 @@ struct Link<S> {
     /// The other side has opened it, so it is a learner.
     is_accepted: bool,
     inbound: BytesMut,
+    /// Set while `inbound` begins inside a request that is being discarded.
+    oversized: Option<OversizedRequest>,
     outbound: SendQueue,
     deferred: DeferredRequests,
     /// The link with the lowest value is admitted next. It grows by the bytes that are admitted (start-time fair
@@ -145,6 +151,7 @@ impl<S: Read + Write> Links<S> {
             remote,
             is_accepted,
             inbound: BytesMut::new(),
+            oversized: None,
             outbound: SendQueue::new(self.held_max),
             deferred: DeferredRequests::new(self.held_max),
             turn: 0,
@@ -375,13 +382,18 @@ impl<S: Read + Write> Links<S> {
     /// covers those before it.
     pub(super) fn next(&mut self, id: LinkId) -> Option<LinkEvent> {
         let link = self.links.get_mut(&id)?;
+        if link.oversized.is_some() {
+            return self.discard_oversized(id);
+        }
+
+        let may_forward = link.is_accepted && link.data_max == self.data_max;
         let (mut packet, mut end) = match Packet::parse(&link.inbound, link.data_max) {
             Ok(Parsed::Complete(packet, len)) => (packet, len),
             Ok(Parsed::Incomplete) => return self.end(id),
-            Err(error) => {
-                self.links.remove(&id);
-                return Some(LinkEvent::End(format!("it sent an invalid packet: {error}")));
+            Err(_) if may_forward && link.inbound.starts_with(&(PacketKind::Request as i32).to_be_bytes()) => {
+                return self.discard_oversized(id);
             }
+            Err(error) => return Some(self.close_invalid(id, &error)),
         };
         // The replica disconnects a peer whose first packet is wrong, so later packets get the full limit.
         link.data_max = self.data_max;
@@ -408,9 +420,34 @@ impl<S: Read + Write> Links<S> {
         Some(LinkEvent::Message(Message { auth, ..Message::new(kind, zxid, data) }))
     }
 
+    /// Discards what has arrived of a request that is too large. Returns its substitute after its last byte.
+    fn discard_oversized(&mut self, id: LinkId) -> Option<LinkEvent> {
+        let link = self.links.get_mut(&id)?;
+        let substitute = match link.oversized.get_or_insert_default().discard(&mut link.inbound) {
+            Ok(Some(substitute)) => substitute,
+            Ok(None) => return self.end(id),
+            Err(error) => return Some(self.close_invalid(id, &error)),
+        };
+
+        link.oversized = None;
+        tracing::warn!(
+            "learner {} forwarded a request of session {} with more than {} bytes of data or identities, and such \
+             writes fail; check that client, and give all members the same jute.maxbuffer",
+            link.remote,
+            session_of(&substitute),
+            self.data_max
+        );
+        Some(LinkEvent::Message(substitute))
+    }
+
+    fn close_invalid(&mut self, id: LinkId, error: &JuteError) -> LinkEvent {
+        self.links.remove(&id);
+        LinkEvent::End(format!("it sent an invalid packet: {error}"))
+    }
+
     /// The next packet on a link, if it is complete. It stays there.
     pub(super) fn peek(&self, id: LinkId) -> Option<Packet<'_>> {
-        let link = self.links.get(&id)?;
+        let link = self.links.get(&id).filter(|link| link.oversized.is_none())?;
         match Packet::parse(&link.inbound, link.data_max) {
             Ok(Parsed::Complete(packet, _)) => Some(packet),
             _ => None,
@@ -443,9 +480,53 @@ mod tests {
     use super::*;
     use crate::budget::Bounds;
     use bytes::Bytes;
-    use corral_proto::Zxid;
+    use corral_proto::identity::encode_ids;
+    use corral_proto::peer::learner::ForwardedRequest;
+    use corral_proto::{IdList, OpCode, Xid, Zxid};
 
     const QUEUE_MAX: usize = Bounds::PRODUCTION.learner;
+
+    /// Sends `request` between two pings, in pieces of `step` bytes, on a link with a limit of 100 bytes. Returns what
+    /// arrives in its place.
+    fn receive_oversized(request: Packet<'_>, step: usize) -> Message {
+        let mut links = Links::new(100, QUEUE_MAX);
+        let remote = SocketAddr::from(([127, 0, 0, 1], 2888));
+        let link = links.accepted(io::empty(), remote, &mut |_, _| Ok(())).unwrap();
+        let ping = Packet::without_data(PacketKind::Ping, Zxid(1));
+
+        let mut received = Vec::new();
+        for piece in [ping, request, ping].map(|packet| packet.to_vec()).concat().chunks(step) {
+            links.raw(link).unwrap().extend_from_slice(piece);
+            while let Some(event) = links.next(link) {
+                let LinkEvent::Message(message) = event else { panic!("the link was closed") };
+                received.push(message);
+            }
+            assert!(links.raw(link).unwrap().len() < 200, "the request is not buffered");
+        }
+
+        let kinds: Vec<_> = received.iter().map(|message| message.kind).collect();
+        assert_eq!(kinds, [PacketKind::Ping, PacketKind::Request, PacketKind::Ping]);
+        received.swap_remove(1)
+    }
+
+    #[test]
+    fn an_oversized_request_is_replaced_and_keeps_the_link() {
+        let ids = encode_ids(std::iter::repeat_n(("digest", "user:hash"), 100));
+        let ids = IdList::from_encoded(&ids).unwrap();
+        let large = &[7; 1000][..];
+
+        for (body, auth) in [(large, None), (large, Some(ids)), (&[][..], Some(ids))] {
+            for (op, expected) in [(OpCode::SetData, OpCode::Delete), (OpCode::Sync, OpCode::Sync)] {
+                let data = ForwardedRequest { session: SessionId(5), xid: Xid(6), op: op.code(), body }.to_vec();
+                let packet = Packet { auth, ..Packet::with_data(PacketKind::Request, Zxid(-1), &data) };
+                for step in [1, 7, 500] {
+                    let message = receive_oversized(packet, step);
+                    let got = ForwardedRequest::decode(message.bytes()).unwrap();
+                    assert_eq!((got.session, got.xid, got.op), (SessionId(5), Xid(6), expected.code()));
+                }
+            }
+        }
+    }
 
     /// A learner that reads nothing fills a bounded queue and loses its link. Other learners do not wait for
     /// it.

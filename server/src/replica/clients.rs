@@ -2,7 +2,8 @@
 //! requests that a leader gets from its learners.
 //!
 //! **Invariants**: a request is not carried out if another connection owns its session. Every forwarded
-//! request becomes a transaction, even if only an error, because the learner waits for one.
+//! request becomes a transaction, even if only an error, because the learner waits for one. Apache's learners
+//! forward requests without decoding them, so nothing that a client chooses closes a link.
 //!
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), the life cycle of sessions
 //! ([`super::sessions`]), connections ([`crate::clients::worker`]).
@@ -142,6 +143,7 @@ impl Replica {
             && let Role::Leading(leading) = &mut self.role
             && let Some(zxid) = self.proposals.charge_newest(charge)
         {
+            debug_assert!(leading.syncs.back().is_none_or(|last| last.zxid <= zxid), "syncs wait in order");
             // It is answered when that transaction is applied.
             leading.syncs.push_back(WaitingSync { zxid, client, path: path.map(Box::from) });
         } else {
@@ -244,6 +246,7 @@ impl Replica {
         let TxnSource { session, cxid, from, reads } = source;
         let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms };
         decide(leading, zxid, &mut |txn, digest| log.append(&TxnEntry { header, txn, digest }, now.uptime));
+        assert_eq!(log.last(), zxid, "each assigned zxid is logged");
         let work = leading.sequencer.take_search_work();
         self.logged(log, now.wall_ms, from, reads);
 
@@ -337,11 +340,13 @@ impl Replica {
     }
 
     fn on_forwarded_request(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: &Message) {
+        // The header is written by the learner, not by its client.
         let Ok(ForwardedRequest { session, xid, op, body }) = ForwardedRequest::decode(message.bytes()) else {
-            return self.refuse(now.uptime, link, "a request that cannot be decoded");
+            return self.refuse(now.uptime, link, "a request without a header");
         };
         let Role::Leading(leading) = &mut self.role else { return };
 
+        // Apache's learners hold back all later writes until a transaction has this session and cxid.
         let source = TxnSource { session, cxid: xid, from: TxnOrigin::Nobody, reads: None };
         match OpCode::from_code(op) {
             Some(OpCode::Sync) => self.step(now.uptime, |zab, out| zab.sync(now.uptime, link, out)),
@@ -350,9 +355,8 @@ impl Replica {
             }
             Some(OpCode::CreateSession) => {
                 let Ok(timeout_ms) = Decoder::new(body).int() else {
-                    return self.refuse(now.uptime, link, "a session without a timeout");
+                    return self.append_error(log, now, source, ErrorCode::MarshallingError);
                 };
-                let source = TxnSource::of_session(session, TxnOrigin::Nobody);
                 self.create_session(tree, log, now, source, timeout_ms, Owner::Learner(link));
             }
             Some(op) if is_write(op) => {

@@ -123,6 +123,9 @@ impl FollowerState {
 
     /// The bytes that are charged for the requests that wait for the leader.
     pub(super) fn forwarded_charge(&self) -> usize {
+        if self.forwarded.is_empty() && self.syncs.is_empty() {
+            debug_assert_eq!(self.forwarded_charge, 0, "only requests that wait for the leader are charged");
+        }
         self.forwarded_charge
     }
 
@@ -194,6 +197,7 @@ impl FollowerState {
             Requester::Observer(link) => Some(link),
             Requester::Client(PendingSync { client, path, charge }) => {
                 self.forwarded_charge -= charge;
+                debug_assert!(self.synced.back().is_none_or(|last| last.zxid <= committed), "syncs wait in order");
                 self.synced.push_back(WaitingSync { zxid: committed, client, path });
                 None
             }
@@ -252,7 +256,7 @@ impl FollowerState {
     pub(super) fn on_revalidated(&mut self, message: &Message, actions: &mut ActionQueue, outbox: &mut Outbox) {
         let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
         let Some(waiting) = self.renewals.get_mut(&session) else { return };
-        let Some(requester) = waiting.pop_front() else { return };
+        let requester = waiting.pop_front().expect("a session is listed only while a revalidation is pending");
 
         let is_latest = waiting.is_empty();
         if is_latest {
@@ -297,6 +301,7 @@ impl FollowerState {
         header: &TxnHeader,
     ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
         let waiting = self.forwarded.get_mut(&header.session)?;
+        debug_assert!(!waiting.is_empty(), "a session is listed only while it has forwarded requests");
         let request = waiting.pop_front_if(|request| request.number == header.cxid);
         if waiting.is_empty() {
             self.forwarded.remove(&header.session);
@@ -360,7 +365,7 @@ impl FollowerState {
         actions: &mut ActionQueue,
     ) -> Result<(), &'static str> {
         let Ok(request) = ForwardedRequest::decode(message.bytes()) else {
-            return Err("a request that cannot be decoded");
+            return Err("a request without a header");
         };
 
         if request.op == OpCode::Sync.code() {
@@ -370,15 +375,20 @@ impl FollowerState {
             let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
             actions.send(link, notice);
 
-            // The observer waits for a transaction. Every leader turns the deletion of an invalid path into an error.
-            let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
-            let failing = ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec();
+            let failing = failing_substitute(request);
             message = Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };
         }
 
         actions.send(self.link, message);
         Ok(())
     }
+}
+
+/// Encodes a substitute for a request that must not be executed, but whose learner waits for a transaction. Every
+/// leader turns the deletion of an invalid path into an error.
+pub fn failing_substitute(request: ForwardedRequest<'_>) -> Vec<u8> {
+    let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
+    ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec()
 }
 
 /// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a

@@ -55,6 +55,7 @@ mod txn_ages;
 mod verification;
 
 pub use crate::options::LocalSessions;
+pub use following::failing_substitute;
 pub use reconfig::with_logged_change;
 pub use stats::{ElectionCounters, ReplicaCounters};
 pub use txn_ages::TxnTimes;
@@ -372,6 +373,7 @@ impl Replica {
             _ => panic!("only a leader or a learner serves"),
         }
 
+        assert!(!self.is_read_only(), "read-only service ends before full service begins");
         self.serving = true;
         self.publish_features();
         self.stats.on_serving(&mut self.role, now);
@@ -419,6 +421,7 @@ impl Replica {
         // transaction as committed only when it is durable.
         let leads = matches!(self.role, Role::Leading(_));
         assert!(leads || zxid <= self.durable_upto(), "committed transactions are in the log");
+        debug_assert!(!self.serving || zxid <= self.committed(), "clients see only committed transactions");
 
         let entry = TxnEntry::decode(&record).expect("it was checked when received, or encoded here");
         assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
@@ -449,6 +452,7 @@ impl Replica {
         if let Some(reads) = reads {
             self.outbox.answer_reads(tree, &self.options.access, reads);
         }
+        debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
         self.complete_request(&entry, &applied, from, now);
 
         if let Role::Leading(leading) = &mut self.role {

@@ -173,7 +173,7 @@ impl Sequencer {
         body: &[u8],
         then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
     ) -> R {
-        self.acl_growth_left = ACL_GROWTH_MAX;
+        self.limit_acl_growth(body.len());
         let then = |sequencer: &Sequencer, txn: Txn<'_>| then(txn, sequencer.digest(tree, &txn));
 
         let decided = match Request::decode(op, body) {
@@ -462,7 +462,9 @@ impl Sequencer {
         request_bytes: usize,
     ) -> (u32, Vec<u8>) {
         // A part of the txn is at most a few bytes longer than that of the request, unless it is expanded.
-        let mut parts = Vec::with_capacity(request_bytes + 16 * write_count);
+        let unexpanded_bytes = request_bytes + 16 * write_count;
+        self.limit_acl_growth(unexpanded_bytes);
+        let mut parts = Vec::with_capacity(unexpanded_bytes);
         let mut budget = SearchBudget::new(self.removal_bytes_max());
 
         // The operations that are prefetched are decoded only once.
@@ -654,6 +656,13 @@ impl Sequencer {
 
         check_quota_limit(path, "nodes", stats.count, count, limits.count, limits.count_hard)?;
         check_quota_limit(path, "bytes", stats.bytes, bytes, limits.bytes, limits.bytes_hard)
+    }
+
+    /// Sets how much the ACLs may grow in a txn that otherwise has this size. Apache's learners close the link on a txn
+    /// of more than twice `jute.maxbuffer`. A setting below the default does not lower the limit.
+    fn limit_acl_growth(&mut self, unexpanded_bytes: usize) {
+        let txn_bytes_max = self.options.removal_bytes_max.max(ACL_GROWTH_MAX - 1).saturating_mul(2);
+        self.acl_growth_left = ACL_GROWTH_MAX.min(txn_bytes_max.saturating_sub(unexpanded_bytes + MULTI_OVERHEAD));
     }
 
     fn normalize_acl<'a>(&mut self, who: &Identities, acl: AclList<'a>) -> Result<Cow<'a, [u8]>, ErrorCode> {

@@ -101,6 +101,35 @@ fn strangers_cannot_write_or_cause_a_panic() {
     assert!(member.replica.epochs().last > before, "a follower may forward requests");
 }
 
+/// Apache's learners forward what their clients send, and wait for a transaction with its session and cxid.
+#[test]
+fn every_forwarded_request_is_answered_and_keeps_the_link() {
+    let null_identity = [1, -1, -1].map(i32::to_be_bytes).concat();
+    let bodies: [&[u8]; 5] = [&[], &[0; 3], &[0; 64], &[0x7f; 64], &[0xff; 64]];
+
+    for op in (-20..=110).chain(500..=510).chain([i32::MIN, i32::MAX]) {
+        for body in bodies {
+            let (mut member, link) = leads(follower().len());
+            member.on_message(link, create_session());
+            member.on_message(link, Message::about(PacketKind::Ack, Zxid::new(2, 1)));
+            member.sent.clear();
+
+            let request = ForwardedRequest { session: SessionId(77), xid: Xid(42), op, body };
+            let message = Message::with(PacketKind::Request, Zxid(-1), request.to_vec());
+            member.on_message(link, Message { auth: Some(null_identity.clone().into()), ..message });
+            assert!(member.is_connected(link), "{request:?}");
+
+            let [answer] = &member.sent[..] else { panic!("{request:?}: {:?}", member.sent) };
+            if op == OpCode::Sync.code() {
+                assert_eq!(answer.kind, PacketKind::Sync);
+            } else {
+                let header = corral_proto::TxnHeader::peek(answer.bytes()).unwrap();
+                assert_eq!((header.session, header.cxid), (request.session, request.xid), "{request:?}");
+            }
+        }
+    }
+}
+
 /// Servers outside the configuration may connect, but the epoch that they report does not count, and the
 /// leader does not record it.
 #[test]

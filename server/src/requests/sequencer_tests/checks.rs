@@ -379,6 +379,24 @@ fn the_acls_of_one_request_grow_only_up_to_a_bound() {
     assert!(rig.multi(&ops[900..]).starts_with("[create /900"), "the next request has the full budget again");
 }
 
+#[test]
+fn expanded_acls_do_not_make_a_txn_too_large_for_apaches_learners() {
+    let mut rig = Rig::new();
+    rig.who = Identities::NOBODY.with(&[("digest", &"x".repeat(1030))]).unwrap();
+    let own = list_of(31, "auth", "");
+    let data = [0; 1000];
+    let sequential = CreateRequest { data: Some(&data), ..creation("/", acl(&own), 2) };
+    let ops = vec![MultiOp::Create(sequential); 900];
+    assert!(rig.multi(&ops).starts_with("[create /0"));
+
+    // Sequence numbers make the parts longer than their requests.
+    let mut ops = vec![MultiOp::Create(CreateRequest { data: None, ..sequential }); 1000];
+    ops.extend(vec![MultiOp::Create(creation("/", AclList::OPEN, 2)); 20_000]);
+    let request = multi(&ops);
+    assert!(request.len() < TTL.removal_bytes_max);
+    assert!(rig.entry(US, OpCode::Multi, &request).len() <= 2 * TTL.removal_bytes_max);
+}
+
 /// Section 5.7 of the protocol reference: the quota is checked after the existence of the node and before its
 /// version.
 #[test]
