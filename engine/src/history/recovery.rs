@@ -121,6 +121,9 @@ impl StartPlan {
             Ok((data, _)) if !matches!(steps[..], [Step::Quarantine(_)]) => Some(data),
             _ => None,
         };
+
+        let quarantines = steps.iter().any(|step| matches!(step, Step::Quarantine(_)));
+        assert_eq!(data.is_none(), quarantines, "a start discards its data exactly if it quarantines the files");
         Ok(Recovery { plan: self, steps, data })
     }
 }

@@ -96,6 +96,7 @@ pub(super) fn restore_from(
         Ok(Some(summary.footer))
     })?;
     Probe::CorruptSnapshotSkipped.hit_if(!selection.corrupt.is_empty());
+    assert_eq!(loaded.is_some(), selection.base.is_some(), "a tree is loaded exactly if there is a base snapshot");
 
     let mut tree = loaded.unwrap_or_else(|| Tree::new(seed));
     let mut later = LaterDigests::new(selection.end());
@@ -157,6 +158,7 @@ fn replay(
         }
 
         let continuation = reader.join().expect("the reader thread does not panic")?;
+        assert_eq!(replayed, continuation.log.records, "each transaction after the snapshot is applied once");
         Ok((continuation, newest.iter().flat_map(TxnChunk::entries).collect()))
     })
 }
@@ -177,9 +179,12 @@ fn read_chunks(selection: &Selection, log: &Path, sender: &Sender<TxnChunk>) -> 
 }
 
 fn apply_chunk(chunk: &TxnChunk, tree: &mut Tree, later: &mut LaterDigests) {
+    assert_eq!(chunk.ends.last().copied().unwrap_or(0), chunk.bytes.len(), "a chunk holds whole transactions");
+
     let mut records = chunk.records();
     while records.len() > 0 {
         let prefetched = tree.prefetch_txns(records.clone());
+        assert!(prefetched > 0, "the replay makes progress");
         for record in records.by_ref().take(prefetched) {
             let entry = TxnEntry::decode(record).expect("the reader has decoded it before");
             tree.apply(&entry, None);

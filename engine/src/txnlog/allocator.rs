@@ -315,6 +315,8 @@ impl SegmentAllocator {
             self.was_early = self.used < Share::of(3, 4);
             match result {
                 Ok(segment) => {
+                    assert!(self.made.is_none(), "one segment is prepared at a time");
+                    assert!(segment.header.number < self.next, "only a requested segment is made");
                     self.made = Some(segment);
                     self.shortage = None;
                 }

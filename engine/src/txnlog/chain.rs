@@ -158,6 +158,8 @@ impl Chain {
             None => self.location,
         };
 
+        assert!(index >= previous_index, "the chain never returns to an earlier segment");
+
         let Some(segment) = segments.get(index).map(AsRef::as_ref) else { return Ok(None) };
         let Ok(batch) = segment.batch(at)? else { return Ok(None) };
         if BatchRef::before(&batch.header) != self.end {

@@ -79,6 +79,12 @@ impl FullSegments {
 
     /// Adds a segment of this run that ends with transaction `last`.
     pub(super) fn add(&mut self, number: u32, path: PathBuf, last: Zxid, extent: Extent) {
+        if let Some(previous) = self.retired.back() {
+            assert!(number > previous.number, "segments are filled in the order of their numbers");
+            assert_eq!(extent.after, Some(previous.last), "a segment begins where the previous one ends");
+        }
+        assert!(extent.after <= Some(last), "a segment does not end before it begins");
+
         self.retired.push_back(FullSegment { number, path, last, extent });
     }
 
@@ -143,6 +149,7 @@ impl FullSegments {
 
     /// Forgets segments that were handed over.
     pub(super) fn forget(&mut self, recycled: usize, deleted: usize) {
+        debug_assert!(recycled == 0 || deleted == self.inherited.len(), "the oldest segments leave first");
         self.retired.drain(..recycled);
         self.inherited.drain(..deleted);
     }

@@ -237,6 +237,8 @@ impl GroupCommit {
         if !self.sealed.is_empty() {
             return Some(Duration::ZERO);
         }
+
+        debug_assert_eq!(self.sealed_bytes, 0, "only sealed batches count as sealed bytes");
         self.open.as_ref().map(|open| open.since + self.delay)
     }
 
@@ -262,12 +264,17 @@ impl GroupCommit {
     /// Creates a mark: a batch without records that follows record `last`. It lets a forced segment rollover
     /// ([`super::Log::renew`]) start the new segment without waiting for the next transaction.
     pub fn mark(&mut self, last: Zxid) -> SealedBatch {
+        assert!(last <= self.last, "a mark follows a transaction that was appended");
         let buf = self.rest.take().unwrap_or_else(|| self.pool.take(self.min_free_bytes));
         self.finish(Batch::new(buf, last, last))
     }
 
     /// Returns a batch that could not be written yet. It stays the oldest.
     pub fn put_back(&mut self, batch: SealedBatch) {
+        if let Some(next) = self.sealed.front() {
+            assert!(batch.batch.first < next.batch.first, "a batch that is put back is the oldest");
+        }
+
         self.sealed_bytes += batch.padded;
         self.sealed.push_front(batch);
     }
@@ -275,6 +282,7 @@ impl GroupCommit {
     /// Seals the open batch, if there is one. A sealed batch is due at once, regardless of the delay.
     pub(super) fn seal(&mut self) {
         if let Some(open) = self.open.take() {
+            assert!(!open.batch.records.all.is_empty(), "only a mark has no records");
             let sealed = self.finish(open.batch);
             self.sealed_bytes += sealed.padded;
             self.sealed.push_back(sealed);
@@ -284,6 +292,7 @@ impl GroupCommit {
     /// Fills the last block with zeros, and keeps the rest of the memory for the next batch.
     fn finish(&mut self, mut batch: Batch) -> SealedBatch {
         let padded = self.block.round_up(batch.len);
+        assert!(padded <= batch.buf.len(), "a padded batch fits into its buffer");
         batch.buf.slice_mut(batch.len..padded).fill(0);
         if !mutation::is_on(Mutation::PaddingIsNotCharged) {
             self.uncharged += padded - batch.len;

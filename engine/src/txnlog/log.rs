@@ -391,11 +391,19 @@ impl<D: Disk> Log<D> {
 
     /// Hands a batch to the disk, at the end of the current segment, which has space for it.
     fn write(&mut self, batch: SealedBatch, now: Duration, mut each: impl FnMut(&PlacedBatch)) {
+        assert!(self.poisoned.is_none(), "nothing is written after a failed write");
+        assert!(self.in_flight.len() < self.depth, "the pipeline has room for another write");
+
         let synced_to = self.synced_to();
         let len = batch.padded_len();
         let current = self.current.as_mut().expect("there is a segment with room");
         let at = Position { segment: current.segment.header.number, offset: current.at };
+        assert!(at >= self.end, "a batch never overwrites an earlier one");
+        debug_assert!(len.is_multiple_of(current.segment.header.block.bytes()), "a batch fills whole blocks");
+
         let placed = batch.place(current.segment.header.salt, at, self.end, self.end_crc, synced_to);
+        assert_eq!(placed.header.prev_last, self.placed, "batches are written in order, without a gap");
+        assert_eq!(placed.bytes.len(), len, "a batch has the length that was reserved for it");
 
         self.end_crc = batch_crc(&placed.bytes);
         current.at += len as u32;
@@ -623,13 +631,36 @@ impl<D: Disk> Log<D> {
             self.write_failure = None;
         }
 
-        Ok(self.advance_durable())
+        let durable = self.advance_durable();
+        if cfg!(debug_assertions) {
+            self.check_invariants();
+        }
+        Ok(durable)
+    }
+
+    fn check_invariants(&self) {
+        assert!(self.durable <= self.placed, "only what was written is durable");
+        assert!(self.placed <= self.group.last(), "only what was appended is written");
+        assert!(self.in_flight.iter().is_sorted_by_key(|write| write.end), "the writes in flight are in log order");
+
+        let (last, end) =
+            self.in_flight.back().map_or((self.durable, self.durable_to), |write| (write.last, write.end));
+        assert_eq!(last, self.placed, "each written transaction is durable or in flight");
+        assert_eq!(end, self.end, "the log ends with its newest write");
+
+        if self.in_flight.iter().any(|write| write.state == WriteState::Refused) {
+            assert!(self.write_failure.is_some(), "a write that had no space is scheduled to be repeated");
+        }
+        if self.is_idle() {
+            assert_eq!(self.durable, self.group.last(), "an idle log has made every transaction durable");
+        }
     }
 
     /// Records the result of one write. Any failure other than a full disk poisons the log.
     fn on_completion(&mut self, completion: Completion, mut each: impl FnMut(Duration)) -> Result<(), StorageError> {
         let write = self.in_flight.iter_mut().find(|write| write.write.token == completion.token);
         let write = write.expect("a write completes once");
+        assert!(matches!(write.state, WriteState::Submitted | WriteState::Repeated), "the disk had this write");
 
         if let Err(source) = completion.result {
             let path = self.dir.join(file_name(write.end.segment));
@@ -657,10 +688,13 @@ impl<D: Disk> Log<D> {
 
     /// Moves the durable end up to the oldest incomplete write. Returns the new durable zxid if it moved.
     fn advance_durable(&mut self) -> Option<Durable> {
+        assert!(self.poisoned.is_none(), "nothing becomes durable after a failed write");
+
         let before = self.durable;
         while self.in_flight.front().is_some_and(|write| write.state == WriteState::Done) {
             let write = self.in_flight.pop_front().expect("looked at just now");
-            assert!(write.last >= self.durable && write.end > self.durable_to, "the durable end never decreases");
+            assert!(write.last >= self.durable, "the durable zxid never decreases");
+            assert!(write.end > self.durable_to, "each write advances the durable position");
             self.durable = write.last;
             self.durable_to = write.end;
             self.barrier.advance(write.end);

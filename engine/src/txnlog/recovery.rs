@@ -176,6 +176,10 @@ pub(crate) fn follow(
     recovered.torn = check_tail(&segments, chain.location(), recovered.last)?;
     recovered.unused = unused_segments(&segments, &recovered.used);
     recovered.next_segment = segments.last().map_or(1, |segment| segment.header().number + 1);
+
+    assert_eq!(recovered.used.len(), recovered.extents.len(), "each used segment has an extent");
+    assert_eq!(recovered.used.len() + recovered.unused.len(), segments.len(), "a segment is either used or unused");
+    assert!(recovered.records == 0 || recovered.log_last > from, "replayed transactions are newer than the snapshot");
     Ok(recovered)
 }
 
@@ -254,6 +258,10 @@ fn skip_corruption(
     let file = corrupt.path().to_owned();
 
     if let Some((next, header)) = first_behind(segments, stop, chain.end().at, last, from)? {
+        assert!(header.prev_last <= from, "corruption is skipped only if the snapshot covers it");
+        assert!(last <= from, "nothing was replayed before corruption that is skipped");
+        assert!(next.index >= stop.index, "recovery resumes behind the corruption");
+
         recovered.covered.push(Corruption { file, offset, why: why.to_owned() });
         chain.seek(next, &header);
         recovered.log_last = header.prev_last;
@@ -352,6 +360,12 @@ fn open_all(dir: &Path) -> Result<Opened, StorageError> {
         opened.segments.extend(part.segments);
         opened.firsts.extend(part.firsts);
         opened.corrupt_headers.extend(part.corrupt_headers);
+    }
+
+    assert_eq!(opened.segments.len(), found.len(), "each segment is opened once");
+    assert_eq!(opened.firsts.len(), found.len(), "each segment has an entry for its first batch");
+    for (index, _) in &opened.corrupt_headers {
+        assert!(opened.firsts[*index].is_none(), "no batch behind a corrupt header is trusted");
     }
     Ok(opened)
 }

@@ -29,6 +29,7 @@ impl ActionQueue {
 
     /// Keeps the packet of an [`Action::Deliver`] until the step has ended.
     pub(super) fn set_delivered(&mut self, link: LinkId, message: Message) {
+        debug_assert!(self.delivered.is_none(), "a delivered packet is handled before the next one");
         self.delivered = Some((link, message));
     }
 
@@ -70,6 +71,12 @@ impl ActionQueue {
 
     /// Takes the actions for the caller.
     pub(super) fn take(&mut self) -> Vec<Action> {
+        debug_assert_eq!(
+            self.has_unstored_membership,
+            self.for_caller.iter().any(|action| matches!(action, Action::StoreMembership(_))),
+            "a membership is unstored exactly while its action is queued"
+        );
+
         self.has_unstored_membership = false;
         std::mem::take(&mut self.for_caller)
     }

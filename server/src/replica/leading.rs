@@ -74,6 +74,7 @@ impl LeaderState {
 
     /// Queues the reply to a learner's revalidation until everything up to `zxid` is proposed.
     pub(super) fn defer_renewal(&mut self, zxid: Zxid, link: LinkId, reply: Message) {
+        debug_assert!(self.renewals.back().is_none_or(|last| last.zxid <= zxid), "revalidations wait in order");
         self.renewals.push_back(WaitingRenewal { zxid, link, reply });
     }
 
@@ -145,5 +146,6 @@ impl ClosedSessions {
         }
         self.ids.insert(id);
         self.by_time.push_back((now, id));
+        assert!(self.ids.len() <= self.by_time.len(), "each closed session is forgotten in time");
     }
 }

@@ -46,6 +46,7 @@ pub(super) struct Proposals {
 impl Proposals {
     /// Queues a transaction that was appended to the log.
     pub(super) fn push(&mut self, zxid: Zxid, from: TxnOrigin, reads: Option<ReadsWithWrite>, charge: usize) {
+        debug_assert!(self.queue.back().is_none_or(|newest| newest.zxid < zxid), "proposals are queued in order");
         self.total_charge += charge;
         self.queue.push_back(Proposal { zxid, from, record: Bytes::new(), reads, charge });
     }
@@ -63,6 +64,7 @@ impl Proposals {
     pub(super) fn attach_record(&mut self, zxid: Zxid, record: Bytes) {
         let proposal = &mut self.queue[self.with_record];
         assert!(proposal.zxid == zxid, "batches keep the order of the proposals");
+        debug_assert!(proposal.record.is_empty(), "a proposal gets its record once");
         proposal.record = record;
         self.with_record += 1;
     }
@@ -83,11 +85,17 @@ impl Proposals {
         assert!(self.with_record > 0, "committed transactions are in the log");
         self.with_record -= 1;
         self.total_charge -= proposal.charge;
+
+        debug_assert!(!proposal.record.is_empty(), "the proposals with a record are a prefix of the queue");
+        debug_assert!(!self.queue.is_empty() || self.total_charge == 0, "only queued proposals are charged");
         Some(proposal)
     }
 
     /// No client waits for a reply to these proposals any more, nor to the reads that it sent ahead of them.
     pub(super) fn detach_clients(&mut self) {
+        let charges = self.queue.iter().map(|proposal| proposal.charge);
+        debug_assert_eq!(self.total_charge, charges.sum::<usize>(), "the total is the sum of the charges");
+
         for proposal in &mut self.queue {
             proposal.from = TxnOrigin::Nobody;
             proposal.reads = None;

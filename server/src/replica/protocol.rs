@@ -41,7 +41,25 @@ impl Replica {
             }
             *self.actions.step_output() = actions;
         }
+
+        if cfg!(debug_assertions) {
+            self.check_role();
+        }
         result
+    }
+
+    /// Checks that the replica has followed the transitions of its peer.
+    fn check_role(&self) {
+        let leads = matches!(self.role, Role::Leading(_));
+        assert_eq!(leads, self.zab.leadership().is_some(), "the replica leads exactly while its peer does");
+
+        let link = if let Role::Following(following) = &self.role { Some(following.link()) } else { None };
+        assert_eq!(link, self.zab.learner().map(|(link, _)| link), "requests are forwarded on the link to the leader");
+
+        if self.serving {
+            assert!(self.zab.serves(), "the replica serves only while its peer does");
+            assert!(!self.is_read_only(), "a member with a quorum is not read-only");
+        }
     }
 
     fn act(&mut self, log: Option<&mut GroupCommit>, now: Duration, action: Action) {
@@ -66,7 +84,10 @@ impl Replica {
 
     /// Logs a proposal of the leader, and matches it with the request of a local client if there is one.
     fn append_proposal(&mut self, log: &mut GroupCommit, now: Duration, zxid: Zxid, record: &[u8]) {
+        debug_assert!(self.follows(), "only a learner logs the proposals of another member");
         let header = TxnHeader::peek(record).expect("the peer has checked the transaction");
+        debug_assert_eq!(header.zxid, zxid, "the peer has checked the zxid of the transaction");
+
         let request = match &mut self.role {
             Role::Following(following) => following.take_requesting_client(&header),
             _ => None,
@@ -136,6 +157,7 @@ impl Replica {
     }
 
     fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
+        debug_assert!(!self.serving, "clients are disconnected before a new role begins");
         let duration = self.stats.on_elected(now, state);
 
         // Alerts look for these words in the logs of Apache's servers.
@@ -239,6 +261,7 @@ impl Replica {
     /// Handles expired timers.
     pub fn tick(&mut self, now: Duration) {
         if self.read_only.begin_if_due(&self.zab, now) {
+            assert!(!self.serving, "read-only service begins only without a quorum");
             self.outbox.close_all(true);
             self.publish_features();
         }

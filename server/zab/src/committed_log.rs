@@ -63,6 +63,8 @@ impl CommittedLog {
             for (_, evicted) in self.entries.drain(..self.keep) {
                 self.bytes -= evicted.len();
             }
+            assert!(self.entries.len() >= self.keep, "eviction leaves the minimum number of transactions");
+            self.check_size();
         }
         while self.bytes > self.bytes_max
             && let Some((_, record)) = self.entries.pop_front()
@@ -76,6 +78,12 @@ impl CommittedLog {
         while let Some((_, record)) = self.entries.pop_back_if(|(zxid, _)| *zxid > upto) {
             self.bytes -= record.len();
         }
+        self.check_size();
+    }
+
+    fn check_size(&self) {
+        let sizes = self.entries.iter().map(|(_, record)| record.len());
+        debug_assert_eq!(self.bytes, sizes.sum::<usize>(), "the size is that of the records");
     }
 
     /// Removes everything, because another history replaces this one.

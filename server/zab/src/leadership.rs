@@ -21,6 +21,7 @@
 
 mod commit;
 mod early_commit;
+mod invariants;
 mod sending;
 
 pub use sending::SyncLimits;
@@ -393,6 +394,7 @@ impl Leadership {
             Phase::Alone => next_alone(self.ordered),
             _ => self.ordered.next().filter(|next| next.counter() <= most)?,
         };
+        debug_assert!(self.ordered.counter() > 0, "no transaction has the zxid of an epoch start");
         Some(self.ordered)
     }
 
@@ -415,6 +417,7 @@ impl Leadership {
         self.commit(out);
         self.acknowledge_to_followers(out);
         self.continue_pausing(out);
+        self.check_invariants();
     }
 
     /// Adds a learner that has connected.
@@ -458,6 +461,7 @@ impl Leadership {
             }
         }
         self.send_to_promised(out);
+        self.check_invariants();
     }
 
     /// Handles a packet from a learner. An invalid packet closes the link.
@@ -469,6 +473,7 @@ impl Leadership {
             self.learners.remove(&link);
             out.push(LeaderAction::Drop(link, why));
         }
+        self.check_invariants();
     }
 
     fn step(&mut self, link: LinkId, message: Message, out: &mut Vec<LeaderAction>) -> Result<(), String> {
@@ -576,6 +581,7 @@ impl Leadership {
 
     /// Counts the promise of a learner whose history has the epoch `current` and ends with `last`.
     fn count_promise(&mut self, link: LinkId, current: u32, last: Zxid) -> Result<(), String> {
+        assert_eq!(self.phase, Phase::Promising, "promises count only until a quorum has promised");
         let LearnerHandler { sid, votes, .. } = self.learners[&link];
 
         // The learner has a newer history. The members that elected this leader did not know of it.
@@ -645,6 +651,7 @@ impl Leadership {
     }
 
     fn leader_info(&self) -> Message {
+        assert_ne!(self.phase, Phase::Discovery, "the epoch is chosen before it is announced");
         let epoch = Zxid::new(self.epochs.accepted, 0);
         Message::with(PacketKind::LeaderInfo, epoch, PROTOCOL.to_be_bytes().to_vec())
     }
@@ -665,6 +672,7 @@ impl Leadership {
             newest = newest.max(version.epoch().min(EPOCH_MAX - 1));
         }
         let epoch = if mutation::is_on(Mutation::EpochsAreUsedAgain) { newest.max(1) } else { newest + 1 };
+        assert!(epoch >= self.epochs.accepted, "a leader keeps its own promise");
         out.push(LeaderAction::Promise(epoch));
         self.epochs.accepted = epoch;
         self.phase = Phase::Promising;
@@ -708,6 +716,8 @@ impl Leadership {
         if self.phase != Phase::Synchronization || !self.membership.is_quorum(has) {
             return;
         }
+
+        assert_eq!(self.durable, self.epochs.last, "the history is durable before its epoch is adopted");
 
         // Not earlier: as long as no quorum has its history, a standalone server that grows into an ensemble must be
         // known as such, or its new members do not count after an interruption.

@@ -25,6 +25,8 @@
 //!
 //! **Not here**: the link and its time-outs, the log, decoding snapshots, clients.
 
+mod invariants;
+
 use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, SERVE_FROM};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -259,6 +261,7 @@ impl Learner {
         if let Err(why) = self.step(message, out) {
             out.push(LearnerAction::Leave(why));
         }
+        self.check_invariants();
     }
 
     fn step(&mut self, message: Message, out: &mut Vec<LearnerAction>) -> Result<(), String> {
@@ -408,6 +411,7 @@ impl Learner {
     pub(crate) fn verified(&mut self, out: &mut Vec<LearnerAction>) {
         assert!(self.phase == Phase::Verifying, "a comparison was requested");
         self.acknowledge_history(out);
+        self.check_invariants();
     }
 
     /// The log is durable up to `durable`.
@@ -424,6 +428,7 @@ impl Learner {
             _ => {}
         }
         self.report_applicable(out);
+        self.check_invariants();
     }
 
     fn promise(&mut self, epoch: u32, out: &mut Vec<LearnerAction>) -> Result<(), String> {
@@ -469,6 +474,8 @@ impl Learner {
 
     /// The history now ends with `last`.
     fn begin_at(&mut self, last: Zxid) {
+        assert!(self.proposals.is_empty(), "the history is replaced before the first proposal");
+
         self.epochs.last = last;
         self.proposed = last;
         self.committed = last;
@@ -517,6 +524,7 @@ impl Learner {
 
     /// Commits what is durable both here and on the leader, which acknowledges only if the two are a quorum.
     fn commit_early(&mut self) {
+        debug_assert_eq!(self.phase, Phase::Broadcast, "only a synchronized follower commits early");
         let Some(leaders_ack) = self.leaders_ack else { return };
         let durable_on_both = leaders_ack.min(self.durable);
 
@@ -558,6 +566,8 @@ impl Learner {
     /// Acknowledges `NEWLEADER` if everything appended before it is durable. Before that, the learner adopts
     /// the epoch.
     fn acknowledge_history(&mut self, out: &mut Vec<LearnerAction>) {
+        assert!(matches!(self.phase, Phase::Flushing | Phase::Verifying), "NEWLEADER is acknowledged once");
+
         let is_late = self.history_end > self.durable;
         if is_late && !mutation::is_on(Mutation::HistoryIsAcknowledgedBeforeItIsDurable) {
             return;
@@ -585,6 +595,8 @@ impl Learner {
     }
 
     fn begin_broadcast(&mut self, out: &mut Vec<LearnerAction>) {
+        assert_eq!(self.phase, Phase::Waiting, "broadcast follows the acknowledgement of NEWLEADER");
+
         out.push(LearnerAction::UpToDate);
         // Apache's learners acknowledge the epoch a second time after `UPTODATE`, and Apache's leaders allow for
         // that.
@@ -598,6 +610,8 @@ impl Learner {
     }
 
     fn acknowledge(&mut self, out: &mut Vec<LearnerAction>) {
+        assert_eq!(self.phase, Phase::Broadcast, "no proposal is acknowledged before UPTODATE");
+
         for proposal in self.proposals.range_mut(self.acked_count..self.appended) {
             let skips_flush = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
             if proposal.zxid > self.durable && !skips_flush {
@@ -643,7 +657,8 @@ impl Learner {
     /// Drops proposals that are committed and durable.
     fn forget(&mut self, upto: Zxid) {
         while let Some(done) = self.proposals.pop_front_if(|proposal| proposal.zxid <= upto) {
-            assert!(done.bytes.is_none() && !done.to_ack, "committed proposals were logged and acknowledged");
+            assert!(done.bytes.is_none(), "an applicable proposal was logged");
+            assert!(!done.to_ack, "an applicable proposal was acknowledged");
             self.appended -= 1;
             self.acked_count -= 1;
             self.committed_count -= 1;

@@ -92,6 +92,8 @@ impl LogRangeWalk {
             None => self.begin(zxid)?,
             Some(_) => None,
         };
+        assert!(self.sync_mode.is_some(), "DIFF or TRUNC is chosen before a transaction is sent");
+
         self.at = zxid;
         self.sent += 1;
         Ok(Step { first, send: true })
@@ -133,6 +135,8 @@ impl LogRangeWalk {
     /// Chooses `DIFF` or `TRUNC`, unless the learner has begun already. `next` is the first transaction that it may
     /// lack.
     fn begin(&mut self, next: Zxid) -> Result<Option<Message>, String> {
+        assert_eq!(self.sent, 0, "no transaction precedes DIFF or TRUNC");
+
         let LogRange { have, newest, continues, .. } = self.log_range;
         // No log holds an epoch start.
         if self.at == have || have.counter() == 0 {
@@ -143,6 +147,7 @@ impl LogRangeWalk {
         // Same rule as in memory: the learner's last transaction was never committed. If the epochs differ,
         // the leader cannot tell where the learner's uncommitted tail begins.
         if !continues && self.has_read_any && self.at.counter() > 0 && next.epoch() == have.epoch() {
+            assert!(self.at < have, "TRUNC names a transaction before the last one of the learner");
             self.sync_mode = Some(Sync::Trunc { to: self.at });
             return Ok(Some(Message::about(PacketKind::Trunc, self.at)));
         }

@@ -73,6 +73,16 @@ pub fn is_on(mutation: Mutation) -> bool {
     ON.get() == Some(mutation)
 }
 
+/// Returns true if the state machines check their invariants after each step. They do not while a mutation is on, so
+/// that it tests the checks of the simulator or the model checker.
+pub(crate) fn checks_invariants() -> bool {
+    #[cfg(feature = "mutations")]
+    if ON.get().is_some() {
+        return false;
+    }
+    cfg!(debug_assertions)
+}
+
 /// Turns on one mutation in this thread, or turns it off with `None`.
 #[cfg(feature = "mutations")]
 pub fn set(mutation: Option<Mutation>) {

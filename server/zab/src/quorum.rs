@@ -49,6 +49,8 @@ impl AckTracker {
 
     /// The newest zxid that a quorum of `ensemble` has acknowledged.
     pub(crate) fn committed(&self, ensemble: &Ensemble) -> Zxid {
+        debug_assert!(ensemble.voters().all(|voter| self.acked.contains_key(&voter)), "all voters are tracked");
+
         let is_enough = mutation::is_on(Mutation::CommitsNeedNoQuorum);
         let has = |upto: Zxid| is_enough || ensemble.is_quorum(|voter| self.acked[&voter] >= upto);
         let committed = self.acked.values().copied().filter(|upto| has(*upto)).max();

@@ -52,6 +52,7 @@ pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clo
     let is_beginning = have.counter() == 0;
     let oldest = available.clone().next().unwrap_or(last);
     let newest = available.clone().next_back().unwrap_or(last);
+    debug_assert!(available.clone().is_sorted(), "the available transactions are in order");
 
     if have == last || mutation::is_on(Mutation::EveryoneGetsADiff) {
         return Sync::Diff { have };

@@ -76,7 +76,9 @@ impl Leadership {
 
     /// Sends the followers a transaction whose zxid was assigned. The log is about to write the same bytes.
     pub(crate) fn propose(&mut self, zxid: Zxid, record: Record, send: &mut impl FnMut(LinkId, Message)) {
-        assert!(zxid > self.proposed && zxid <= self.ordered, "{zxid} is proposed after {}", self.proposed);
+        assert!(zxid > self.proposed, "{zxid} is proposed after {}", self.proposed);
+        assert!(zxid <= self.ordered, "{zxid} is assigned before it is proposed");
+
         self.proposed = zxid;
         if self.phase == Phase::Alone {
             return;
@@ -85,9 +87,13 @@ impl Leadership {
             self.broadcast(zxid, &record, send);
         }
         self.outstanding.push_back((zxid, record));
+        self.check_invariants();
     }
 
     fn broadcast(&self, zxid: Zxid, record: &Record, send: &mut impl FnMut(LinkId, Message)) {
+        debug_assert_eq!(self.phase, Phase::Broadcast, "proposals are sent only in an established epoch");
+        debug_assert!(zxid <= self.proposed(), "no proposal overtakes a pending reconfiguration");
+
         for (link, learner) in &self.learners {
             if learner.stage >= Stage::Sent && !learner.is_observer {
                 send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone()));
@@ -135,6 +141,7 @@ impl Leadership {
         let zxid = next.version();
         let designated = if self.is_resigning { self.successor(next) } else { self.me };
         self.change_membership(self.membership.activated(next), out);
+        assert!(self.membership.pending().is_none(), "an activation completes the pending change");
         self.commit_upto(zxid, Some(designated), out);
 
         if Probe::LeaderHandsOver.hit_if(self.is_resigning) {
@@ -166,6 +173,7 @@ impl Leadership {
             return;
         }
         assert!(upto <= self.proposed, "only what was proposed is acknowledged");
+        assert!(self.is_established(), "nothing is committed before the epoch is established");
 
         self.committed = upto;
         while let Some((zxid, record)) = self.outstanding.pop_front_if(|(zxid, _)| *zxid <= upto) {
@@ -183,7 +191,9 @@ impl Leadership {
         designated: Option<ServerId>,
         out: &mut Vec<LeaderAction>,
     ) {
-        assert!(self.phase == Phase::Relaying && zxid > self.committed, "transactions are relayed in order");
+        assert_eq!(self.phase, Phase::Relaying, "only an observer master relays transactions");
+        assert!(zxid > self.committed, "transactions are relayed in order");
+
         self.ordered = zxid;
         self.proposed = zxid;
         self.committed = zxid;
@@ -192,10 +202,13 @@ impl Leadership {
         Probe::ChangeRelayed.hit_if(designated.is_some() && self.served().next().is_some());
         self.announce(zxid, &record, designated, out);
         self.continue_pausing(out);
+        self.check_invariants();
     }
 
     /// Tells the learners that a transaction is committed, and adds it to the history.
     fn announce(&mut self, zxid: Zxid, record: &Record, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
+        debug_assert!(zxid <= self.committed, "only a committed transaction is announced");
+
         for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent) {
             let message = match (learner.is_observer, designated.map(|leader| leader.0.to_be_bytes())) {
                 (false, None) => Message::about(PacketKind::Commit, zxid),

@@ -127,7 +127,10 @@ impl Leadership {
     /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may
     /// have to wait instead.
     pub(super) fn send_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        let LearnerHandler { have, sid, is_observer, .. } = self.learners[&link];
+        let LearnerHandler { have, sid, is_observer, stage, has_begun, .. } = self.learners[&link];
+        assert!(stage > Stage::Known, "a learner promises the epoch before it is synchronized");
+        assert!(!has_begun, "a synchronization does not begin again after a part was sent");
+
         // The learner may have acknowledged proposals on an earlier link. It now truncates them and is sent
         // them again.
         if !mutation::is_on(Mutation::AcknowledgementsOutliveTheirLink) {
@@ -159,6 +162,7 @@ impl Leadership {
             }
             (Sync::Snap, Some(log_range)) => {
                 Probe::SyncFromLog.hit();
+                assert!(log_range.upto <= self.durable, "only durable transactions are read from the log");
                 learner.stage = Stage::Streaming;
                 learner.streams_to = Some(log_range.upto);
                 out.push(LeaderAction::SendLogRange(link, log_range));
@@ -209,7 +213,10 @@ impl Leadership {
 
     /// Sends a learner that has begun the next range of the log, or the rest of what it lacks if little is left.
     fn send_next(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
-        let LearnerHandler { sid, have, .. } = self.learners[&link];
+        let LearnerHandler { sid, have, has_begun, streams_to, .. } = self.learners[&link];
+        assert!(has_begun, "only a synchronization that has begun is continued");
+        assert!(streams_to.is_none(), "a learner is sent one stream at a time");
+
         if self.has_in_memory_after(have) {
             return self.send_rest(link, have, out);
         }
@@ -240,6 +247,7 @@ impl Leadership {
     /// receivers of new proposals. This is one step, so no proposal is missed in between.
     fn send_rest(&mut self, link: LinkId, from: Zxid, out: &mut Vec<LeaderAction>) {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
+        assert!(learner.stage < Stage::Sent, "NEWLEADER is sent once on a link");
         learner.stage = Stage::Sent;
         learner.history_end = self.committed;
         let LearnerHandler { sid, is_observer, .. } = *learner;

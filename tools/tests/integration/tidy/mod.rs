@@ -34,3 +34,17 @@ fn the_source_tree_follows_its_rules() {
     }
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
 }
+
+/// Most invariants of the engine, ZAB and the replica are checked only by debug assertions.
+#[test]
+fn debug_assertions_are_off_only_in_the_test_tools() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let allowed = ["corral-lab.debug-assertions = false", "corral-sim.debug-assertions = false"];
+
+    for file in ["Cargo.toml", ".cargo/config.toml", ".ci/run", ".ci/full"] {
+        for line in fs::read_to_string(root.join(file)).unwrap().lines() {
+            let is_setting = line.contains("debug-assertions") || line.contains("DEBUG_ASSERTIONS");
+            assert!(!is_setting || line.contains("true") || allowed.contains(&line), "{file}: {line}");
+        }
+    }
+}
