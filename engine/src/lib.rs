@@ -63,6 +63,8 @@ pub mod error;
 pub mod histogram;
 pub mod mutation;
 #[doc(hidden)]
+pub mod shell;
+#[doc(hidden)]
 pub mod yielding;
 
 mod chunk;

@@ -9,6 +9,7 @@ use crate::prediction::{Depth, Server};
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{replace_file, sync_dir};
+use corral_engine::shell::quoted_path;
 use corral_server::conversion::apache::directory::LEVEL;
 use corral_server::conversion::error::ConversionError;
 use corral_server::conversion::export::{Export, members_reminder};
@@ -43,15 +44,15 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         refuse_inside(to, log_dir)?;
     }
     if Base::list(from).is_ok_and(|bases| !bases.is_empty()) {
-        let from = from.display();
+        let from = quoted_path(from);
         let why = format!("{from}: this is a backup; run `corral-tool restore {from} COPY` first, and export the copy");
         return Err(Failure::Usage(why));
     }
 
     let server = Server::locate(from, log_dir.as_deref())?;
     let Some(_hold) = server.files.hold()? else {
-        let from = from.display();
-        let to = to.display();
+        let from = quoted_path(from);
+        let to = quoted_path(to);
         return Err(Failure::Failed(format!(
             "{from}: a server is running here; stop it, or export a copy: `corral-tool backup {from} BACKUP`, `corral-tool \
              restore BACKUP COPY`, `corral-tool export COPY {to}`"

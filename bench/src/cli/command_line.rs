@@ -5,6 +5,8 @@
 //!
 //! **Not here**: the options.
 
+use corral_engine::shell::quoted;
+
 const SECRET_OPTIONS: [&str; 2] = ["--auth", "--coordinate-auth"];
 
 /// The command line of this process. `seed` is the one that the run used, if it used one.
@@ -35,15 +37,6 @@ fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
         line.push(format!("--seed {seed}"));
     }
     line.join(" ")
-}
-
-/// The argument as a shell needs it.
-pub(crate) fn quoted(argument: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-    if !argument.is_empty() && argument.chars().all(is_plain) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

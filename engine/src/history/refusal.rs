@@ -5,6 +5,7 @@
 
 use super::identity::{self, Identity};
 use crate::error::{Corruption, StorageError};
+use crate::shell::quoted_path;
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
 use std::path::PathBuf;
@@ -156,8 +157,8 @@ impl Reason {
             }
             Reason::LogNotMoved { old_log, log_home, .. } => format!(
                 "Move the log and restart the server, whose user must own the new directory: mkdir -p {1} && mv {0} {1}",
-                old_log.display(),
-                log_home.display()
+                quoted_path(old_log),
+                quoted_path(log_home)
             ),
             Reason::StaleLog { log_home } => format!(
                 "Set dataLogDir={}; if you have moved the current log here, delete corral.lock in dataDir",

@@ -18,6 +18,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::{from_backup, identity};
+use corral_engine::shell::quoted_path;
 use corral_proto::Zxid;
 use corral_server::conversion::summary;
 use std::fs::{File, TryLockError};
@@ -110,7 +111,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
              `corral-tool restore {} NEW_DIR --zxid {last}{}{}`",
-            from.display(),
+            quoted_path(from),
             if *new_cluster_id { " --new-cluster-id" } else { "" },
             if *allow_incomplete { " --allow-incomplete" } else { "" }
         ));

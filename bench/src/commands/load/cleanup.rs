@@ -6,8 +6,8 @@
 
 use super::claim::{self, Inventory};
 use super::options::LoadOptions;
-use crate::cli::command_line::quoted;
 use crate::cli::output;
+use corral_engine::shell::quoted;
 use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
 use corral_measure::load::progress::Progress;
 use corral_measure::load::setup::SetupError;
