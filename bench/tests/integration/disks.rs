@@ -1,6 +1,8 @@
 //! Runs `corral-bench disks` as users do: with real server processes on real directories, also when it is
 //! interrupted or killed.
 
+use corral_engine::disk::durability::Durability;
+use corral_engine::disk::{LogIo, WriteMode};
 use corral_testkit::bench::{finish, servers_below};
 use corral_testkit::{Process, WAIT_MAX, eventually_within, signal, temp_dir, wait_until};
 use serde_json::Value;
@@ -43,6 +45,11 @@ fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
     (table, report)
 }
 
+/// The build directory, too, may be in memory, and then nothing in it can win.
+fn is_durable(dir: &Path) -> bool {
+    Durability::of(dir).volatile.is_none()
+}
+
 fn list<'a>(report: &'a Value, name: &str) -> &'a [Value] {
     report[name].as_array().unwrap()
 }
@@ -64,14 +71,18 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     assert_eq!(failures.len(), 2, "{failures:?}");
     assert!(failures.iter().all(|failure| failure["why"].as_str().unwrap().contains("in use")), "{failures:?}");
     let single = list(&report, "tables").iter().find(|table| table["load"] == "1x1").unwrap();
-    let winner = &report["cells"][single["winner"].as_u64().unwrap() as usize];
-    assert!(winner["why_not_durable"].is_null(), "{winner}");
-    assert!(winner["settings"][1] == "log.sync=fdatasync", "{winner}");
-    let row = list(single, "rows").iter().find(|row| row["cell"] == single["winner"]).unwrap();
+    let cell = |row: &Value| &report["cells"][row["cell"].as_u64().unwrap() as usize];
+    let row = list(single, "rows").iter().find(|row| cell(row)["settings"][1] == "log.sync=fdatasync").unwrap();
     assert_eq!(list(&row["rounds"], "p50_us").len(), 2);
     assert!(row["to_floor"].as_f64().unwrap() > 0.0);
-    for part in ["\n  pwrite/fdatasync", "! pwrite/none", "failed ", "\nresult     4x8: "] {
-        assert!(table.contains(part), "{part} is not in\n{table}");
+
+    let durable = is_durable(logs.path());
+    assert_eq!(cell(row)["why_not_durable"].is_null(), durable, "{table}");
+    assert_eq!(single["winner"].as_u64(), row["cell"].as_u64().filter(|_| durable), "{table}");
+    for (part, expected) in
+        [("\n  pwrite/fdatasync", durable), ("\nresult     4x8: ", durable), ("! pwrite/none", true), ("failed ", true)]
+    {
+        assert_eq!(table.contains(part), expected, "{part} in\n{table}");
     }
     assert_eq!((left_in(logs.path()).len(), left_in(data.path()).len()), (0, 0));
 }
@@ -129,7 +140,8 @@ fn the_production_mix_runs_on_the_deep_tree() {
 }
 
 #[test]
-fn snapshots_of_a_tiny_tree_give_no_verdict() {
+#[ignore = "only a durable disk gets a verdict; .ci/run runs it"]
+fn on_a_disk_snapshots_of_a_tiny_tree_give_no_verdict() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "10", "--noise", "snapshots"];
     let (table, report) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
@@ -178,11 +190,13 @@ fn a_directory_in_memory_never_wins() {
     let dirs = ["--log-dir", dir.path().to_str().unwrap(), "--log-dir", memory.to_str().unwrap()];
     let modes = ["--log-io", "uring-direct,pwrite", "--log-sync", "fdatasync", "--rounds", "1"];
     let (table, report) = compare(dir.path(), &[&dirs[..], &modes].concat());
-    let winner = report["tables"][0]["winner"].as_u64().unwrap() as usize;
-    assert_eq!(report["cells"][winner]["log_dirs"][0], dirs[1], "{table}");
+    let winner = report["tables"][0]["winner"].as_u64();
+    let winning_dir = winner.map(|cell| report["cells"][cell as usize]["log_dirs"][0].as_str().unwrap());
+    assert_eq!(winning_dir, is_durable(dir.path()).then_some(dirs[1]), "{table}");
     assert!(table.contains("! pwrite/fdatasync in B"), "{table}");
     assert!(table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
-    assert!(table.contains("skipped the modes that need O_DIRECT, which does not work in /dev/shm"), "{table}");
+    let missing = WriteMode::missing_feature(memory, LogIo::UringDirect).expect("tmpfs has no direct I/O");
+    assert!(table.contains(&format!("skipped the modes that need {missing}")), "{table}");
     assert_eq!(report["failures"], serde_json::json!([]));
 }
 
@@ -242,7 +256,8 @@ fn an_interrupt_leaves_no_server_and_no_directory() {
 }
 
 #[test]
-fn an_interrupt_after_the_first_verdict_has_a_report() {
+#[ignore = "only a durable disk gets a verdict; .ci/run runs it"]
+fn on_a_disk_an_interrupt_after_the_first_verdict_has_a_report() {
     let dir = temp_dir();
     let options = ["--log-io", "pwrite", "--duration", "200ms", "--warmup", "10ms", "--rounds", "1000", "--no-html"];
     let mut run = Process::spawn(&mut disks(dir.path(), &options));

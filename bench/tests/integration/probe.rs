@@ -19,7 +19,8 @@ fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn the_exit_code_says_whether_a_disk_is_good_enough() {
+#[ignore = "only a durable disk gets a verdict; .ci/run runs it"]
+fn on_a_disk_the_exit_code_says_whether_it_is_good_enough() {
     let dir = temp_dir();
     // No disk needs an hour, and none can do it in a nanosecond.
     for (options, fits, words) in [

@@ -19,7 +19,8 @@ fn without_a_command_five_lines_say_what_to_type() {
 }
 
 #[test]
-fn a_comparison_of_disks_is_a_row_of_a_table() {
+#[ignore = "only a durable disk gets a verdict; .ci/run runs it"]
+fn on_a_disk_a_comparison_is_a_row_of_a_table() {
     let dir = temp_dir();
     let options = "--log-io pwrite --log-sync dsync --rounds 1 --duration 200ms --warmup 10ms --load 1x1 --no-html";
     let ran = run(dir.path(), &format!("disks {options} --json disks.json"));

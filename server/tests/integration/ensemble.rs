@@ -13,7 +13,7 @@ use corral_testkit::ensemble::{Ensemble, Implementation, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::sockets::has_connection;
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, overwrite, segments, set, wait_until};
+use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, is_logged, overwrite, segments, set, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -617,13 +617,15 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
         let promised = writers.finish();
         let leader = ensemble.leader();
         let mut client = connect(&[ensemble.address(leader)]);
+        let mut fillers = (0..).map(|number| format!("/filling-{number:05}"));
         let (segment, before) = eventually("the segment has room for the write", || {
+            // The followers can commit a write before the leader has logged it.
+            let path = fillers.next().unwrap();
+            create(&mut client, &path, b"").unwrap();
+            wait_until("the leader has logged all writes", || is_logged(ensemble.dir(leader), path.as_bytes()));
+
             let (segment, end) = ensemble.end_of_log(leader);
-            if end + 100_000 < segment.metadata().unwrap().len() {
-                return Some((segment, end));
-            }
-            create(&mut client, &format!("/filling-{end}"), b"").unwrap();
-            None
+            (end + 100_000 < segment.metadata().unwrap().len()).then_some((segment, end))
         });
         for id in (1..=3).filter(|id| *id != leader) {
             ensemble.pause(id);

@@ -46,7 +46,8 @@ fn bytes_each(server: &Server, what: &str, count: usize, add: impl FnOnce()) -> 
 }
 
 #[test]
-fn an_idle_connection_takes_less_than_4_kib() {
+#[ignore = "needs more than 1,024 descriptors; .ci/run runs it"]
+fn in_a_crowd_an_idle_connection_takes_less_than_4_kib() {
     idle_connections(1_000);
 }
 
@@ -69,7 +70,8 @@ fn idle_connections(count: usize) {
 
 /// Regression: each kept the buffers of its largest reply and its longest pipeline, 80 kB.
 #[test]
-fn idle_connections_return_their_buffers() {
+#[ignore = "needs more than 1,024 descriptors; .ci/run runs it"]
+fn in_a_crowd_idle_connections_return_their_buffers() {
     let dir = temp_dir();
     let server = server(dir.path());
     create(&mut server.client(), "/config", &[7; 30_000]).unwrap();

@@ -112,7 +112,7 @@ fn the_members_in_the_manifest_match_its_pods_and_ports() {
     let set = stateful_set();
     let container = container();
     let config = pod_config();
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let dir = temp_dir();
     let members: Vec<&str> = config.lines().filter(|line| line.starts_with("server.")).collect();
     let service = set["serviceName"].as_str().unwrap();
     let expected =
@@ -121,7 +121,8 @@ fn the_members_in_the_manifest_match_its_pods_and_ports() {
 
     std::fs::write(dir.path().join("zoo.cfg"), config).unwrap();
     std::fs::write(dir.path().join("myid"), "1").unwrap();
-    assert_valid(&dir.path().join("zoo.cfg"), &[format!("dataDir={}", dir.path().display())]);
+    let directories = ["dataDir", "dataLogDir"].map(|key| format!("{key}={}", dir.path().display()));
+    assert_valid(&dir.path().join("zoo.cfg"), &directories);
 
     let ports = |list: &Yaml, key: &str| {
         list.as_vec().unwrap().iter().map(|port| port[key].as_i64().unwrap()).collect::<Vec<_>>()

@@ -7,7 +7,7 @@ use corral_proto::response::Response;
 use corral_proto::{Acl, ErrorCode};
 use corral_testkit::sasl::{bobs_sections, log_in, write_jaas};
 use corral_testkit::tls::who_am_i;
-use corral_testkit::{Server, create, eventually, get, high_water_mib, run_to_end, temp_dir};
+use corral_testkit::{Server, create, eventually, get, high_water_mib, plain_temp_dir, run_to_end, temp_dir};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -38,14 +38,15 @@ fn a_login_is_an_identity_for_access_lists() {
 /// An existing installation names the file, and demands logins, only in the flags of Java.
 #[test]
 fn the_users_of_a_java_server_are_taken_over() {
-    let dir = temp_dir();
+    let data = temp_dir();
+    let dir = plain_temp_dir();
     let at = |name: &str| dir.path().join(name);
     write_jaas(dir.path(), &bobs_sections());
     let flags = "export SERVER_JVMFLAGS=\"$SERVER_JVMFLAGS -Djava.security.auth.login.config=$ZOOCFGDIR/jaas.conf\"\n\
                  CLIENT_JVMFLAGS=-Djava.security.auth.login.config=/client.conf\n";
     std::fs::write(at("java.env"), flags).unwrap();
     let settings = "clientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false";
-    std::fs::write(at("zoo.cfg"), format!("dataDir={}\n{settings}\n", at("data").display())).unwrap();
+    std::fs::write(at("zoo.cfg"), format!("dataDir={}\n{settings}\n", data.path().display())).unwrap();
     let program = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
         command.arg("--config").arg(at("zoo.cfg")).stdin(Stdio::null()).stdout(Stdio::piped());

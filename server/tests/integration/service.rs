@@ -6,7 +6,7 @@
 use crate::refused_starts::without_data_report;
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::three_members;
-use corral_testkit::{Server, WAIT_MAX, command, create, eventually, signal, temp_dir, wait};
+use corral_testkit::{Server, WAIT_MAX, command, create, eventually, plain_temp_dir, signal, temp_dir, wait};
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -52,8 +52,7 @@ fn names_that_cannot_be_resolved_are_waited_for() {
 #[test]
 fn systemd_learns_that_the_server_is_ready_and_alive() {
     let dir = temp_dir();
-    // The address of a socket has at most 107 bytes, which a path in the build directory may exceed.
-    let socket_dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let socket_dir = plain_temp_dir();
     let path = socket_dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(WAIT_MAX)).unwrap();

@@ -42,6 +42,12 @@ pub fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir_in(temp_root()).expect("the build directory is writable")
 }
 
+/// A directory for a few small files, whose path is short and has no spaces. The address of a Unix socket has at most
+/// 107 bytes, and Java's flags are split at spaces.
+pub fn plain_temp_dir() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").expect("/dev/shm is writable")
+}
+
 /// The segments of a server's log, oldest first.
 pub fn segments(dir: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> = std::fs::read_dir(dir.join("corral-log"))

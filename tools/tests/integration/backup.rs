@@ -16,7 +16,7 @@ use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{StopGuard, temp_dir, wait_until};
+use corral_testkit::{StopGuard, build_dir, succeed, temp_dir, wait_until};
 use corral_tools::backup::manifest::Manifest;
 use corral_tools::log::writer::Writer;
 use std::fs;
@@ -36,7 +36,7 @@ fn tool(arguments: &[&str], paths: &[&Path]) -> Run {
 fn start(dir: &Path, retained: usize) -> Embedded {
     let retained = format!("autopurge.snapRetainCount={retained}");
     let settings = ["snapCount=300", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
-    Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings }).unwrap()
+    common::embedded(EmbeddedOptions { dir: dir.to_owned(), settings })
 }
 
 /// Writes to the server while `during` runs. That gets a function which waits for this many more writes.
@@ -217,7 +217,11 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     let server = start(&data, 3);
     under_load(&server, |more| {
         for _ in 0..3 {
-            more(4000);
+            more(100);
+            let segments = || segment::list(&data.join("corral-log")).unwrap();
+            let (newest, _) = segments().pop().unwrap();
+            wait_until("the server has deleted these segments", || segments()[0].0 > newest);
+
             let run = tool(&["backup"], &[&data, &backup]);
             assert!(run.code == Some(0), "{run:?}");
             assert!(run.out.contains("a complete copy"), "{run:?}");
@@ -258,7 +262,7 @@ fn backup(data: &Path, backup: &Path) -> Run {
 /// Makes a log of several segments, and records its end.
 fn write_some(data: &Path) {
     let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3"].map(str::to_owned).to_vec();
-    let server = Embedded::start(&EmbeddedOptions { dir: data.to_owned(), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: data.to_owned(), settings });
     under_load(&server, |more| more(200));
     server.stop().unwrap();
 }
@@ -450,7 +454,7 @@ fn only_the_log_that_the_server_writes_is_copied() {
     copy_dir(&data.join("corral-log"), &fast.join("corral-log"));
     fs::copy(data.join("corral-identity"), fast.join("corral-identity")).unwrap();
     let settings = vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned()];
-    let server = Embedded::start(&EmbeddedOptions { dir: data.clone(), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
     under_load(&server, |more| more(100));
     let copied = backup(&data, &copies).expect_success();
     server.stop().unwrap();
@@ -566,7 +570,7 @@ fn a_long_log_is_copied_with_few_open_files() {
     let dir = temp_dir();
     let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
     let settings = ["preAllocSize=64", "log.sync=none"].map(str::to_owned).to_vec();
-    let server = Embedded::start(&EmbeddedOptions { dir: data.clone(), settings }).unwrap();
+    let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
     under_load(&server, |more| {
         while segments(&data).len() < 50 {
             more(100);
@@ -662,16 +666,15 @@ fn a_backup_of_an_earlier_version_is_continued() {
 #[test]
 fn what_an_export_says_about_a_running_server_and_a_backup_works() {
     let dir = temp_dir();
-    let [data, copies, copy, new] = ["data", "backup", "copy", "new"].map(|name| dir.path().join(name));
+    let [data, copies, new] = ["Bob's data", "BACKUP", "new data"].map(|name| dir.path().join(name));
     let server = start(&data, 3);
     under_load(&server, |more| more(10));
     let run = tool(&["export"], &[&data, &new]);
-    let stderr = run.expect_exit(1).replace("BACKUP", copies.to_str().unwrap()).replace("COPY", copy.to_str().unwrap());
+    let stderr = run.expect_exit(1);
     let commands: Vec<&str> = stderr.split('`').skip(1).step_by(2).collect();
     assert_eq!(commands.len(), 3, "{stderr}");
     for command in commands {
-        let words: Vec<&str> = command.strip_prefix("corral-tool ").unwrap().split(' ').collect();
-        tool(&words, &[]).expect_success();
+        succeed(Command::new("/bin/sh").args(["-c", command]).env("PATH", build_dir()).current_dir(&dir));
     }
     server.stop().unwrap();
     assert!(new.join("version-2").is_dir());

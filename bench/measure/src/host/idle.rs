@@ -102,7 +102,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_writes_of_a_process_are_seen() {
+    #[ignore = "the kernel counts only writes to a disk; .ci/run runs it"]
+    fn on_a_disk_the_writes_of_a_process_are_seen() {
         let dir = corral_testkit::temp_dir();
         let me = std::process::id();
         // Other tests of this process may make a thread wait for the disk.

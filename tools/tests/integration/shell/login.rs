@@ -4,7 +4,7 @@ use crate::common;
 use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::shell;
-use corral_testkit::temp_dir;
+use corral_testkit::{plain_temp_dir, temp_dir};
 use std::fs::{self};
 
 const USERS: &str = "\
@@ -15,12 +15,13 @@ Eve { org.apache.zookeeper.server.auth.DigestLoginModule required username=\"bob
 
 #[test]
 fn passwords_are_taken_from_a_jaas_file() {
-    let dir = temp_dir();
+    let data = temp_dir();
+    let dir = plain_temp_dir();
     let [jaas, file] = ["jaas.conf", "client.cfg"].map(|name| dir.path().join(name));
     fs::write(&jaas, USERS).unwrap();
     let named = format!("java.security.auth.login.config={}", jaas.display());
     let settings = vec![format!("sasl.jaasFile={}", jaas.display())];
-    let server = common::embedded(EmbeddedOptions { dir: dir.path().join("data"), settings });
+    let server = common::embedded(EmbeddedOptions { dir: data.path().to_owned(), settings });
     let address = server.address().to_string();
     let bob = "Auth scheme: User\nip: 127.0.0.1\nsasl: bob\n";
     let by_flags = |flags: &str| run(shell(&address, &["whoami"]).env("JVMFLAGS", flags));
