@@ -1,6 +1,7 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
+use crate::refused_starts::without_data_report;
 use corral_engine::disk::files::real;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
@@ -159,7 +160,8 @@ fn a_log_moves_to_a_disk_of_its_own() {
         assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success(), "{command}");
         for _ in 0..2 {
             let server = dirs.start_with(&settings);
-            assert!(!server.log_text().contains("loss"), "{}", server.log_text());
+            let log = without_data_report(server.log_text().as_bytes());
+            assert!(!log.contains("loss"), "{log}");
             assert!(get(&mut connect(&[server.address]), "/a").is_some());
             server.kill();
         }

@@ -20,10 +20,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+fn released() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/tests/released")
+}
+
 /// The directories of all released versions.
 fn versions() -> Vec<PathBuf> {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/tests/released");
-    let versions: Vec<_> = fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let versions: Vec<_> = fs::read_dir(released()).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(versions.len() >= 6, "{versions:?}");
     versions
 }
@@ -103,10 +106,11 @@ fn the_files_of_a_server_open_whole() {
     }
 }
 
-/// Regression: the server and the tools refused a copied log that an earlier release had served.
+/// Regression: the server and the tools refused a copied log that 0.1.0 had served. Later releases refuse such a log
+/// themselves, so it cannot be in their data.
 #[test]
 fn a_log_that_was_copied_before_the_upgrade_opens() {
-    for version in versions() {
+    for version in ["26987e6", "35c08be", "78ce20e", "81c6491", "ffe0050"].map(|commit| released().join(commit)) {
         let dir = temp_dir();
         let nodes = unpack(&version, "stopped", dir.path());
         let data_dir = dir.path().join("data");

@@ -6,6 +6,7 @@ use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{DataLayout, from_backup, quarantine, restore};
+use corral_engine::shell::quoted_path;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
@@ -204,7 +205,7 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     let run = tool(&["restore"], &[&backup, &new]);
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.lines().count() == 1, "{run:?}");
-    let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", backup.display());
+    let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", quoted_path(&backup));
     assert!(run.err.contains("stop all members"), "{run:?}");
     assert!(run.err.contains(&command), "{run:?}");
     assert_eq!(from_backup::read(&new), Some(Zxid::new(2, 2)), "the server says it, too");

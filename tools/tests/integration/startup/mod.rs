@@ -23,6 +23,7 @@ mod oracle;
 mod properties;
 
 use base::{Base, Shape};
+use corral_engine::disk::filesystem::free_bytes;
 use faults::Fault;
 use image::Image;
 use parking_lot::Mutex;
@@ -31,7 +32,9 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The threads mostly wait for processes.
-const THREADS: usize = 4;
+const THREADS_MAX: u64 = 4;
+/// The space that a thread needs in `/dev/shm`, of which a container has 64 MiB.
+const BYTES_PER_THREAD: u64 = 24 << 20;
 
 /// The share of the cases in which a loss may be excused.
 const EXCUSED_PERCENT_MAX: usize = 3;
@@ -61,10 +64,11 @@ fn check(scope: Scope) {
     let only = std::env::var("CORRAL_STARTUP_CASE").ok();
     let campaign = Campaign { scope, seed, only, counts: Mutex::default() };
 
+    let free = free_bytes("/dev/shm".as_ref()).unwrap().unwrap_or(u64::MAX);
     let shapes = Mutex::new(Shape::all().into_iter());
     let next_shape = || shapes.lock().next();
     std::thread::scope(|threads| {
-        for _ in 0..THREADS {
+        for _ in 0..(free / BYTES_PER_THREAD).clamp(1, THREADS_MAX) {
             threads.spawn(|| {
                 while let Some(shape) = next_shape() {
                     campaign.check_shape(shape);
