@@ -216,6 +216,8 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
     let _ = dir.lock();
     match Identity::read(to)? {
         None => {
+            // A first backup that was killed here leaves this file.
+            let _ = std::fs::remove_file(to.join(identity::FILE).with_extension("new"));
             writer::prepare(to)?;
             identity.write(&RealFiles, to)?;
         }

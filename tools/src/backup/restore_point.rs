@@ -74,7 +74,10 @@ pub(super) fn find(
         Target::Upto(zxid) => find_zxid(bases, Some(zxid), verifier, warn),
         Target::At(time_ms) => find_time(bases, time_ms, verifier, warn),
     }?;
-    found.map_err(|why| Failure::Failed(format!("{}: {why}", backup.display())))
+    let point = found.map_err(|why| Failure::Failed(format!("{}: {why}", backup.display())))?;
+
+    verifier.check_older(backup, &point.base, warn)?;
+    Ok(point)
 }
 
 /// Looks for a transaction, by default the last one. Returns a message if there is none.

@@ -1,6 +1,7 @@
 //! Checks a backup against its manifest during a restore.
 //!
-//! **Invariant**: damage fails the restore, or with `--allow-incomplete` is a warning. It is never silent.
+//! **Invariant**: damage in a base that the restore reads fails it, or with `--allow-incomplete` is a warning. A file
+//! that is missing from an older base is a warning.
 
 use super::base::Base;
 use super::manifest::Manifest;
@@ -41,6 +42,18 @@ impl Verifier {
         }
 
         warn(&format!("{why}; restoring the intact part of this incomplete backup"));
+        Ok(())
+    }
+
+    /// Warns of the restore points before the base `used` that this copy has lost.
+    pub(super) fn check_older(&self, backup: &Path, used: &Base, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+        let bases = Base::list(backup)?;
+        for base in bases.iter().skip_while(|base| base.dir != used.dir).skip(1) {
+            let damage = self.manifest.missing_from(base).unwrap_or_else(|failure| Some(failure.to_string()));
+            if let Some(why) = damage {
+                warn(&format!("{why}; this restore does not need it, but an earlier restore point does"));
+            }
+        }
         Ok(())
     }
 

@@ -187,7 +187,18 @@ fn a_base_that_has_lost_a_segment_is_not_continued() {
     fs::remove_file(file(&rig.backup.join(FIRST_BASE).join("corral-log"), 1)).unwrap();
 
     assert!(rig.back_up().expect_exit(0).contains("is missing; starting a new base backup"));
-    assert!(rig.restore().expect_success().contains("up to transaction 0xa"));
+    assert!(rig.restore().expect_exit(0).contains("is missing; this restore does not need it"));
+    assert_eq!(from_backup::read(&rig.new), Some(Zxid(10)));
+}
+
+#[test]
+fn a_first_backup_that_was_killed_does_not_block_the_next() {
+    let rig = Rig::new();
+    fs::create_dir_all(&rig.backup).unwrap();
+    fs::write(rig.backup.join("corral-identity.new"), "").unwrap();
+
+    rig.upload_up_to(10);
+    rig.assert_complete(10);
 }
 
 #[test]

@@ -162,7 +162,8 @@ fn a_base_without_its_snapshot_is_neither_restored_nor_continued() {
     fs::remove_file(snapshots.join(snapshot::file_name(Zxid(5)))).unwrap();
     assert!(rig.restore().expect_exit(1).contains("the snapshot of this base is missing"));
     assert!(rig.back_up().out.contains("a complete copy"));
-    assert!(rig.restore().expect_success().contains("up to transaction 0x5"));
+    assert!(rig.restore().expect_exit(0).contains("this restore does not need it"));
+    assert_eq!(from_backup::read(&rig.new), Some(Zxid(5)));
 }
 
 #[test]
