@@ -24,7 +24,7 @@ pub fn load(config: &Config) -> Result<SessionPasswords, String> {
     };
 
     let list = if key == PATH_KEY {
-        read(value).map_err(|error| format!("{origin}: {key}: {value:?} cannot be read: {error}"))?
+        read(value).map_err(|error| format!("{origin}: {key}: the file cannot be read: {error}"))?
     } else {
         value.clone()
     };

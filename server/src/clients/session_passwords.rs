@@ -35,8 +35,12 @@ impl Key {
         if entry == PUBLIC {
             return Ok(Key::Public);
         }
-        if entry.contains(|c: char| !c.is_ascii_graphic() || c == '"' || c == '\'') {
-            return Err("contains a space, a quote, or a character that is not printable ASCII".to_owned());
+        // A path, a placeholder or a list with other separators must not become a secret that can be guessed.
+        if entry.starts_with('/') {
+            return Err("begins with a slash, like a path for sessionPassword.secretsPath".to_owned());
+        }
+        if entry.contains(|c: char| !c.is_ascii_alphanumeric() && !"+/=_-".contains(c)) {
+            return Err("contains a character other than letters, digits and +/=_-".to_owned());
         }
         if entry.len() < SECRET_CHARS_MIN {
             return Err(format!("has fewer than {SECRET_CHARS_MIN} characters"));
@@ -83,6 +87,10 @@ impl SessionPasswords {
     /// # Errors
     /// What is wrong with the list, without its text.
     pub fn parse(text: &str) -> Result<SessionPasswords, String> {
+        if text.ends_with(',') {
+            return Err("the list ends with a comma, so a space or a line break may have cut it off".to_owned());
+        }
+
         let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let entries = lines.flat_map(|line| line.split(',')).map(str::trim).filter(|entry| !entry.is_empty());
 
@@ -186,10 +194,14 @@ mod tests {
     #[test]
     fn an_invalid_list_is_explained_without_its_text() {
         for (list, expected) in [
-            ("# SECRET\n,", "the list is empty"),
+            ("# SECRET\n", "the list is empty"),
             ("SECRET,Public", "entry 2 has fewer than 32 characters"),
-            ("SECRET public", "entry 1 contains a space"),
-            ("\"SECRET\"", "entry 1 contains a space, a quote"),
+            ("SECRET public", "entry 1 contains a character"),
+            ("\"SECRET\"", "entry 1 contains a character"),
+            ("SECRET;SECRET", "entry 1 contains a character"),
+            ("${SECRET}", "entry 1 contains a character"),
+            ("/etc/SECRET", "entry 1 begins with a slash"),
+            ("SECRET,", "the list ends with a comma"),
             ("SECRET,SECRET,SECRET,SECRET,SECRET", "the list has more than 4 entries"),
         ] {
             let error = SessionPasswords::parse(&list.replace("SECRET", SECRET)).err().unwrap();

@@ -16,17 +16,30 @@ use super::{Environment, Setting, keys};
 pub(crate) const IMAGE_VARIABLE: &str = "CORRAL_IMAGE";
 /// Parts of a key, in lower case, that suggest a security setting.
 const SECURITY_WORDS: &str = "ssl tls auth acl secur sasl jaas kerberos passw cert super audit whitelist allowlist";
+const SECRETS_KEY: &str = "sessionPassword.secrets";
 
 /// Removes the unknown keys that need not stop the server. Returns a warning for each.
 pub(super) fn drop_harmless(settings: &mut Vec<Setting>, environment: &Environment) -> Vec<String> {
     let mut warnings = Vec::new();
-    for setting in std::mem::take(settings) {
+    for mut setting in std::mem::take(settings) {
+        if settings.last().is_some_and(|previous| continues_secrets(previous, &setting)) {
+            setting.key = format!("{SECRETS_KEY}, continued on another line");
+        }
+
         match warning_if_harmless(&setting, environment) {
             Some(warning) => warnings.push(warning),
             None => settings.push(setting),
         }
     }
     warnings
+}
+
+/// Returns true if the key of `setting` is probably a secret, which no message may quote. Base64 ends with `=`.
+fn continues_secrets(previous: &Setting, setting: &Setting) -> bool {
+    let has_value = !setting.value.is_empty() && !setting.value.starts_with(['=', ',']);
+    previous.key.starts_with(SECRETS_KEY)
+        && keys::find(&setting.key).is_none()
+        && (!has_value || setting.key.ends_with(','))
 }
 
 fn warning_if_harmless(setting: &Setting, environment: &Environment) -> Option<String> {
@@ -48,7 +61,8 @@ fn warning_if_harmless(setting: &Setting, environment: &Environment) -> Option<S
 /// Returns true if the name of a key or a variable suggests a security setting.
 pub(crate) fn looks_like_security(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
-    SECURITY_WORDS.split(' ').any(|word| key.contains(word))
+    let names_session_secret = key.contains("session") && key.contains("secret");
+    names_session_secret || SECURITY_WORDS.split(' ').any(|word| key.contains(word))
 }
 
 #[cfg(test)]
@@ -87,8 +101,19 @@ mod tests {
     }
 
     #[test]
+    fn a_secret_on_a_line_of_its_own_is_an_error_that_does_not_quote_it() {
+        for rest in ["0ddba11", "0ddba11==", "0ddba11, public"] {
+            let error = start(&format!("{SECRETS_KEY}=public\n{rest}"), true).unwrap_err();
+            assert!(error.contains("continued on another line"), "{error}");
+            assert!(!error.contains("0ddba11"), "{error}");
+        }
+    }
+
+    #[test]
     fn a_misspelt_security_setting_is_always_an_error() {
-        for line in ["SSL.QUORUM=true", "requireTls=true", "portUnifcation=true", "SKIPACL=no", "my.auth=1"] {
+        for line in
+            ["SSL.QUORUM=true", "requireTls=true", "portUnifcation=true", "SKIPACL=no", "my.auth=1", "sessionSecret=a"]
+        {
             assert!(start(line, true).unwrap_err().contains("unknown key"), "{line}");
         }
     }
