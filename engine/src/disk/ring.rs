@@ -11,7 +11,8 @@
 //! poll. Completions then interrupt the thread, and appear in the queue without a system call.
 //!
 //! The kernel hands syncs and some writes to worker threads, and cancels them if it cannot start one
-//! (`io_uring/io-wq.c`). The ring's owner then repeats the whole write with blocking calls, which need no thread.
+//! (`io_uring/io-wq.c`). A server then repeats the whole write with blocking calls, which need no thread
+//! ([`Ring::repeat_cancelled_writes`]).
 //!
 //! **Invariants**: the memory and the file of a write stay alive until its completion was collected; a short
 //! write is an error (a block is written completely or not at all); if the mode needs a sync after a write, the
@@ -42,8 +43,8 @@ const SOCKET_BIT: u64 = 1 << 62;
 /// Upper bound for the sockets that a ring watches. With more, epoll is as fast.
 const WATCHED_MAX: usize = 32;
 
-/// The minimum time between two warnings about cancelled writes.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// How long writes bypass the ring after a cancellation. The kernel can take tens of milliseconds for each one.
+const BYPASS: Duration = Duration::from_secs(60);
 
 /// The next number of a ring or a watch. None is used twice in a process, so a watch of one ring means nothing to
 /// another.
@@ -99,8 +100,9 @@ pub struct Ring {
     /// The sockets that are watched, with their numbers.
     watched: BTreeMap<WatchId, (RawFd, u32)>,
     events: Vec<(WatchId, SocketEvent)>,
-    /// When a cancelled write was last reported.
-    warned_at: Option<Instant>,
+    repeats_cancelled_writes: bool,
+    /// Writes are blocking calls until then.
+    bypassed_until: Option<Instant>,
 }
 
 struct InFlight {
@@ -161,8 +163,15 @@ impl Ring {
             poll_armed: false,
             watched: BTreeMap::new(),
             events: Vec::new(),
-            warned_at: None,
+            repeats_cancelled_writes: false,
+            bypassed_until: None,
         })
+    }
+
+    /// Repeats the writes that the kernel has not attempted. By default they fail, so that no measurement mistakes the
+    /// delay for the disk's.
+    pub fn repeat_cancelled_writes(&mut self) {
+        self.repeats_cancelled_writes = true;
     }
 
     /// Confines the kernel's io_uring workers to the CPUs that the calling thread may use now.
@@ -366,8 +375,9 @@ impl Ring {
 
         let result = entry.result();
         let len = pending.write.data.len();
-        if was_not_attempted(result, is_sync) {
-            self.repeat_blocking(at, &io::Error::from_raw_os_error(-result), age);
+        if self.repeats_cancelled_writes && was_not_attempted(result, is_sync) {
+            self.begin_bypass(&io::Error::from_raw_os_error(-result));
+            self.write_blocking(at, age);
             *now = None;
         } else if result < 0 {
             self.finish(at, Err(io::Error::from_raw_os_error(-result)), took);
@@ -383,16 +393,17 @@ impl Ring {
         }
     }
 
-    /// Writes and syncs the write in flight with index `at` in this thread. It has spent `waited` in the ring.
-    fn repeat_blocking(&mut self, at: usize, cause: &io::Error, waited: Duration) {
-        if self.warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
-            self.warned_at = Some(Instant::now());
+    fn begin_bypass(&mut self, cause: &io::Error) {
+        if self.bypassed_until.replace(Instant::now() + BYPASS).is_none() {
             tracing::warn!(
-                "io_uring did not run a log write, so it is repeated with slower blocking calls: {cause}. The thread \
+                "io_uring did not run a log write, so the log uses blocking calls for a minute: {cause}. The thread \
                  limit is probably reached; raise ulimit -u, pids.max or TasksMax, or set log.io=pwrite"
             );
         }
+    }
 
+    /// Writes and syncs the write in flight with index `at` in this thread. It has spent `waited` in the ring.
+    fn write_blocking(&mut self, at: usize, waited: Duration) {
         // The ring's files are not opened with `O_DSYNC`.
         let sync = if self.sync == LogSync::Dsync { LogSync::Fdatasync } else { self.sync };
         match pwrite::write_durably(&self.in_flight[at].write, sync) {
@@ -429,6 +440,12 @@ impl Disk for Ring {
             .user_data(write.token);
 
         self.in_flight.push_back(InFlight { write, begun: None, written: None });
+
+        self.bypassed_until.take_if(|until| *until <= Instant::now());
+        if self.bypassed_until.is_some() {
+            return self.write_blocking(self.in_flight.len() - 1, Duration::ZERO);
+        }
+
         // SAFETY: `in_flight` owns the bytes and the file until the completion was collected, and `Bytes`
         // neither moves nor changes its contents.
         unsafe { self.push(entry) };

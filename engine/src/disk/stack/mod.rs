@@ -216,8 +216,10 @@ mod tests {
         for large in [xfs, overlay] {
             let risk = large.torn_write_risk(BlockSize::MAX, Some(4096)).unwrap();
             assert!(risk.what.contains("file system blocks of 65536 B"), "{risk}");
-            assert_eq!(large.torn_write_risk(BlockSize::MAX, None), None, "direct I/O");
+            assert_eq!(large.torn_write_risk(BlockSize::MAX, None), Some(risk), "direct I/O after a reflink");
         }
+        assert!(stack("ext4", 65_536).torn_write_risk(BlockSize::MAX, Some(4096)).is_some());
+        assert_eq!(stack("ext4", 65_536).torn_write_risk(BlockSize::MAX, None), None, "direct I/O");
         assert_eq!(stack("xfs", 4096).torn_write_risk(BlockSize::MAX, Some(4096)), None);
     }
 

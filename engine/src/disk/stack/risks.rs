@@ -97,6 +97,12 @@ impl StorageStack {
         {
             let remedy = "use a disk with power-loss protection or with physical blocks of at most 4096 B";
             (format!("{} has physical blocks", device.name), bytes, remedy)
+        } else if self.storing_kind() == Some("xfs")
+            && let Some(bytes) = self.storing().block_bytes
+            && bytes > BlockSize::MAX.bytes() as u64
+        {
+            // Once `cp` has made a reflink of a segment, even direct writes of less than a block are buffered.
+            ("XFS writes file system blocks".to_owned(), bytes, "use a file system with blocks of 4096 B")
         } else {
             let (name, bytes) = self.writeback_unit(page_bytes?).filter(|(_, bytes)| *bytes > block_bytes)?;
             (format!("the page cache writes {name}"), bytes, "use direct I/O with log.io=auto and log.sync=dsync")

@@ -296,7 +296,10 @@ fn open_log(shared: &Arc<ServerState>, options: &LogOptions, recovered: &Recover
     } else {
         Device::open(&options.mode)
     };
-    let device = device.map_err(|error| format!("cannot open the log's device: {error}"))?;
+    let mut device = device.map_err(|error| format!("cannot open the log's device: {error}"))?;
+    if let Device::Ring(ring) = &mut device {
+        ring.repeat_cancelled_writes();
+    }
 
     // While it opens the log, this thread runs on the CPUs of the background threads.
     if let Device::Ring(ring) = &device
