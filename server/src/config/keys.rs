@@ -443,7 +443,7 @@ pub const KEYS: &[Key] = &[
     ignored("jute.maxbuffer.extrasize", INT, "a transaction may always be much longer than its request"),
     supported("multiRead.maxOps", INT, "0", "maximum number of reads in a multiRead; 0 or less is unlimited"),
     supported("multiRead.maxResponseBytes", INT, "67108864 (0 for clients of Keeper's extensions)",
-        "maximum bytes of data and names in a multiRead reply; 0 or less leaves only the server's memory limits"),
+        "maximum bytes of data and names in a multiRead reply, within the memory limits; 0 or less is unlimited"),
     supported("enforceQuota", Kind::Bool, "false",
         "rejects writes above a hard quota and reports those above a soft one; see setquota in zkCli.sh"),
     supported("extendedTypesEnabled", Kind::Bool, "false",

@@ -659,9 +659,9 @@ impl Sequencer {
     }
 
     /// Sets how much the ACLs may grow in a txn that otherwise has this size. Apache's learners close the link on a txn
-    /// of more than twice `jute.maxbuffer`. A setting below the default does not lower the limit.
+    /// of more than twice `jute.maxbuffer`.
     fn limit_acl_growth(&mut self, unexpanded_bytes: usize) {
-        let txn_bytes_max = self.options.removal_bytes_max.max(ACL_GROWTH_MAX - 1).saturating_mul(2);
+        let txn_bytes_max = self.options.removal_bytes_max.saturating_mul(2);
         self.acl_growth_left = ACL_GROWTH_MAX.min(txn_bytes_max.saturating_sub(unexpanded_bytes + MULTI_OVERHEAD));
     }
 

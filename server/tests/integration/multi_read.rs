@@ -5,15 +5,20 @@ use corral_proto::keeper::FEATURE_FLAGS_PATH;
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Request};
-use corral_testkit::{Server, create, get, temp_dir};
+use corral_testkit::raw::{RawClient, payload};
+use corral_testkit::{Server, WAIT_MAX, create, get, high_water_mib, temp_dir};
 
-/// Reads one node `times` times in a multiRead.
-fn read(client: &mut BlockingClient, path: &str, times: usize) -> Result<(), ErrorCode> {
+fn encode_reads(path: &str, times: usize) -> Vec<u8> {
     let mut reads = Vec::new();
     for _ in 0..times {
         ReadOp::GetData(path).encode_into(&mut reads);
     }
+    reads
+}
 
+/// Reads one node `times` times in a multiRead.
+fn read(client: &mut BlockingClient, path: &str, times: usize) -> Result<(), ErrorCode> {
+    let reads = encode_reads(path, times);
     match client.request(&Request::MultiRead(MultiReadRequest::from_encoded(times, &reads))) {
         Ok(Response::Multi(results)) => assert_eq!(results.len(), times),
         Ok(other) => panic!("{other:?}"),
@@ -62,4 +67,25 @@ fn without_limits_a_reply_is_bounded_by_the_tree() {
 
     assert_eq!(read(&mut client, "/a", 68), Ok(()));
     assert_eq!(read(&mut client, "/a", 80), Err(ErrorCode::MarshallingError));
+}
+
+#[test]
+fn clients_that_do_not_read_hold_only_one_reply_above_16_mib() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["coreThreads=1"]);
+    let mut client = server.client();
+    create(&mut client, "/a", &vec![0; 1_000_000]).unwrap();
+    let before = high_water_mib(server.pid());
+
+    let reads = encode_reads("/a", 40);
+    let request = payload(1, &Request::MultiRead(MultiReadRequest::from_encoded(40, &reads)));
+    let mut stalled = [(); 8].map(|()| RawClient::with_session(server.address, WAIT_MAX));
+    for connection in &mut stalled {
+        connection.send([request.clone()]).unwrap();
+    }
+
+    // This reply queues behind the others, and must not wait until they are read.
+    assert_eq!(read(&mut client, "/a", 10), Ok(()));
+    let grown = high_water_mib(server.pid()) - before;
+    assert!(grown < 160, "{grown} MiB");
 }

@@ -34,7 +34,9 @@ use std::hash::BuildHasher;
 use std::ops::{Range, RangeInclusive};
 
 /// Upper bound in bytes for the data and names in a reply, until it [may be oversized](MultiRead::allow_oversized).
-const BYTES_MAX: usize = 64 << 20;
+const BYTES_MAX: usize = 16 << 20;
+/// The same for a client of Keeper.
+const KEEPER_BYTES_MAX: usize = 64 << 20;
 /// Upper bound in bytes for the header and the stat of one result, and for the framing of the reply.
 const RESULT_OVERHEAD: usize = 128;
 /// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
@@ -167,7 +169,7 @@ impl MultiRead {
             valid: BTreeSet::new(),
             listing: None,
             payload: 0,
-            payload_max: BYTES_MAX,
+            payload_max: if form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX },
             configured_max,
             round: reads.len(),
             left_in_round: reads.len(),
@@ -178,10 +180,10 @@ impl MultiRead {
         }
     }
 
-    /// Raises the memory limit by `tree_bytes`, as far as the signed 32-bit length of a frame allows.
+    /// Raises the memory limit to 64 MiB and `tree_bytes`, as far as the signed 32-bit length of a frame allows.
     pub(super) fn allow_oversized(&mut self, tree_bytes: u64) {
         let frame_max = (i32::MAX as usize).saturating_sub(RESULT_OVERHEAD * (self.reads.len() + 1));
-        self.payload_max = frame_max.min(BYTES_MAX + tree_bytes as usize);
+        self.payload_max = frame_max.min(KEEPER_BYTES_MAX + tree_bytes as usize);
     }
 
     /// Discards all results.

@@ -395,6 +395,10 @@ fn expanded_acls_do_not_make_a_txn_too_large_for_apaches_learners() {
     let request = multi(&ops);
     assert!(request.len() < TTL.removal_bytes_max);
     assert!(rig.entry(US, OpCode::Multi, &request).len() <= 2 * TTL.removal_bytes_max);
+
+    let lowered = SequencerOptions { removal_bytes_max: 256 << 10, ..TTL };
+    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), lowered), who: rig.who, ..Rig::new() };
+    assert!(rig.multi(&ops[..800]).contains("InvalidAcl"));
 }
 
 /// Section 5.7 of the protocol reference: the quota is checked after the existence of the node and before its
