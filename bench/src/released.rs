@@ -15,7 +15,7 @@ use corral_measure::host::origin::Origin;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::json_fields::{declared_fields, variant_names};
 use corral_testkit::pinned::{Names, assert_pinned, names_in};
-use corral_testkit::temp_dir;
+use corral_testkit::{TWO_THREADS, temp_dir};
 
 /// The keys of the map at `path` if they are names, or `*` if they are data.
 fn map_keys(path: &str) -> Names {
@@ -33,7 +33,8 @@ fn map_keys(path: &str) -> Names {
 
 fn server_keys(word: &str) -> impl Iterator<Item = String> {
     let dir = temp_dir();
-    let options = EmbeddedOptions { dir: dir.path().to_owned(), settings: vec!["preAllocSize=1024".to_owned()] };
+    let settings = ["preAllocSize=1024", TWO_THREADS].map(str::to_owned).to_vec();
+    let options = EmbeddedOptions { dir: dir.path().to_owned(), settings };
     let server = Embedded::start(&options).unwrap();
 
     let keys = names_in(server.address(), word);
