@@ -5,7 +5,8 @@
 //! command line or configuration, 3 if the data directory cannot be used, 14 if the ports for other members
 //! cannot be used.
 //!
-//! **Invariant**: a start never exits with 2 because of a data directory. The packaged unit retries other failures.
+//! **Invariant**: a start exits with 2 only because of the operator's settings. The packaged unit retries other
+//! failures.
 
 #![expect(clippy::disallowed_methods, reason = "the entry point of the process: one thread waits for signals")]
 

@@ -80,7 +80,7 @@ impl History {
             identity,
             next_identity: new,
             log: OpenedDir::new(&layout.log_dir())?,
-            snapshots: SnapshotDir::new(&layout.data_dir, &layout.snapshot_dir())?,
+            snapshots: SnapshotDir::of(&layout)?,
             unfinished,
             from_backup: from_backup::read(&layout.data_dir),
             files,

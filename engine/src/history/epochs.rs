@@ -17,13 +17,14 @@
 //! Each file has a change counter, and the newer file wins. So a member whose data directory is an old copy still knows
 //! its promises. If one of the files is corrupt, the other one is used.
 //!
-//! **Invariants**: neither number ever decreases; `current` ≤ `accepted`; a change is durable when the call
-//! returns; a copy has the newest promise, or it is deleted.
+//! **Invariants**: neither number decreases once the member has voted; `current` ≤ `accepted`; a change is durable
+//! when the call returns; a copy has the newest promise, or it is deleted.
 //!
 //! **Not here**: when an epoch is promised or taken over.
 
 use super::cluster_id::Origin;
 use super::from_backup;
+use super::high_water_mark::HighWaterMark;
 use super::refusal::{Reason, Refusal};
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
@@ -124,7 +125,7 @@ impl Epochs {
         let mut record = stored.newest().unwrap_or_else(|| Record {
             accepted: first,
             current: first,
-            is_founding: first > last.epoch(),
+            is_founding: first > last.epoch() || (first > 0 && HighWaterMark::is_standalone(dir)),
             origin: from_backup::origin(dir),
             ..Record::default()
         });
@@ -259,7 +260,8 @@ impl Epochs {
     pub fn mark_standalone(&mut self, last: Zxid) -> Result<(), StorageError> {
         // The log is shorter than before if the operator has accepted a loss.
         let from = self.standalone_from().map_or(last, |earlier| earlier.min(last));
-        self.replace(Record { standalone_from: Some(from), ..self.record.clone() })
+        let is_founding = self.is_founding() || self.current() == 0;
+        self.replace(Record { standalone_from: Some(from), is_founding, ..self.record.clone() })
     }
 
     /// Returns true if this member has lost its history.
@@ -293,6 +295,16 @@ impl Epochs {
     /// not show that, because an ensemble that ZooKeeper has founded on such data has the same ones.
     pub fn is_founding(&self) -> bool {
         self.record.is_founding
+    }
+
+    /// Sets the epoch of a founding member whose transactions have epoch 0. Sessions advance the zxid, too, so a history
+    /// without writes must rank like an empty one.
+    pub(super) fn rank_founder(&mut self, has_writes: bool) -> Result<(), StorageError> {
+        assert!(self.is_founding(), "a member that has had a leader keeps its epoch");
+
+        let accepted = self.accepted().max(FIRST_AS_MEMBER);
+        let current = if has_writes { FIRST_AS_MEMBER } else { 0 };
+        self.replace(Record { accepted, current, ..self.record.clone() })
     }
 
     /// The newest epoch that this member promised.

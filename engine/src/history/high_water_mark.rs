@@ -23,6 +23,8 @@ use std::path::Path;
 
 /// Name of the file that holds the mark.
 pub const FILE: &str = "corral-log-end";
+/// The role in the mark of a standalone server.
+pub(super) const STANDALONE: &str = "standalone";
 
 /// A transaction that was durable in the log of this history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +69,13 @@ impl HighWaterMark {
     /// # Errors
     /// [`StorageError::Io`]. The mark is then the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
-        self.write_with_commit_point(files, dir, Zxid::ZERO)
+        self.write_with_commit_point(files, dir, Zxid::ZERO, None)
+    }
+
+    /// Returns true if a standalone server has written the mark in `dir`.
+    pub(super) fn is_standalone(dir: &Path) -> bool {
+        let Ok(Some(file)) = MetadataFile::read(dir, FILE) else { return false };
+        file.required("role", |role| (role == STANDALONE).then_some(())).is_ok()
     }
 
     /// The commit point that was written with the mark of `history` in `dir`.
@@ -78,17 +86,21 @@ impl HighWaterMark {
         (owner == history).then_some(committed)
     }
 
-    /// Like [`HighWaterMark::write`], and records how much of the log is `committed`.
+    /// Like [`HighWaterMark::write`], and records how much of the log is `committed`, and the writer's `role`.
     pub(super) fn write_with_commit_point(
         self,
         files: &dyn Files,
         dir: &Path,
         committed: Zxid,
+        role: Option<&str>,
     ) -> Result<(), StorageError> {
         let HighWaterMark { history, logged } = self;
         let mut lines = format!("history={history}\nlogged={:016x}\nsegments={history}\n", logged.0);
         if committed > Zxid::ZERO {
             lines += &format!("committed={:016x}\n", committed.min(logged).0);
+        }
+        if let Some(role) = role {
+            lines += &format!("role={role}\n");
         }
         MetadataFile::write(files, dir, FILE, &lines)
     }

@@ -89,10 +89,12 @@ pub mod log_place {
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::error::StorageError;
+use crate::tree::last_writes::LastWrites;
 use corral_proto::Zxid;
 use epochs::Epochs;
 use high_water_mark::HighWaterMark;
 use identity::Identity;
+use restore::Restored;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -118,6 +120,19 @@ impl History {
     /// See [`DataLayout::epochs`].
     pub fn epochs(&self, last: Zxid) -> Result<Epochs, StorageError> {
         self.layout.epochs(&self.files, last)
+    }
+
+    /// The epochs with which this member enters its elections, after it has `restored` its data.
+    ///
+    /// # Errors
+    /// See [`DataLayout::epochs`].
+    pub fn epochs_for(&self, restored: &Restored) -> Result<Epochs, StorageError> {
+        let last = restored.recovered.last;
+        let mut epochs = self.epochs(last)?;
+        if epochs.is_founding() && last > Zxid::ZERO && last.epoch() == 0 {
+            epochs.rank_founder(!LastWrites::of(&restored.tree).is_empty())?;
+        }
+        Ok(epochs)
     }
 
     /// Records in the epochs of a former member, if there are any, that it runs standalone from `last` on.
@@ -272,7 +287,7 @@ impl History {
         }
 
         self.log = OpenedDir::new(&log_dir)?;
-        self.snapshots = SnapshotDir::new(&self.layout.data_dir, &snapshot_dir)?;
+        self.snapshots = SnapshotDir::of(&self.layout)?;
         Ok(())
     }
 }

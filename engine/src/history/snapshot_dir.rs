@@ -4,7 +4,8 @@
 //!
 //! **Not here**: when a snapshot is taken, and retries after a failure.
 
-use super::high_water_mark::HighWaterMark;
+use super::high_water_mark::{HighWaterMark, STANDALONE};
+use super::layout::DataLayout;
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::make_dir;
@@ -17,6 +18,8 @@ use std::path::Path;
 pub struct SnapshotDir {
     data: OpenedDir,
     snapshots: OpenedDir,
+    /// The role that the high-water mark records.
+    role: Option<&'static str>,
     /// The current problem was logged.
     is_reported: bool,
 }
@@ -27,7 +30,18 @@ impl SnapshotDir {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn new(data: &Path, snapshots: &Path) -> Result<SnapshotDir, StorageError> {
-        Ok(SnapshotDir { data: OpenedDir::new(data)?, snapshots: OpenedDir::new(snapshots)?, is_reported: false })
+        Ok(SnapshotDir {
+            data: OpenedDir::new(data)?,
+            snapshots: OpenedDir::new(snapshots)?,
+            role: None,
+            is_reported: false,
+        })
+    }
+
+    /// The directories of the server with this layout.
+    pub(super) fn of(layout: &DataLayout) -> Result<SnapshotDir, StorageError> {
+        let role = layout.member.is_none().then_some(STANDALONE);
+        Ok(SnapshotDir { role, ..SnapshotDir::new(&layout.data_dir, &layout.snapshot_dir())? })
     }
 
     /// Checks that a restart will find what is written to the directories now.
@@ -53,7 +67,7 @@ impl SnapshotDir {
     /// As for [`SnapshotDir::store_high_water_mark`].
     pub fn store_progress(&self, files: &dyn Files, mark: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
         self.data.check()?;
-        mark.write_with_commit_point(files, self.data.path(), committed)
+        mark.write_with_commit_point(files, self.data.path(), committed, self.role)
     }
 
     /// The periodic check. Makes a deleted snapshot directory again, and logs every other problem once. Returns

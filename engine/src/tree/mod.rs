@@ -20,6 +20,7 @@ pub mod digest;
 mod heap;
 pub mod image;
 mod index;
+pub mod last_writes;
 mod name_cache;
 mod node;
 mod nodes;

@@ -422,7 +422,7 @@ pub const KEYS: &[Key] = &[
         "gz is the same as snapshot.compression=zstd, and snappy the same as lz4"),
     ignored("snapshot.trust.empty", Kind::Bool, "the log itself shows whether a snapshot is missing"),
     supported("db.autocreate", Kind::Bool, "(not set)",
-        "whether members without data count towards a quorum; if it is not set, only when all voters take part"),
+        "whether new or emptied members count towards a quorum; if it is not set, only when all voters take part"),
     supported("digest.enabled", Kind::Bool, "true",
         "transactions contain the digest of the leader's tree, and learners compare it with their own"),
     ignored("closeSessionTxn.enabled", Kind::Bool, "only `--revert` reads it, for the log that it writes"),

@@ -224,6 +224,11 @@ impl Config {
     /// Removes the evidence of a loss that does not count with this configuration.
     pub(crate) fn discount_evidence(&self, inventory: &mut Inventory) {
         inventory.trusts_digests = self.rules.digests;
+
+        // Corral 0.2.0 has stored epochs without syncing such a log, and its data must open after a power loss, too.
+        if self.log.sync.only() == Some(LogSync::None) {
+            inventory.committed = None;
+        }
     }
 
     /// Returns true if this server may use the data of an ensemble's member.

@@ -222,7 +222,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let was_tentative = tree.read().is_tentative();
         let keep = environment.retained_snapshots();
         let zab = self.replica.zab();
-        let is_sole_voter = zab.membership().voters().eq([zab.options().me]);
+        let is_sole_voter = zab.membership().is_quorum(|voter| voter == zab.options().me);
         let is_uncommitted = applied > self.served && !is_sole_voter;
 
         let mut outcome = SnapshotOutcome::BrokenOff;

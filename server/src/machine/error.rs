@@ -40,8 +40,8 @@ pub enum TurnError {
     /// The leader would discard the data that this member wrote as a standalone server.
     #[error(
         "{}: this server had its own data before it became a member, up to {last}, but the leader does not have it. \
-         Nothing was changed. To keep this data, stop the other servers, empty their directories, and start this \
-         server first. To discard it, move it out of the data directories",
+         Nothing was changed. To keep this data instead of theirs, stop the other servers, empty their directories, and \
+         start this server first. To discard it, move it out of the data directories",
         log_dir.display()
     )]
     StandaloneData {

@@ -7,6 +7,7 @@ use super::links::{FlushProgress, Links};
 use crate::replica::{Now, Replica};
 use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
+use corral_engine::tree::last_writes::LastWrites;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
 
@@ -16,18 +17,8 @@ pub(super) struct Arrival {
     pub(super) decoder: SnapshotDecoder,
     /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
     pub(super) replaced: Option<TreeSample>,
-    pub(super) own_data: OwnData,
-}
-
-/// Where the history comes from that a leader is about to replace or truncate.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OwnData {
-    /// From an ensemble.
-    Replicated,
-    /// From a standalone server, so no other member need ever have had it.
-    Standalone,
-    /// From a standalone server whose clients have written nothing.
-    OnlySessions,
+    /// The last writes of that tree, if it is the data of a standalone server.
+    pub(super) standalone: Option<LastWrites>,
 }
 
 /// The links to other members, and the state that belongs to them.

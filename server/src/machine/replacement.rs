@@ -2,8 +2,8 @@
 //! it.
 //!
 //! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
-//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file. The
-//! writes of a formerly standalone server are never discarded: the server stops instead.
+//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file. A
+//! formerly standalone server is never truncated, and stops if the leader's snapshot is known to lack its writes.
 //!
 //! **Invariants**: the log is closed and no job runs while the files change; a full disk blocks the member but is not
 //! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree; the stored
@@ -12,7 +12,7 @@
 //! **Not here**: the changes on the disk ([`corral_engine::history`]); when a leader orders them
 //! ([`corral_zab::sync`]).
 
-use super::peers::{Arrival, OwnData};
+use super::peers::Arrival;
 use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -27,6 +27,7 @@ use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::tree::image::PartialTree;
+use corral_engine::tree::last_writes::LastWrites;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
@@ -81,15 +82,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         let discards = upto < self.replica.epochs().last;
-        let own_data = self.own_data();
-        if own_data == OwnData::Standalone && discards {
-            return Err(self.standalone_data_refusal());
-        }
-
         let segments = self.segment_paths();
         self.close_log(environment)?;
+
+        if discards && self.standalone_writes().is_some() {
+            let end = self.restore_tree(environment)?;
+            let why = "the leader may have used the zxids of this formerly standalone server for other transactions";
+            self.replica.truncation_refused(now.uptime, end, why);
+            return Ok(());
+        }
+
         let committed = self.known_committed()?;
-        if own_data != OwnData::OnlySessions && self.replica.zab().loss(committed, upto) == Loss::Committed {
+        if self.replica.zab().loss(committed, upto) == Loss::Committed {
             environment.observe(TurnEvent::LosesCommitted(upto));
             let log = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
             tracing::error!(
@@ -171,12 +175,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
         let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
         let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
-        let own_data = self.own_data();
+        let standalone = self.standalone_writes();
 
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        self.peers().arrival = Some(Arrival { link, decoder, replaced, own_data });
+        self.peers().arrival = Some(Arrival { link, decoder, replaced, standalone });
         Ok(())
     }
 
@@ -204,19 +208,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Ok(())
     }
 
-    fn own_data(&self) -> OwnData {
+    /// The last writes of this member, if its history is that of a standalone server.
+    fn standalone_writes(&self) -> Option<LastWrites> {
         let MemberEpochs { current, last, .. } = self.replica.epochs();
-        if current != FIRST_AS_MEMBER || last.epoch() > 0 || last == Zxid::ZERO {
-            return OwnData::Replicated;
-        }
-
-        let tree = self.exchange.tree.read();
-        let has_root_acl = tree.find("/").is_some_and(|root| tree.stat(root).aversion > 0);
-        if has_root_acl || tree.newest_write() > Zxid::ZERO { OwnData::Standalone } else { OwnData::OnlySessions }
-    }
-
-    fn standalone_data_refusal(&self) -> TurnError {
-        TurnError::StandaloneData { log_dir: self.options.log.dir.clone(), last: self.replica.epochs().last }
+        // Corral 0.2.0 has recorded only the epoch.
+        let is_founding = current == FIRST_AS_MEMBER || self.peers.as_ref()?.epochs.is_founding();
+        let was_standalone = is_founding && last.epoch() == 0 && last > Zxid::ZERO;
+        was_standalone.then(|| LastWrites::of(&self.exchange.tree.read()))
     }
 
     /// Replaces the history by the snapshot that has just arrived completely.
@@ -225,7 +223,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        let Arrival { link, decoder, replaced, own_data } =
+        let Arrival { link, decoder, replaced, standalone } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let tree = decoder.finish();
         let zxid = tree.last_applied();
@@ -235,9 +233,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             Some(sample) => !sample.is_continued_by(&tree),
             None => !self.replica.zab().shares_cluster_id_with_leader(),
         };
-        let discards = is_unrecognized || self.replica.zab().loss(self.replica.epochs().last, zxid) == Loss::Committed;
-        if own_data == OwnData::Standalone && discards {
-            return Err(self.standalone_data_refusal());
+        if let Some(writes) = &standalone {
+            let is_shorter = self.replica.zab().loss(writes.newest(), zxid) == Loss::Committed;
+            if is_unrecognized || is_shorter || writes.are_missing_from(&tree) {
+                let log_dir = self.options.log.dir.clone();
+                return Err(TurnError::StandaloneData { log_dir, last: self.replica.epochs().last });
+            }
         }
 
         self.replica.snapshot_arrived(now, &tree);
@@ -249,11 +250,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        if own_data == OwnData::OnlySessions {
-            self.supersede(&segments, environment)?;
-        } else {
-            self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?;
-        }
+        let committed = match standalone {
+            // Its later transactions are only sessions.
+            Some(writes) => writes.newest(),
+            None => self.known_committed()?,
+        };
+        self.keep_replaced_history(committed, zxid, is_unrecognized, &segments, environment)?;
         self.history.release()?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
@@ -319,6 +321,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// `is_unrecognized` if nothing shows that it is from this member's ensemble.
     fn keep_replaced_history(
         &mut self,
+        committed: Zxid,
         zxid: Zxid,
         is_unrecognized: bool,
         segments: &[PathBuf],
@@ -329,13 +332,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             return Ok(());
         }
 
-        let committed = self.known_committed()?;
         let why = match self.replica.zab().loss(committed, zxid) {
             _ if self.replica.zab().has_diverged() => "this server's tree had diverged from the leader's",
             Loss::Committed => {
                 environment.observe(TurnEvent::LosesCommitted(zxid));
                 "the leader does not have this server's data: it lacks committed transactions, so one of the two has \
-                 the data of a clone, of a backup or of another ensemble"
+                 the data of a clone, of a backup or of another ensemble, or has lost power with forceSync=no"
             }
             Loss::Unknown if is_unrecognized => {
                 "nothing shows that the leader has this server's data, so check that no writes are missing. This is \

@@ -36,7 +36,6 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::restore::Restored;
 use corral_net::tls::{PeerOptions, ServerOptions, TlsError};
-use corral_proto::Zxid;
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
 use std::path::PathBuf;
@@ -189,7 +188,7 @@ struct Data {
 impl Data {
     fn open(config: &Config, prepared: Prepared) -> Result<Data, StorageError> {
         let Applied { history, locks, restored, times } = prepared.apply(config)?;
-        let epochs = open_epochs(config, &history, restored.recovered.last)?;
+        let epochs = open_epochs(config, &history, &restored)?;
         Ok(Data { store: Store::new(config, history, locks)?, restored, epochs, times })
     }
 
@@ -219,12 +218,12 @@ impl Data {
 }
 
 /// Opens a member's epochs. A standalone server only records in those of a former member where it began to diverge.
-fn open_epochs(config: &Config, history: &History, last: Zxid) -> Result<Option<Epochs>, StorageError> {
+fn open_epochs(config: &Config, history: &History, restored: &Restored) -> Result<Option<Epochs>, StorageError> {
     if config.members.is_some() {
-        return history.epochs(last).map(Some);
+        return history.epochs_for(restored).map(Some);
     }
 
-    if let Err(error) = history.mark_standalone(last) {
+    if let Err(error) = history.mark_standalone(restored.recovered.last) {
         tracing::warn!("cannot record that this member's data runs standalone: {error}");
     }
     Ok(None)

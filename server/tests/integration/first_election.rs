@@ -27,13 +27,23 @@ fn run_standalone(ensemble: &Ensemble, id: usize, sessions: usize, paths: &[&str
 /// Servers 2 and 3 have a copy of the data of server 1 that lacks `/late`.
 fn with_older_copies() -> Ensemble {
     let ensemble = Ensemble::new(3, 0);
-    run_standalone(&ensemble, 1, 0, &["/early"]);
+    copy_the_first(&ensemble);
+    run_standalone(&ensemble, 1, 0, &["/late"]);
+    ensemble
+}
+
+fn copy_the_first(ensemble: &Ensemble) {
+    run_standalone(ensemble, 1, 0, &["/early"]);
     for id in [2, 3] {
         succeed(external("cp").arg("-a").arg(ensemble.dir(1).join(".")).arg(ensemble.dir(id)));
         fs::write(ensemble.dir(id).join("myid"), id.to_string()).unwrap();
     }
-    run_standalone(&ensemble, 1, 0, &["/late"]);
-    ensemble
+}
+
+fn assert_the_first_refuses(ensemble: &mut Ensemble) {
+    assert_eq!(eventually("server 1 exits", || ensemble.try_wait(1)).code(), Some(1));
+    assert!(ensemble.log_text(1).contains("had its own data before it became a member"));
+    assert!(get(&mut Server::start(ensemble.dir(1), &SMALL_SEGMENTS).client(), "/late").is_some());
 }
 
 /// Lets servers 2 and 3 begin without server 1. Their leader orders a truncation before its first write, and sends a
@@ -81,10 +91,68 @@ fn a_server_that_was_left_out_keeps_its_writes() {
         initialize_without_the_first(&mut ensemble, writes);
 
         ensemble.start(1, &CORRAL);
-        assert_eq!(eventually("server 1 exits", || ensemble.try_wait(1)).code(), Some(1));
-        assert!(ensemble.log_text(1).contains("had its own data before it became a member"));
-        assert!(get(&mut Server::start(ensemble.dir(1), &SMALL_SEGMENTS).client(), "/late").is_some());
+        assert_the_first_refuses(&mut ensemble);
     }
+}
+
+#[test]
+fn an_older_copy_with_more_sessions_does_not_replace_writes() {
+    let mut ensemble = with_older_copies();
+    run_standalone(&ensemble, 3, 10, &[]);
+
+    for id in 1..=3 {
+        ensemble.start(id, &CORRAL);
+    }
+    assert_the_first_refuses(&mut ensemble);
+}
+
+#[test]
+fn sessions_alone_do_not_outrank_writes() {
+    let mut ensemble = Ensemble::new(3, 0);
+    run_standalone(&ensemble, 1, 0, &["/kept"]);
+    run_standalone(&ensemble, 3, 10, &[]);
+
+    ensemble.start_all(&CORRAL);
+    assert!(get(&mut connect(&[ensemble.address(3)]), "/kept").is_some());
+    assert!(!ensemble.all_log_text().contains("given-up"));
+}
+
+#[test]
+fn sessions_after_the_last_write_are_not_defended() {
+    for writes in [false, true] {
+        let mut ensemble = Ensemble::new(3, 0);
+        copy_the_first(&ensemble);
+        run_standalone(&ensemble, 1, 3, &[]);
+        initialize_without_the_first(&mut ensemble, writes);
+
+        ensemble.start(1, &CORRAL);
+        ensemble.await_all();
+        assert!(!ensemble.all_log_text().contains("given-up"));
+    }
+}
+
+/// Its zxids have an epoch, as after the restore of a backup.
+#[test]
+fn copies_also_wait_if_the_data_began_in_an_ensemble() {
+    let mut former = Ensemble::new(1, 0);
+    former.set("standaloneEnabled=false");
+    former.start_all(&CORRAL);
+    create(&mut connect(&former.addresses()), "/former", b"").unwrap();
+    former.kill(1);
+
+    let mut ensemble = Ensemble::new(3, 0);
+    succeed(external("cp").arg("-a").arg(former.dir(1).join(".")).arg(ensemble.dir(1)));
+    fs::remove_file(ensemble.dir(1).join("epochs")).unwrap();
+    copy_the_first(&ensemble);
+    run_standalone(&ensemble, 1, 0, &["/late"]);
+
+    for id in [2, 3] {
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.await_log(3, "and server 1 may have it");
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+    assert!(get(&mut connect(&[ensemble.address(2)]), "/late").is_some());
 }
 
 /// Regression: it was refused, or reported lost writes.

@@ -330,7 +330,7 @@ impl Election {
         // Such a server gets its epoch when it first starts in an ensemble, while its transactions have epoch 0.
         let was_standalone =
             vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO;
-        vote.epoch <= 0 || was_standalone && (self.own.epoch == 0 || self.is_founding)
+        vote.epoch <= 0 || (was_standalone && self.own.epoch == 0) || (self.is_founding && vote.epoch == self.own.epoch)
     }
 
     /// Returns true unless this is the ensemble's first election, and another voter may have newer data.

@@ -313,7 +313,7 @@ impl SimulatedMember {
         let (mut history, mut restored) = recovery.apply(files.clone(), new, seed)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
 
-        let epochs = if is_alone { None } else { Some(history.epochs(restored.recovered.last)?) };
+        let epochs = if is_alone { None } else { Some(history.epochs_for(&restored)?) };
 
         // The blocks of the log must not be smaller than those of the disk.
         let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];

@@ -8,6 +8,7 @@ use crate::common::*;
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::from_backup;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::restore;
