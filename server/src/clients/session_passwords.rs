@@ -87,7 +87,7 @@ impl SessionPasswords {
     /// # Errors
     /// What is wrong with the list, without its text.
     pub fn parse(text: &str) -> Result<SessionPasswords, String> {
-        if text.ends_with(',') {
+        if text.trim_end().ends_with(',') {
             return Err("the list ends with a comma, so a space or a line break may have cut it off".to_owned());
         }
 

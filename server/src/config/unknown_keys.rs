@@ -34,12 +34,10 @@ pub(super) fn drop_harmless(settings: &mut Vec<Setting>, environment: &Environme
     warnings
 }
 
-/// Returns true if the key of `setting` is probably a secret, which no message may quote. Base64 ends with `=`.
-fn continues_secrets(previous: &Setting, setting: &Setting) -> bool {
-    let has_value = !setting.value.is_empty() && !setting.value.starts_with(['=', ',']);
-    previous.key.starts_with(SECRETS_KEY)
-        && keys::find(&setting.key).is_none()
-        && (!has_value || setting.key.ends_with(','))
+/// Returns true if the key of `setting` is probably a secret, which no message may quote.
+fn continues_secrets(previous: &Setting, Setting { key, .. }: &Setting) -> bool {
+    let is_entry = key.starts_with("public") || (key.len() >= 32 && !key.contains('.'));
+    is_entry && previous.key.starts_with(SECRETS_KEY) && keys::find(key).is_none()
 }
 
 fn warning_if_harmless(setting: &Setting, environment: &Environment) -> Option<String> {
@@ -102,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_secret_on_a_line_of_its_own_is_an_error_that_does_not_quote_it() {
-        for rest in ["0ddba11", "0ddba11==", "0ddba11, public"] {
+        for rest in ["", "==", ", public", " # old"].map(|end| "0ddba11".repeat(5) + end) {
             let error = start(&format!("{SECRETS_KEY}=public\n{rest}"), true).unwrap_err();
             assert!(error.contains("continued on another line"), "{error}");
             assert!(!error.contains("0ddba11"), "{error}");
