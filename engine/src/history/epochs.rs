@@ -17,8 +17,8 @@
 //! Each file has a change counter, and the newer file wins. So a member whose data directory is an old copy still knows
 //! its promises. If one of the files is corrupt, the other one is used.
 //!
-//! **Invariants**: neither number decreases once the member has voted; `current` ≤ `accepted`; a change is durable
-//! when the call returns; a copy has the newest promise, or it is deleted.
+//! **Invariants**: neither number decreases once the member has had a leader; `current` ≤ `accepted`; a change is
+//! durable when the call returns; a copy has the newest promise, or it is deleted.
 //!
 //! **Not here**: when an epoch is promised or taken over.
 
@@ -297,8 +297,8 @@ impl Epochs {
         self.record.is_founding
     }
 
-    /// Sets the epoch of a founding member whose transactions have epoch 0. Sessions advance the zxid, too, so a history
-    /// without writes must rank like an empty one.
+    /// Sets the epoch of a founding member whose transactions have epoch 0. Sessions advance the zxid, too, so a
+    /// history without writes must rank like an empty one.
     pub(super) fn rank_founder(&mut self, has_writes: bool) -> Result<(), StorageError> {
         assert!(self.is_founding(), "a member that has had a leader keeps its epoch");
 

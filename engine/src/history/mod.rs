@@ -89,7 +89,7 @@ pub mod log_place {
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::error::StorageError;
-use crate::tree::last_writes::LastWrites;
+use crate::tree::summary::WriteSummary;
 use corral_proto::Zxid;
 use epochs::Epochs;
 use high_water_mark::HighWaterMark;
@@ -130,7 +130,7 @@ impl History {
         let last = restored.recovered.last;
         let mut epochs = self.epochs(last)?;
         if epochs.is_founding() && last > Zxid::ZERO && last.epoch() == 0 {
-            epochs.rank_founder(!LastWrites::of(&restored.tree).is_empty())?;
+            epochs.rank_founder(!WriteSummary::of(&restored.tree).is_empty())?;
         }
         Ok(epochs)
     }

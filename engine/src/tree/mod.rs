@@ -20,13 +20,13 @@ pub mod digest;
 mod heap;
 pub mod image;
 mod index;
-pub mod last_writes;
 mod name_cache;
 mod node;
 mod nodes;
 pub mod path;
 pub mod prefetch;
 pub mod quota;
+pub mod summary;
 
 pub use node::NodeId;
 

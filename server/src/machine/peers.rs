@@ -7,7 +7,7 @@ use super::links::{FlushProgress, Links};
 use crate::replica::{Now, Replica};
 use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
-use corral_engine::tree::last_writes::LastWrites;
+use corral_engine::tree::summary::WriteSummary;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
 
@@ -17,8 +17,8 @@ pub(super) struct Arrival {
     pub(super) decoder: SnapshotDecoder,
     /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
     pub(super) replaced: Option<TreeSample>,
-    /// The last writes of that tree, if it is the data of a standalone server.
-    pub(super) standalone: Option<LastWrites>,
+    /// The summary of that tree, if it is the data of a standalone server.
+    pub(super) standalone: Option<WriteSummary>,
 }
 
 /// The links to other members, and the state that belongs to them.

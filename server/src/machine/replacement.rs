@@ -2,8 +2,11 @@
 //! it.
 //!
 //! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
-//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file. A
-//! formerly standalone server is never truncated, and stops if the leader's snapshot is known to lack its writes.
+//! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
+//!
+//! Zxids prove nothing about a standalone server's history, so it is never truncated. It is kept for good unless it has
+//! no writes or the leader has the same nodes. The server stops instead if the ensemble is known to have begun without
+//! its writes.
 //!
 //! **Invariants**: the log is closed and no job runs while the files change; a full disk blocks the member but is not
 //! fatal; the old tree is freed before a new one is built, so recovery needs no more memory than one tree; the stored
@@ -27,7 +30,7 @@ use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::tree::image::PartialTree;
-use corral_engine::tree::last_writes::LastWrites;
+use corral_engine::tree::summary::WriteSummary;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
@@ -40,6 +43,9 @@ use std::time::Duration;
 /// The pauses before work is tried again for which the disk had no space. Each is twice as long as the one before.
 const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
+
+const STANDALONE_WRITES_UNPROVEN: &str = "nothing shows that the leader has this server's data from when it ran \
+    standalone, so check that no writes are missing";
 
 /// Does slow work on the history outside of this core's thread.
 fn off_thread<D: Disk, S, R: Send>(
@@ -85,7 +91,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let segments = self.segment_paths();
         self.close_log(environment)?;
 
-        if discards && self.standalone_writes().is_some() {
+        if discards && self.was_standalone() {
             let end = self.restore_tree(environment)?;
             let why = "the leader may have used the zxids of this formerly standalone server for other transactions";
             self.replica.truncation_refused(now.uptime, end, why);
@@ -175,7 +181,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         tracing::info!("receiving a snapshot of {zxid} from the leader");
         let lacks_cluster_id = self.peers().epochs.origin().cluster_id.is_none();
         let replaced = lacks_cluster_id.then(|| TreeSample::of(&self.exchange.tree.read()));
-        let standalone = self.standalone_writes();
+        let standalone = self.was_standalone().then(|| WriteSummary::of(&self.exchange.tree.read()));
 
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
@@ -208,13 +214,30 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Ok(())
     }
 
-    /// The last writes of this member, if its history is that of a standalone server.
-    fn standalone_writes(&self) -> Option<LastWrites> {
+    /// Returns true if this member's history is that of a standalone server.
+    fn was_standalone(&mut self) -> bool {
         let MemberEpochs { current, last, .. } = self.replica.epochs();
         // Corral 0.2.0 has recorded only the epoch.
-        let is_founding = current == FIRST_AS_MEMBER || self.peers.as_ref()?.epochs.is_founding();
-        let was_standalone = is_founding && last.epoch() == 0 && last > Zxid::ZERO;
-        was_standalone.then(|| LastWrites::of(&self.exchange.tree.read()))
+        let is_founding = self.peers().epochs.is_founding() || (current == FIRST_AS_MEMBER && last.epoch() == 0);
+        is_founding && last > Zxid::ZERO && !self.peers().epochs.is_incomplete()
+    }
+
+    /// Returns true if the leader's `tree` provably has all that this member has written as a standalone server.
+    ///
+    /// # Errors
+    /// These writes have never been in an ensemble, and this one is known to lack them.
+    fn check_standalone_writes(
+        &self,
+        own: WriteSummary,
+        tree: &Tree,
+        is_unrecognized: bool,
+    ) -> Result<bool, TurnError> {
+        let last = self.replica.epochs().last;
+        let is_shorter = self.replica.zab().loss(own.newest_persistent(), tree.last_applied()) == Loss::Committed;
+        if last.epoch() == 0 && (is_unrecognized || is_shorter) {
+            return Err(TurnError::StandaloneData { log_dir: self.options.log.dir.clone(), last });
+        }
+        Ok(own.is_empty() || own == WriteSummary::of(tree))
     }
 
     /// Replaces the history by the snapshot that has just arrived completely.
@@ -233,13 +256,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             Some(sample) => !sample.is_continued_by(&tree),
             None => !self.replica.zab().shares_cluster_id_with_leader(),
         };
-        if let Some(writes) = &standalone {
-            let is_shorter = self.replica.zab().loss(writes.newest(), zxid) == Loss::Committed;
-            if is_unrecognized || is_shorter || writes.are_missing_from(&tree) {
-                let log_dir = self.options.log.dir.clone();
-                return Err(TurnError::StandaloneData { log_dir, last: self.replica.epochs().last });
-            }
-        }
+        let leader_has_writes = match standalone {
+            Some(own) => Some(self.check_standalone_writes(own, &tree, is_unrecognized)?),
+            None => None,
+        };
 
         self.replica.snapshot_arrived(now, &tree);
         self.store_membership(now, environment)?;
@@ -250,12 +270,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        let committed = match standalone {
-            // Its later transactions are only sessions.
-            Some(writes) => writes.newest(),
-            None => self.known_committed()?,
-        };
-        self.keep_replaced_history(committed, zxid, is_unrecognized, &segments, environment)?;
+        match leader_has_writes {
+            Some(true) => self.supersede(&segments, environment)?,
+            Some(false) => self.quarantine_history(STANDALONE_WRITES_UNPROVEN, environment)?,
+            None => self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?,
+        }
         self.history.release()?;
 
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
@@ -321,7 +340,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// `is_unrecognized` if nothing shows that it is from this member's ensemble.
     fn keep_replaced_history(
         &mut self,
-        committed: Zxid,
         zxid: Zxid,
         is_unrecognized: bool,
         segments: &[PathBuf],
@@ -332,6 +350,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             return Ok(());
         }
 
+        let committed = self.known_committed()?;
         let why = match self.replica.zab().loss(committed, zxid) {
             _ if self.replica.zab().has_diverged() => "this server's tree had diverged from the leader's",
             Loss::Committed => {
@@ -356,7 +375,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 return self.supersede(segments, environment);
             }
         };
+        self.quarantine_history(why, environment)
+    }
 
+    /// Keeps the closed history for good, and logs `why`.
+    fn quarantine_history(&mut self, why: &str, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+        let last = self.replica.epochs().last;
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;

@@ -4,6 +4,7 @@
 
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::txnlog::recover;
 use corral_proto::Zxid;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
@@ -95,15 +96,22 @@ fn a_server_that_was_left_out_keeps_its_writes() {
     }
 }
 
+/// Regression: the writes were deleted, at once or by the next purge.
 #[test]
-fn an_older_copy_with_more_sessions_does_not_replace_writes() {
-    let mut ensemble = with_older_copies();
-    run_standalone(&ensemble, 3, 10, &[]);
+fn writes_that_lose_to_an_older_copy_with_more_sessions_are_quarantined() {
+    for mut ensemble in [with_older_copies(), with_older_copies_from_an_ensemble()] {
+        run_standalone(&ensemble, 3, 10, &[]);
 
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
+        ensemble.start_all(&CORRAL);
+        ensemble.await_log(1, "check that no writes are missing");
+        let mut has_write = false;
+        recover(&ensemble.dir(1).join("corral-log.given-up-1"), |record| {
+            has_write |= record.bytes.windows(5).any(|bytes| bytes == b"/late");
+        })
+        .unwrap();
+        assert!(has_write);
+        assert!(!ensemble.log_text(2).contains("given-up"), "its history is a prefix of the leader's");
     }
-    assert_the_first_refuses(&mut ensemble);
 }
 
 #[test]
@@ -127,25 +135,29 @@ fn sessions_after_the_last_write_are_not_defended() {
 
         ensemble.start(1, &CORRAL);
         ensemble.await_all();
-        assert!(!ensemble.all_log_text().contains("given-up"));
+        assert_eq!(ensemble.all_log_text().contains("given-up"), writes, "only equal trees prove that nothing is lost");
     }
 }
 
-/// Its zxids have an epoch, as after the restore of a backup.
-#[test]
-fn copies_also_wait_if_the_data_began_in_an_ensemble() {
+/// Like [`with_older_copies`], but the zxids have an epoch, as after the restore of a backup.
+fn with_older_copies_from_an_ensemble() -> Ensemble {
     let mut former = Ensemble::new(1, 0);
     former.set("standaloneEnabled=false");
     former.start_all(&CORRAL);
     create(&mut connect(&former.addresses()), "/former", b"").unwrap();
     former.kill(1);
 
-    let mut ensemble = Ensemble::new(3, 0);
+    let ensemble = Ensemble::new(3, 0);
     succeed(external("cp").arg("-a").arg(former.dir(1).join(".")).arg(ensemble.dir(1)));
     fs::remove_file(ensemble.dir(1).join("epochs")).unwrap();
     copy_the_first(&ensemble);
     run_standalone(&ensemble, 1, 0, &["/late"]);
+    ensemble
+}
 
+#[test]
+fn copies_also_wait_if_the_data_began_in_an_ensemble() {
+    let mut ensemble = with_older_copies_from_an_ensemble();
     for id in [2, 3] {
         ensemble.start(id, &CORRAL);
     }

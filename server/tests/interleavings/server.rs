@@ -335,8 +335,9 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
 }
 
 impl Jobs for Clients {
-    fn begin(&mut self, _: Job) -> bool {
-        unreachable!("no job is due")
+    fn begin(&mut self, job: Job) -> bool {
+        assert!(matches!(job, Job::RecordHighWaterMark(_)), "no other job is due");
+        true
     }
 
     fn next_job_event(&mut self) -> Option<JobEvent> {

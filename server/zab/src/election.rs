@@ -230,6 +230,11 @@ impl Election {
         self.is_founding = true;
     }
 
+    /// Returns true if this member's history has only the sessions of a standalone server, which no leader shares.
+    pub(crate) fn has_only_own_sessions(&self) -> bool {
+        self.is_founding && self.own.epoch == 0 && self.own.zxid > Zxid::ZERO
+    }
+
     /// The members are others now, or a change is pending.
     pub(crate) fn set_membership(&mut self, membership: Membership) {
         self.membership = membership;

@@ -449,7 +449,8 @@ impl ZabPeer {
         if is_excluded_from_quorum {
             learner = learner.with_lost_history();
         }
-        if self.is_diverged || self.needs_snapshot_from == Some(self.election.vote().leader) {
+        let needs_snapshot = self.needs_snapshot_from == Some(self.election.vote().leader);
+        if self.is_diverged || needs_snapshot || self.election.has_only_own_sessions() {
             learner = learner.requesting_snapshot();
         } else if !is_excluded_from_quorum
             && let Some((zxid, record)) = self.history.iter().next_back()
