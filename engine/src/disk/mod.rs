@@ -49,6 +49,8 @@ pub mod durability;
 pub mod files;
 pub mod filesystem;
 pub mod in_place;
+#[cfg(feature = "simulated-disk")]
+mod inode_pin;
 pub(crate) mod metadata_file;
 #[cfg(feature = "simulated-disk")]
 pub mod metered;

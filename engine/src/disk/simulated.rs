@@ -20,6 +20,7 @@
 //! (`tests/integration/log_pipeline.rs`).
 
 use super::files::{Files, RealFiles};
+use super::inode_pin::InodePin;
 use super::metered::UnmeteredMutex;
 use super::{BlockSize, Completion, Disk, Write, WriteMode, WriteTimes};
 use rand::rngs::SmallRng;
@@ -77,8 +78,7 @@ struct State {
 
 /// A file or a directory.
 struct Node {
-    /// Keeps the inode number from being reused.
-    handle: File,
+    _pin: InodePin,
     inode: u64,
     is_dir: bool,
     durable: Vec<u8>,
@@ -178,12 +178,23 @@ impl Node {
 impl State {
     /// The free bytes: the part of the capacity that no file takes, unless a test has set fewer.
     fn unused(&self) -> u64 {
-        let files = self.nodes.iter().filter(|node| !node.is_dir).filter_map(|node| node.handle.metadata().ok());
-        let used = files.filter(|file| file.nlink() > 0).map(|file| file.len());
-        match self.capacity {
-            Some(capacity) => capacity.saturating_sub(used.sum()).min(self.free_space),
-            None => self.free_space,
+        let Some(capacity) = self.capacity else { return self.free_space };
+
+        let mut sizes = BTreeMap::new();
+        let mut dirs = vec![self.root.clone()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+                let metadata = entry.metadata().unwrap();
+                if metadata.is_dir() {
+                    dirs.push(entry.path());
+                } else {
+                    sizes.insert(metadata.ino(), metadata.len());
+                }
+            }
         }
+
+        let used = self.nodes.iter().filter_map(|node| sizes.get(&node.inode));
+        capacity.saturating_sub(used.sum()).min(self.free_space)
     }
 
     fn step(&mut self) -> io::Result<()> {
@@ -272,7 +283,14 @@ impl State {
         let inode = metadata.ino();
 
         let names = vec![Names { change: 0, entries: durable_names }];
-        self.nodes.push(Node { handle, inode, is_dir: metadata.is_dir(), durable, pending: Vec::new(), names });
+        self.nodes.push(Node {
+            _pin: InodePin::new(handle, metadata.is_dir()),
+            inode,
+            is_dir: metadata.is_dir(),
+            durable,
+            pending: Vec::new(),
+            names,
+        });
         inode
     }
 

@@ -23,3 +23,20 @@ fn a_write_of_a_part_of_a_block_may_tear_the_rest() {
     assert!(survives(BlockSize::MIN));
     assert!(!survives(BlockSize::MAX));
 }
+
+/// Regression: simulations failed with `ulimit -n 1024`.
+#[test]
+fn a_file_takes_no_descriptor_and_its_inode_number_is_not_reused() {
+    let dir = crate::temp_dir();
+    let path = dir.path().canonicalize().unwrap().join("file");
+    fs::write(&path, "").unwrap();
+    let _sim_disk = SimulatedDisk::new(dir.path(), 1);
+
+    let mut open = fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    assert!(!open.any(|target| target == path));
+
+    let first = inode(&path);
+    fs::remove_file(&path).unwrap();
+    fs::write(&path, "").unwrap();
+    assert_ne!(inode(&path), first);
+}
