@@ -184,7 +184,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
 
         if peers.epochs.is_founding() {
-            self.replica.tell(Duration::ZERO, |peer, _| peer.declare_founding());
+            self.replica.declare_founding(self.exchange.host.uptime());
         }
         if self.history.initialize_files().next().is_some() {
             self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());

@@ -524,6 +524,12 @@ impl Replica {
         self.actions.has_unstored_membership()
     }
 
+    /// See [`ZabPeer::declare_founding`].
+    pub fn declare_founding(&mut self, now: Duration) {
+        self.actions.discard_notifications();
+        self.step(now, |zab, out| zab.declare_founding(now, out));
+    }
+
     /// See [`ZabPeer::take_credentials`].
     pub fn take_credentials(&mut self) -> Option<Credentials> {
         self.zab.take_credentials()

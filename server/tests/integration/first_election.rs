@@ -126,6 +126,19 @@ fn sessions_alone_do_not_outrank_writes() {
 }
 
 #[test]
+fn servers_with_only_sessions_follow_the_one_with_the_fewest() {
+    let mut ensemble = Ensemble::new(3, 0);
+    for (id, sessions) in [(1, 5), (2, 5), (3, 1)] {
+        run_standalone(&ensemble, id, sessions, &[]);
+    }
+
+    ensemble.start_all(&CORRAL);
+    assert_eq!(ensemble.leader(), 3);
+    assert!(!ensemble.all_log_text().contains("is ahead"));
+    assert!(!ensemble.all_log_text().contains("given-up"));
+}
+
+#[test]
 fn sessions_after_the_last_write_are_not_defended() {
     for writes in [false, true] {
         let mut ensemble = Ensemble::new(3, 0);

@@ -75,6 +75,10 @@ const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 /// this zxid if they have no database and no `initialize` file.)
 pub const LOST_HISTORY: Zxid = Zxid(-1);
 
+/// The zxid with which a standalone history without writes ranks. A write needs a session before it, so a ZooKeeper
+/// server with data has a greater one, although its epoch is 0, too.
+pub(crate) const ONLY_SESSIONS: Zxid = Zxid(1);
+
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
 const NO_CANDIDATE: i64 = -1;
 
@@ -174,6 +178,8 @@ pub struct Election {
     is_declared_new: bool,
     /// This member has the data of a standalone server, and has not had a leader yet.
     is_founding: bool,
+    /// The voters whose votes have no credentials, as ZooKeeper's. Recorded only while this member is founding.
+    unidentified: BTreeSet<ServerId>,
     /// The first election has a quorum, and waits for the other voters.
     is_held_back: bool,
     /// The voters whose latest vote says that they would lead only with all voters, because of an edit.
@@ -210,6 +216,7 @@ impl Election {
             finish_at: None,
             is_declared_new: false,
             is_founding: false,
+            unidentified: BTreeSet::new(),
             is_held_back: false,
             need_all: BTreeSet::new(),
             supporters: BTreeMap::new(),
@@ -230,9 +237,34 @@ impl Election {
         self.is_founding = true;
     }
 
+    /// Begins the current round again, if there is one. Its votes must not have been sent.
+    pub(crate) fn repeat_round(&mut self, now: Duration, out: &mut Outbox) {
+        if self.round > 0 {
+            assert!(self.seen_voters.is_empty(), "no other voter has taken part yet");
+            self.round -= 1;
+            self.start(now, self.own.zxid, self.own.epoch, out);
+        }
+    }
+
     /// Returns true if this member's history has only the sessions of a standalone server, which no leader shares.
     pub(crate) fn has_only_own_sessions(&self) -> bool {
-        self.is_founding && self.own.epoch == 0 && self.own.zxid > Zxid::ZERO
+        self.is_founding && self.own.epoch == 0 && self.own.zxid == ONLY_SESSIONS
+    }
+
+    /// Records whether the votes of `voter` have credentials.
+    pub(crate) fn set_identified(&mut self, voter: ServerId, has_credentials: bool) {
+        if self.is_founding && !has_credentials && self.membership.is_voter(voter) {
+            self.unidentified.insert(voter);
+        } else {
+            self.unidentified.remove(&voter);
+        }
+    }
+
+    /// Returns true if this member has a standalone history that the elected leader must not continue. Copies of a
+    /// standalone server use the same zxids for different transactions, and ZooKeeper compares no checksums.
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        let is_unverifiable = self.own.epoch == 0 || self.unidentified.contains(&self.vote.leader);
+        self.is_founding && self.own.zxid > Zxid::ZERO && is_unverifiable
     }
 
     /// The members are others now, or a change is pending.
@@ -372,8 +404,10 @@ impl Election {
     pub(crate) fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
+        let has_no_writes = self.is_founding && epoch == 0 && last.epoch() == 0;
+        let zxid = if has_no_writes { last.min(ONLY_SESSIONS) } else { last };
         self.own = if self.membership.ensemble().is_voter(self.me) {
-            Vote { leader: self.me, zxid: last, epoch }
+            Vote { leader: self.me, zxid, epoch }
         } else {
             Vote::NONE
         };

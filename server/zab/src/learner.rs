@@ -114,6 +114,8 @@ pub struct Learner {
     has_history: bool,
     /// True if the learner requests a snapshot whatever its log has.
     wants_all: bool,
+    /// The zxid with which its history has ranked in the election, if that is not its last one.
+    rank: Option<Zxid>,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
     epochs: MemberEpochs,
@@ -159,6 +161,7 @@ impl Learner {
             is_observer,
             has_history: true,
             wants_all: false,
+            rank: None,
             last_crc: None,
             epochs,
             epoch: epochs.accepted,
@@ -218,6 +221,12 @@ impl Learner {
     /// instead.
     pub(crate) fn requesting_snapshot(self) -> Learner {
         Learner { wants_all: true, ..self.with_last_txn_checksum(&[]) }
+    }
+
+    /// A learner that requests a snapshot reports `rank` as the end of its log, so that it is not ahead of the leader
+    /// for which it has voted.
+    pub(crate) fn ranking_as(self, rank: Zxid) -> Learner {
+        Learner { rank: Some(rank), ..self }
     }
 
     /// The epoch of its leader. Before the leader has named it, the newest epoch that this member has
@@ -461,7 +470,8 @@ impl Learner {
 
         let resumes_early_commits = self.leaders_ack.is_some() && self.has_history && current == epoch;
         let ack = if self.wants_all {
-            Message::with(PacketKind::AckEpoch, Zxid::ZERO, data).with_extension(Extension::LogEnd, last.0 as u64)
+            let end = self.rank.unwrap_or(last);
+            Message::with(PacketKind::AckEpoch, Zxid::ZERO, data).with_extension(Extension::LogEnd, end.0 as u64)
         } else if resumes_early_commits {
             Message::with(PacketKind::AckEpoch, last, data).with_field(INTACT_LOG, "1")
         } else {

@@ -57,12 +57,6 @@ impl ZabPeer {
         self.is_seeded = is_joining && !self.is_lost;
     }
 
-    /// Tells a new peer that it has the data of a standalone server, and has never had a leader. Unless the ensemble
-    /// exists already, it then waits for all voters.
-    pub fn declare_founding(&mut self) {
-        self.election.declare_founding();
-    }
-
     /// The current credentials.
     pub fn credentials(&self) -> Option<&Credentials> {
         self.credentials.as_ref()

@@ -11,7 +11,7 @@ use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
 use crate::coverage::Probe;
-use crate::election::{Elected, LOST_HISTORY, Outbox};
+use crate::election::{Elected, LOST_HISTORY, ONLY_SESSIONS, Outbox};
 use crate::ensemble::list;
 use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
@@ -130,6 +130,16 @@ impl ZabPeer {
         let mut votes = Outbox::new();
         self.election.start(now, last, self.epochs.current.into(), &mut votes);
         self.log_election_start();
+        notify(votes, out);
+    }
+
+    /// Tells a new peer that it has the data of a standalone server, and has never had a leader. Unless the ensemble
+    /// exists already, it then waits for all voters. The votes in `out` replace those of [`ZabPeer::new`].
+    pub fn declare_founding(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.election.declare_founding();
+
+        let mut votes = Outbox::new();
+        self.election.repeat_round(now, &mut votes);
         notify(votes, out);
     }
 
@@ -281,6 +291,7 @@ impl ZabPeer {
 
         let mut votes = Outbox::new();
         self.election.set_needs_all(from, is_voter && annex.edit.is_some_and(|edit| edit.needs_all));
+        self.election.set_identified(from, annex.credentials.is_some());
         self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         notify(votes, out);
@@ -450,7 +461,10 @@ impl ZabPeer {
             learner = learner.with_lost_history();
         }
         let needs_snapshot = self.needs_snapshot_from == Some(self.election.vote().leader);
-        if self.is_diverged || needs_snapshot || self.election.has_only_own_sessions() {
+        if self.election.has_only_own_sessions() {
+            learner = learner.ranking_as(ONLY_SESSIONS);
+        }
+        if self.is_diverged || needs_snapshot || self.election.needs_snapshot() {
             learner = learner.requesting_snapshot();
         } else if !is_excluded_from_quorum
             && let Some((zxid, record)) = self.history.iter().next_back()
