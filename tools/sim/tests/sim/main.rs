@@ -30,10 +30,11 @@ fn number(name: &str, few: u64) -> u64 {
     std::env::var(name).map_or(few, |text| text.parse().expect("a number"))
 }
 
-/// A directory for the simulated disks, in memory if possible.
+/// A directory for the simulated disks, in memory if there is enough. A container has only 64 MiB in `/dev/shm`.
 fn scratch() -> tempfile::TempDir {
     let shm = Path::new("/dev/shm");
-    tempfile::tempdir_in(if shm.is_dir() { shm } else { Path::new(env!("CARGO_TARGET_TMPDIR")) })
+    let has_space = rustix::fs::statvfs(shm).is_ok_and(|space| space.f_bavail * space.f_frsize >= 1 << 30);
+    tempfile::tempdir_in(if has_space { shm } else { Path::new(env!("CARGO_TARGET_TMPDIR")) })
         .expect("the directory is writable")
 }
 
