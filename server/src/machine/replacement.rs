@@ -44,9 +44,6 @@ use std::time::Duration;
 const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
-const STANDALONE_WRITES_UNPROVEN: &str = "nothing shows that the leader has this server's data from when it ran \
-    standalone, so check that no writes are missing";
-
 /// Does slow work on the history outside of this core's thread.
 fn off_thread<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
@@ -272,7 +269,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.close_log(environment)?;
         match leader_has_writes {
             Some(true) => self.supersede(&segments, environment)?,
-            Some(false) => self.quarantine_history(STANDALONE_WRITES_UNPROVEN, environment)?,
+            Some(false) => self.keep_standalone_history(environment)?,
             None => self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?,
         }
         self.history.release()?;
@@ -375,12 +372,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 return self.supersede(segments, environment);
             }
         };
-        self.quarantine_history(why, environment)
-    }
 
-    /// Keeps the closed history for good, and logs `why`.
-    fn quarantine_history(&mut self, why: &str, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
-        let last = self.replica.epochs().last;
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
@@ -389,6 +381,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             "{why}. The local data, which ends at {last}, is replaced, and a copy is quarantined as {}; read it with \
              `corral-tool log`",
             log.display()
+        );
+        Ok(())
+    }
+
+    /// Keeps a copy of the closed history for good. This member keeps its vote, because it has acknowledged nothing to
+    /// a leader.
+    fn keep_standalone_history(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+        let copy = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
+        tracing::error!(
+            "nothing shows that the leader has this server's data from when it ran standalone. Unless that was only an \
+             older copy, check that no writes are missing. It is quarantined as {}; read it with `corral-tool log`",
+            copy.display()
         );
         Ok(())
     }

@@ -104,6 +104,8 @@ fn writes_that_lose_to_an_older_copy_with_more_sessions_are_quarantined() {
 
         ensemble.start_all(&CORRAL);
         ensemble.await_log(1, "check that no writes are missing");
+        let epochs = fs::read_to_string(ensemble.dir(1).join("epochs")).unwrap();
+        assert!(!epochs.contains("history=lost"), "a crash must not cost it its vote");
         let mut has_write = false;
         recover(&ensemble.dir(1).join("corral-log.given-up-1"), |record| {
             has_write |= record.bytes.windows(5).any(|bytes| bytes == b"/late");

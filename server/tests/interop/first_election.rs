@@ -5,9 +5,9 @@ use corral_testkit::{Server, connect, create, eventually, get};
 
 const CORRAL: Implementation = Implementation::Corral;
 
-/// Three members, of which the first has created `/kept` as a standalone ZooKeeper server.
-fn with_zookeeper_data() -> Ensemble {
-    let mut ensemble = Ensemble::new(3, 0);
+/// Three voters and some observers, of which the first has created `/kept` as a standalone ZooKeeper server.
+fn with_zookeeper_data(observers: usize) -> Ensemble {
+    let mut ensemble = Ensemble::new(3 + observers, observers);
     ensemble.set("digest.enabled=false");
     let path = ensemble.config(1);
     let as_member = std::fs::read(&path).unwrap();
@@ -15,7 +15,10 @@ fn with_zookeeper_data() -> Ensemble {
     ensemble.unset(1, &["server."]);
     ensemble.start(1, &ZOOKEEPER);
     ensemble.await_all();
-    create(&mut connect(&[ensemble.address(1)]), "/kept", b"").unwrap();
+    let mut client = connect(&[ensemble.address(1)]);
+    for path in ["/first", "/kept"] {
+        create(&mut client, path, b"").unwrap();
+    }
     ensemble.kill(1);
 
     std::fs::write(path, as_member).unwrap();
@@ -25,7 +28,7 @@ fn with_zookeeper_data() -> Ensemble {
 /// Regression: both have epoch 0, so the greater zxid won.
 #[test]
 fn sessions_alone_do_not_outrank_zookeepers_writes() {
-    let mut ensemble = with_zookeeper_data();
+    let mut ensemble = with_zookeeper_data(0);
     let mut server = Server::start(ensemble.dir(3), &[]);
     for _ in 0..10 {
         server.client();
@@ -41,19 +44,43 @@ fn sessions_alone_do_not_outrank_zookeepers_writes() {
     }
 }
 
+fn write_standalone(ensemble: &Ensemble, id: usize) {
+    let mut server = Server::start(ensemble.dir(id), &[]);
+    create(&mut server.client(), "/other", b"").unwrap();
+    server.terminate(libc::SIGTERM);
+}
+
+fn assert_refuses(ensemble: &mut Ensemble, id: usize) {
+    assert_eq!(eventually("the server exits", || ensemble.try_wait(id)).code(), Some(1));
+    assert!(ensemble.log_text(id).contains("had its own data before it became a member"));
+}
+
+/// Regression: Corral voted with epoch 1, so one write outranked any history.
+#[test]
+fn a_shorter_history_does_not_outrank_zookeepers() {
+    let mut ensemble = with_zookeeper_data(0);
+    write_standalone(&ensemble, 3);
+    for (id, kind) in [(1, &ZOOKEEPER), (2, &CORRAL), (3, &CORRAL)] {
+        ensemble.start(id, kind);
+    }
+
+    assert_refuses(&mut ensemble, 3);
+    ensemble.await_all();
+    assert!(get(&mut connect(&[ensemble.address(2)]), "/kept").is_some());
+}
+
 /// Regression: the zxids matched, so the leader sent a DIFF, and the members served different trees.
 #[test]
 fn zookeeper_does_not_continue_another_standalone_history() {
-    let mut ensemble = with_zookeeper_data();
-    let mut server = Server::start(ensemble.dir(3), &[]);
-    create(&mut server.client(), "/other", b"").unwrap();
-    server.terminate(libc::SIGTERM);
+    let mut ensemble = with_zookeeper_data(1);
     for id in [1, 2] {
         ensemble.start(id, &ZOOKEEPER);
     }
     ensemble.await_all();
 
-    ensemble.start(3, &CORRAL);
-    assert_eq!(eventually("server 3 exits", || ensemble.try_wait(3)).code(), Some(1));
-    assert!(ensemble.log_text(3).contains("had its own data before it became a member"));
+    for id in [3, 4] {
+        write_standalone(&ensemble, id);
+        ensemble.start(id, &CORRAL);
+        assert_refuses(&mut ensemble, id);
+    }
 }

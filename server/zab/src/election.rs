@@ -75,9 +75,9 @@ const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 /// this zxid if they have no database and no `initialize` file.)
 pub const LOST_HISTORY: Zxid = Zxid(-1);
 
-/// The zxid with which a standalone history without writes ranks. A write needs a session before it, so a ZooKeeper
-/// server with data has a greater one, although its epoch is 0, too.
-pub(crate) const ONLY_SESSIONS: Zxid = Zxid(1);
+/// The zxid with which a standalone history without writes ranks. Any write has a greater one, because it needs a
+/// session before it.
+const ONLY_SESSIONS: Zxid = Zxid(1);
 
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
 const NO_CANDIDATE: i64 = -1;
@@ -178,6 +178,8 @@ pub struct Election {
     is_declared_new: bool,
     /// This member has the data of a standalone server, and has not had a leader yet.
     is_founding: bool,
+    /// The epoch and the end of its history. An observer or a founding member votes with other values.
+    history: (i64, Zxid),
     /// The voters whose votes have no credentials, as ZooKeeper's. Recorded only while this member is founding.
     unidentified: BTreeSet<ServerId>,
     /// The first election has a quorum, and waits for the other voters.
@@ -216,6 +218,7 @@ impl Election {
             finish_at: None,
             is_declared_new: false,
             is_founding: false,
+            history: (0, Zxid::ZERO),
             unidentified: BTreeSet::new(),
             is_held_back: false,
             need_all: BTreeSet::new(),
@@ -242,13 +245,29 @@ impl Election {
         if self.round > 0 {
             assert!(self.seen_voters.is_empty(), "no other voter has taken part yet");
             self.round -= 1;
-            self.start(now, self.own.zxid, self.own.epoch, out);
+            let (epoch, last) = self.history;
+            self.start(now, last, epoch, out);
         }
     }
 
-    /// Returns true if this member's history has only the sessions of a standalone server, which no leader shares.
-    pub(crate) fn has_only_own_sessions(&self) -> bool {
-        self.is_founding && self.own.epoch == 0 && self.own.zxid == ONLY_SESSIONS
+    /// This member has adopted the epoch of a leader.
+    pub(crate) fn end_founding(&mut self) {
+        self.is_founding = false;
+    }
+
+    /// The zxid with which a standalone history ranks. It does so in epoch 0, like that of a ZooKeeper server. Its
+    /// stored epoch only records whether it has writes. `None` for any other history.
+    pub(crate) fn standalone_rank(&self) -> Option<Zxid> {
+        let (epoch, last) = self.history;
+        if !self.is_founding || last.epoch() != 0 {
+            return None;
+        }
+        Some(if epoch == 0 { last.min(ONLY_SESSIONS) } else { last })
+    }
+
+    fn is_newcomer(&self) -> bool {
+        let (epoch, _) = self.history;
+        epoch == 0 && self.own != Vote::NONE
     }
 
     /// Records whether the votes of `voter` have credentials.
@@ -263,8 +282,9 @@ impl Election {
     /// Returns true if this member has a standalone history that the elected leader must not continue. Copies of a
     /// standalone server use the same zxids for different transactions, and ZooKeeper compares no checksums.
     pub(crate) fn needs_snapshot(&self) -> bool {
-        let is_unverifiable = self.own.epoch == 0 || self.unidentified.contains(&self.vote.leader);
-        self.is_founding && self.own.zxid > Zxid::ZERO && is_unverifiable
+        let (epoch, last) = self.history;
+        let is_unverifiable = epoch == 0 || self.unidentified.contains(&self.vote.leader);
+        self.is_founding && last > Zxid::ZERO && is_unverifiable
     }
 
     /// The members are others now, or a change is pending.
@@ -275,6 +295,7 @@ impl Election {
     /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this
     /// member's history.
     pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
+        self.history = (epoch, zxid);
         self.own = Vote { leader: self.me, zxid, epoch };
         self.promoted_by.clear();
         self.need_all.clear();
@@ -342,9 +363,8 @@ impl Election {
 
     /// Returns true if the leader in `vote` is known to have every transaction that this member may have acknowledged.
     fn is_safe_with(&self, vote: Vote) -> bool {
-        let is_newcomer = self.own.epoch == 0;
         let ensemble = self.membership.ensemble();
-        !is_newcomer
+        !self.is_newcomer()
             || self.is_first(vote)
             // No voter that is ahead of that leader would follow it.
             || self.need_all.contains(&vote.leader)
@@ -364,7 +384,7 @@ impl Election {
     /// Returns true if neither this member nor the candidate in `vote` is known to have had a leader. An interrupted
     /// first synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
     fn is_first(&self, vote: Vote) -> bool {
-        // Such a server gets its epoch when it first starts in an ensemble, while its transactions have epoch 0.
+        // Corral 0.2.0 votes for a standalone history with this epoch, while its transactions have epoch 0.
         let was_standalone =
             vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO;
         vote.epoch <= 0 || (was_standalone && self.own.epoch == 0) || (self.is_founding && vote.epoch == self.own.epoch)
@@ -374,7 +394,7 @@ impl Election {
     fn may_end(&self) -> bool {
         // The declaration that the ensemble is new may be stale, so it is ignored if a vote shows newer data.
         let has_more = |ReceivedVote { vote, .. }: &ReceivedVote| match vote.epoch {
-            0 => false,
+            0 if vote.zxid.epoch() != 0 || vote.zxid <= ONLY_SESSIONS => false,
             NO_CANDIDATE => true,
             epoch => (epoch, vote.zxid) > (self.vote.epoch, self.vote.zxid),
         };
@@ -404,8 +424,8 @@ impl Election {
     pub(crate) fn start(&mut self, now: Duration, last: Zxid, epoch: i64, out: &mut Outbox) {
         self.state = PeerState::Looking;
         self.round += 1;
-        let has_no_writes = self.is_founding && epoch == 0 && last.epoch() == 0;
-        let zxid = if has_no_writes { last.min(ONLY_SESSIONS) } else { last };
+        self.history = (epoch, last);
+        let (epoch, zxid) = self.standalone_rank().map_or(self.history, |rank| (0, rank));
         self.own = if self.membership.ensemble().is_voter(self.me) {
             Vote { leader: self.me, zxid, epoch }
         } else {
@@ -430,7 +450,6 @@ impl Election {
     pub(crate) fn established(&mut self, epoch: i64) {
         assert!(self.state != PeerState::Looking, "an epoch is established after the election");
         self.vote.epoch = epoch;
-        self.is_founding = false;
     }
 
     /// Handles a notification from another member. Returns the result if this ends the election.
@@ -469,7 +488,7 @@ impl Election {
 
         // The voter that ends the election first must not keep all newcomers from counting.
         let follows = notification.state == PeerState::Following && notification.round == self.round;
-        if self.own.epoch == 0 && notification.vote.epoch > 0 && follows && self.has_no_more(from, notification.vote) {
+        if self.is_newcomer() && notification.vote.epoch > 0 && follows && self.has_no_more(from, notification.vote) {
             self.supporters.insert(from, notification.vote);
         } else {
             self.supporters.remove(&from);

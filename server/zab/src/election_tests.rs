@@ -208,7 +208,9 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
         election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]).is_none()
     };
 
-    assert!(waits(&[Election::declare_founding], vote(2, 7, 1)));
+    assert!(waits(&[Election::declare_founding], vote(2, 7, 0)));
+    assert!(waits(&[Election::declare_founding], vote(2, 7, 1)), "server 2 runs Corral 0.2.0");
+    assert!(!waits(&[Election::declare_founding, Election::end_founding], vote(2, 7, 1)), "it has had a leader");
     assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 1)));
     assert!(!waits(&[Election::declare_founding], vote(2, 7, 2)), "server 2 has had a leader");
     assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");

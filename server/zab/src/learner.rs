@@ -114,7 +114,7 @@ pub struct Learner {
     has_history: bool,
     /// True if the learner requests a snapshot whatever its log has.
     wants_all: bool,
-    /// The zxid with which its history has ranked in the election, if that is not its last one.
+    /// The zxid with which its standalone history has ranked in the ensemble's first election.
     rank: Option<Zxid>,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
@@ -223,8 +223,8 @@ impl Learner {
         Learner { wants_all: true, ..self.with_last_txn_checksum(&[]) }
     }
 
-    /// A learner that requests a snapshot reports `rank` as the end of its log, so that it is not ahead of the leader
-    /// for which it has voted.
+    /// The learner reports epoch 0, and `rank` as the end of a log that a snapshot will replace. It is then not ahead
+    /// of the leader for which it has voted.
     pub(crate) fn ranking_as(self, rank: Zxid) -> Learner {
         Learner { rank: Some(rank), ..self }
     }
@@ -461,7 +461,8 @@ impl Learner {
         self.epoch = epoch;
 
         let counts = epoch > accepted && self.has_history;
-        let reported_epoch = if counts { current as i32 } else { ALREADY_PROMISED };
+        let voted_epoch = if self.rank.is_some() { 0 } else { current };
+        let reported_epoch = if counts { voted_epoch as i32 } else { ALREADY_PROMISED };
         // Apache's leaders read only the first four bytes.
         let mut data = reported_epoch.to_be_bytes().to_vec();
         if let Some(crc) = self.last_crc {

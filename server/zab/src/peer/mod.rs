@@ -428,6 +428,7 @@ impl ZabPeer {
         self.needs_snapshot_from = None;
         self.is_lost = false;
         self.is_seeded = false;
+        self.election.end_founding();
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             out.push(Action::AdoptEpoch(epoch));
         }

@@ -11,7 +11,7 @@ use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
 use crate::coverage::Probe;
-use crate::election::{Elected, LOST_HISTORY, ONLY_SESSIONS, Outbox};
+use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::ensemble::list;
 use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
@@ -461,8 +461,10 @@ impl ZabPeer {
             learner = learner.with_lost_history();
         }
         let needs_snapshot = self.needs_snapshot_from == Some(self.election.vote().leader);
-        if self.election.has_only_own_sessions() {
-            learner = learner.ranking_as(ONLY_SESSIONS);
+        if self.election.vote().epoch == 0
+            && let Some(rank) = self.election.standalone_rank()
+        {
+            learner = learner.ranking_as(rank);
         }
         if self.is_diverged || needs_snapshot || self.election.needs_snapshot() {
             learner = learner.requesting_snapshot();
