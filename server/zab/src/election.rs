@@ -582,6 +582,7 @@ impl Election {
             self.round = ballot.round;
             self.begin();
         }
+        self.match_standalone_epoch(ballot.vote);
         if self.should_adopt(ballot.vote) {
             self.cast(ballot.vote);
         }
@@ -604,6 +605,19 @@ impl Election {
             None if self.is_held_back && is_repeated => None,
             _ => is_decided.then(|| now + self.wait()),
         };
+    }
+
+    /// Corral 0.2.0 and a converted directory vote for a standalone history in epoch 1. A founding member with writes
+    /// does the same once it has seen such a vote, so that the zxids decide.
+    fn match_standalone_epoch(&mut self, vote: Vote) {
+        let (stored_epoch, _) = self.history;
+        let is_standalone = vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0;
+        if is_standalone && self.own.epoch == 0 && stored_epoch == vote.epoch {
+            self.own.epoch = stored_epoch;
+            if self.should_adopt(self.own) {
+                self.cast(self.own);
+            }
+        }
     }
 
     /// Returns true if `vote` is better than the current vote, and this member may support it.

@@ -216,6 +216,19 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
     assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");
 }
 
+#[test]
+fn the_longest_standalone_history_wins_in_either_epoch() {
+    for epoch in [0, 1] {
+        for (zxid, winner) in [(3, vote(1, 5, epoch)), (7, vote(2, 7, epoch))] {
+            let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+            election.declare_founding();
+            election.start(NOW, Zxid(5), 1, &mut vec![]);
+            deliver(&mut election, 2, notification(Looking, vote(2, zxid, epoch), 1));
+            assert_eq!(election.vote(), winner);
+        }
+    }
+}
+
 /// Regression: the third member had a newer history than the leader that it had just joined. The new one took this for
 /// a sign that it had not.
 #[test]
