@@ -221,7 +221,12 @@ fn load_exit_code(error: &ConfigError, config_file: Option<&Path>) -> u8 {
 }
 
 fn fail(logger: &Logger, code: u8, error: &str) -> ExitCode {
-    logger.fail(error);
+    // Any step of a start can be the one that finds no free descriptor.
+    if error.contains(&std::io::Error::from(rustix::io::Errno::MFILE).to_string()) {
+        logger.fail(&format!("{error}; raise the open-file limit (ulimit -n, LimitNOFILE), or lower coreThreads"));
+    } else {
+        logger.fail(error);
+    }
     ExitCode::from(code)
 }
 

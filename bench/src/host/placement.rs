@@ -1,7 +1,7 @@
 //! Runs each server that the benchmark starts on the NUMA node of its log disk, so that placement does not decide a
 //! comparison.
 //!
-//! A server inherits the CPU affinity of the thread that starts it, and starts one core thread per CPU. The kernel
+//! A server inherits the CPU affinity of the thread that starts it, and sizes its core threads by it. The kernel
 //! allocates its memory on the node where it runs.
 //!
 //! **Invariants**: a server only gets CPUs from this process's affinity mask, which the kernel keeps within the cpuset.

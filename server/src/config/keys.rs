@@ -302,7 +302,7 @@ const fn only(name: &'static str, kind: Kind, except: &'static str, reason: &'st
 #[rustfmt::skip] // With one argument per line the table would be unreadable.
 pub const KEYS: &[Key] = &[
     // Corral's own keys: dotted, in lower camel case.
-    supported("coreThreads", Kind::Int(1, 1024), "(one per CPU)",
+    supported("coreThreads", Kind::Int(1, 1024), "(one per physical core, at most 16)",
         "number of threads that serve clients; the first one also sequences all writes"),
     supported("replica.ownCore", Kind::Bool, "false",
         "dedicates the thread that sequences writes to replication, so that it serves no clients"),

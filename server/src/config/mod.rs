@@ -79,7 +79,7 @@ pub type Environment = BTreeMap<String, String>;
 /// Defaults that depend on the machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Defaults {
-    /// The number of cores that this process may use.
+    /// The default of `coreThreads`.
     pub cores: usize,
 }
 

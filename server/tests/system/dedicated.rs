@@ -25,14 +25,14 @@ fn conf(server: &Server) -> Vec<String> {
 }
 
 #[test]
-fn by_default_each_cpu_has_a_core_thread() {
+fn by_default_the_host_decides_the_number_of_core_threads() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[]);
-    eventually("each CPU has a core thread", || {
+    eventually("all core threads run", || {
         let tasks = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
         let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
         let cores = names.filter(|name| name.starts_with("core-")).count();
-        (cores == std::thread::available_parallelism().unwrap().get()).then_some(())
+        (cores == corral_server::os::host_defaults().cores).then_some(())
     });
 }
 

@@ -101,7 +101,7 @@ fn too_few_threads_or_descriptors_are_one_line() {
     }
     for limit in [8, 12, 16] {
         let command = command_with_ulimit(&format!("-n {limit}"), dir.path(), &["coreThreads=2"]);
-        fails_with_one_line(command, "Too many open files");
+        fails_with_one_line(command, "raise the open-file limit (ulimit -n, LimitNOFILE), or lower coreThreads");
     }
 }
 

@@ -15,7 +15,7 @@ use corral_measure::load::workload::Mix;
 use corral_measure::load::workload::layout::KEYS_MAX;
 use corral_measure::load::workload::layout::Layout;
 use corral_server::config;
-use corral_server::os::host_defaults;
+use corral_server::os::{host_defaults, usable_cpus};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -364,7 +364,7 @@ impl DisksOptions {
         if self.connections.is_none() && self.outstanding.is_none() {
             return match self.loads.as_slice() {
                 [] if self.steady.is_some() => vec![STEADY_LOAD],
-                [] => default_loads(host_defaults().cores),
+                [] => default_loads(usable_cpus()),
                 loads => loads.to_vec(),
             };
         }
@@ -403,10 +403,7 @@ mod tests {
     #[test]
     fn cells_are_all_combinations_of_the_options() {
         let default = plan(&[]).unwrap();
-        assert_eq!(
-            (default.cells.len(), default.scenarios.len(), default.loads),
-            (6, 1, default_loads(host_defaults().cores))
-        );
+        assert_eq!((default.cells.len(), default.scenarios.len(), default.loads), (6, 1, default_loads(usable_cpus())));
         assert_eq!(plan(&["--workload", "production"]).unwrap().scenarios[0].nodes, 1_000_000);
         let many =
             ["--log-io", "pwrite", "--log-sync", "dsync,none", "-o", "log.pipelineDepth=1,2", "-o", "snapCount=9000"];
@@ -424,7 +421,7 @@ mod tests {
 
     #[test]
     fn invalid_options_are_refused() {
-        let has_cores = host_defaults().cores > 1;
+        let has_cores = usable_cpus() > 1;
         assert_eq!(plan(&["-o", "replica.ownCore=true"]).is_ok(), has_cores, "it needs a second core");
         for (arguments, words) in [
             (&["--log-io", "paper"][..], "paper"),
