@@ -5,19 +5,20 @@
 //! benchmark that reads it over the wire and subtracts two readings. Times are in nanoseconds, so that a stage
 //! of 80 ns is not rounded to zero.
 //!
-//! **Invariants**: recording never allocates and never fails (values above [`HIGHEST`] count as [`HIGHEST`]);
-//! reported values are less than one per cent too low and never too high.
+//! **Invariants**: only the first value allocates; recording never fails (values above [`HIGHEST`] count as
+//! [`HIGHEST`]); reported values are less than one per cent too low and never too high.
 
 use hdrhistogram::Histogram as Buckets;
 use std::fmt;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The largest value that is distinguished from larger ones: 1000 s in ns.
 pub const HIGHEST: u64 = 1_000_000_000_000;
 
 /// Counts how often each value was recorded.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Histogram(Buckets<u64>);
+#[derive(Clone, Debug, Default)]
+pub struct Histogram(Option<Buckets<u64>>);
 
 /// Count, sum and percentiles of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -43,21 +44,34 @@ impl Summary {
     }
 }
 
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram(Buckets::new_with_bounds(1, HIGHEST, 2).expect("valid bounds"))
+impl PartialEq for Histogram {
+    fn eq(&self, other: &Histogram) -> bool {
+        self.buckets() == other.buckets()
     }
 }
 
+fn empty_buckets() -> Buckets<u64> {
+    Buckets::new_with_bounds(1, HIGHEST, 2).expect("valid bounds")
+}
+
 impl Histogram {
+    fn buckets(&self) -> &Buckets<u64> {
+        static EMPTY: LazyLock<Buckets<u64>> = LazyLock::new(empty_buckets);
+        self.0.as_ref().unwrap_or_else(|| &EMPTY)
+    }
+
+    fn buckets_mut(&mut self) -> &mut Buckets<u64> {
+        self.0.get_or_insert_with(empty_buckets)
+    }
+
     /// Records one value.
     pub fn record(&mut self, value: u64) {
-        self.0.saturating_record(value);
+        self.buckets_mut().saturating_record(value);
     }
 
     /// Records the same value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
-        self.0.saturating_record_n(value, count);
+        self.buckets_mut().saturating_record_n(value, count);
     }
 
     /// Records one duration, in ns.
@@ -67,19 +81,21 @@ impl Histogram {
 
     /// Number of recorded values.
     pub fn count(&self) -> u64 {
-        self.0.len()
+        self.buckets().len()
     }
 
     /// Adds all values of another histogram.
     pub fn add(&mut self, other: &Histogram) {
-        self.0.add(&other.0).expect("all have the same bounds");
+        if let Some(other) = &other.0 {
+            self.buckets_mut().add(other).expect("all have the same bounds");
+        }
     }
 
     /// The values recorded after `earlier`, an older reading of the same histogram. If `earlier` is not an
     /// older reading, because the server restarted in between, returns all values.
     pub fn since(&self, earlier: &Histogram) -> Histogram {
         let mut later = self.clone();
-        match later.0.subtract(&earlier.0) {
+        match later.buckets_mut().subtract(earlier.buckets()) {
             Ok(()) => later,
             Err(_) => self.clone(),
         }
@@ -87,7 +103,7 @@ impl Histogram {
 
     /// Count, sum and percentiles.
     pub fn summary(&self) -> Summary {
-        let all = &self.0;
+        let all = self.buckets();
         if all.is_empty() {
             return Summary::default();
         }
@@ -106,17 +122,18 @@ impl Histogram {
 
     /// The value below or at which this fraction of the values lies. 0 gives the smallest value.
     pub fn quantile(&self, quantile: f64) -> u64 {
-        self.0.lowest_equivalent(self.0.value_at_quantile(quantile))
+        self.buckets().lowest_equivalent(self.buckets().value_at_quantile(quantile))
     }
 
     /// For each of the ascending `bounds`, the number of values that are not above it.
     pub fn cumulative(&self, bounds: &[u64]) -> Vec<u64> {
-        let mut buckets = self.0.iter_recorded().peekable();
+        let mut buckets = self.buckets().iter_recorded().peekable();
         let mut count = 0;
         let mut counts = Vec::with_capacity(bounds.len());
 
         for &bound in bounds {
-            while let Some(bucket) = buckets.next_if(|next| self.0.lowest_equivalent(next.value_iterated_to()) <= bound)
+            while let Some(bucket) =
+                buckets.next_if(|next| self.buckets().lowest_equivalent(next.value_iterated_to()) <= bound)
             {
                 count += bucket.count_since_last_iteration();
             }
@@ -139,9 +156,9 @@ impl Histogram {
 /// Writes `value:count` for every recorded value, smallest first, separated by spaces.
 impl fmt::Display for Histogram {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (nth, bucket) in self.0.iter_recorded().enumerate() {
+        for (nth, bucket) in self.buckets().iter_recorded().enumerate() {
             let space = if nth == 0 { "" } else { " " };
-            let value = self.0.lowest_equivalent(bucket.value_iterated_to());
+            let value = self.buckets().lowest_equivalent(bucket.value_iterated_to());
             write!(f, "{space}{value}:{}", bucket.count_since_last_iteration())?;
         }
         Ok(())
@@ -156,6 +173,17 @@ pub fn nanos(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unused_histogram_has_no_buckets() {
+        let mut unused = Histogram::default();
+        unused.add(&Histogram::default());
+        assert!(unused.0.is_none());
+
+        let used = Histogram::parse("5:1").unwrap();
+        assert_eq!(used.since(&used), unused);
+        assert_eq!(used.since(&unused), used);
+    }
 
     #[test]
     fn short_times_are_not_rounded_away() {

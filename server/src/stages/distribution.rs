@@ -1,9 +1,9 @@
 //! How times and sizes are distributed, in little memory: percentiles for monitoring tools.
 //!
 //! A [`corral_engine::histogram::Histogram`] is exact to one per cent, and takes 35 KB. Here each power of two has 16
-//! buckets, which take 4 KB in all. So a percentile is at most 6 % too low, and never too high.
+//! buckets, which take at most 4 KB. So a percentile is at most 6 % too low, and never too high.
 //!
-//! **Invariant**: recording never allocates and never fails.
+//! **Invariant**: recording never fails, and allocates only for a value in a higher power of two than all before.
 
 use hdrhistogram::Histogram;
 use std::time::Duration;
@@ -63,10 +63,7 @@ pub struct Distribution {
 
 impl Default for Distribution {
     fn default() -> Distribution {
-        Distribution {
-            all: Tally::default(),
-            counts: Histogram::new_with_bounds(1, HIGHEST, 1).expect("the bounds are valid"),
-        }
+        Distribution { all: Tally::default(), counts: Histogram::new(1).expect("the precision is valid") }
     }
 }
 
@@ -75,7 +72,7 @@ impl Distribution {
     pub fn record_n(&mut self, value: u64, count: u64) {
         if count > 0 {
             self.all.add_n(value, count);
-            self.counts.saturating_record_n(value, count);
+            self.counts.record_n(value.min(HIGHEST), count).expect("the buckets grow as needed");
         }
     }
 
@@ -97,7 +94,7 @@ impl Distribution {
     /// Adds all values of another distribution.
     pub fn add(&mut self, other: &Distribution) {
         self.all = self.all.plus(&other.all);
-        self.counts.add(&other.counts).expect("all have the same bounds");
+        self.counts.add(&other.counts).expect("the buckets grow as needed");
     }
 
     /// The value below or at which this fraction of the values lies. 0 if there are none.
