@@ -84,7 +84,7 @@ impl Bounds {
             + 4 * (read + chunk)
             + 8 * chunk.min(self.window());
         let learner = 2 * self.learner + in_flight + 2 * item;
-        // Three batches for each of the two inboxes, and what `core-0` admits.
+        // Two batches for each of the two inboxes, and what `core-0` admits.
         let core = CORE_HISTOGRAM_BYTES + self.spare_buffers + 10 * (self.request_batch + item);
         let connection = 2 * (self.requests + self.replies + self.events + 4 * item);
 

@@ -25,7 +25,7 @@
 use super::{Completion, Disk, LogSync, Write, WriteTimes, pwrite};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,6 +42,8 @@ const SOCKET_BIT: u64 = 1 << 62;
 
 /// Upper bound for the sockets that a ring watches. With more, epoll is as fast.
 const WATCHED_MAX: usize = 32;
+/// Upper bound for the additional watches of [`Ring::watch_reserved`].
+const RESERVED_MAX: usize = 16;
 
 /// How long writes bypass the ring after a cancellation. The kernel can take tens of milliseconds for each one.
 const BYPASS: Duration = Duration::from_secs(60);
@@ -99,6 +101,8 @@ pub struct Ring {
     poll_armed: bool,
     /// The sockets that are watched, with their numbers.
     watched: BTreeMap<WatchId, (RawFd, u32)>,
+    /// Those that count against [`RESERVED_MAX`].
+    reserved: BTreeSet<WatchId>,
     events: Vec<(WatchId, SocketEvent)>,
     repeats_cancelled_writes: bool,
     /// Writes are blocking calls until then.
@@ -162,6 +166,7 @@ impl Ring {
             done: Vec::new(),
             poll_armed: false,
             watched: BTreeMap::new(),
+            reserved: BTreeSet::new(),
             events: Vec::new(),
             repeats_cancelled_writes: false,
             bypassed_until: None,
@@ -199,7 +204,25 @@ impl Ring {
     ///
     /// The kernel keeps the socket open until [`Ring::unwatch`], also when the descriptor is closed.
     pub fn watch(&mut self, socket: RawFd, number: u32) -> Option<WatchId> {
-        if self.watched.len() == WATCHED_MAX || !self.ring.params().is_setup_single_issuer() {
+        if self.watched.len() - self.reserved.len() == WATCHED_MAX {
+            return None;
+        }
+        self.add_watch(socket, number)
+    }
+
+    /// Like [`Ring::watch`], with a separate limit, so that other sockets cannot crowd this descriptor out.
+    pub fn watch_reserved(&mut self, descriptor: RawFd, number: u32) -> Option<WatchId> {
+        if self.reserved.len() == RESERVED_MAX {
+            return None;
+        }
+
+        let id = self.add_watch(descriptor, number)?;
+        self.reserved.insert(id);
+        Some(id)
+    }
+
+    fn add_watch(&mut self, socket: RawFd, number: u32) -> Option<WatchId> {
+        if !self.ring.params().is_setup_single_issuer() {
             return None;
         }
 
@@ -212,6 +235,7 @@ impl Ring {
     /// Ends a [`Ring::watch`]. There are no more events of this socket. A watch of another ring has ended with that.
     pub fn unwatch(&mut self, id: WatchId) {
         if self.watched.remove(&id).is_some() {
+            self.reserved.remove(&id);
             self.events.retain(|(watch, _)| *watch != id);
             self.disarm(id);
         }
@@ -605,5 +629,7 @@ mod tests {
         assert_eq!(events(&mut ring, long), [(8, true, true)]);
         let ids: Vec<_> = (0..WATCHED_MAX).map(|number| ring.watch(near.as_raw_fd(), number as u32)).collect();
         assert_eq!(ids.iter().flatten().count(), WATCHED_MAX - 1, "one is watched already");
+        let reserved = std::iter::from_fn(|| ring.watch_reserved(near.as_raw_fd(), 0));
+        assert_eq!(reserved.count(), RESERVED_MAX);
     }
 }

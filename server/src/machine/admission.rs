@@ -14,9 +14,9 @@
 //! order; the learners and the cores get equal shares of the bytes, and the cores take turns by batches, so none of
 //! them starves.
 //!
-//! **Not here**: the charges ([`crate::replica`]), the queues ([`super::exchange`], [`super::links`]).
+//! **Not here**: the charges ([`crate::replica`]), the queues ([`super::inbox`], [`super::links`]).
 
-use super::exchange::RequestBatch;
+use super::inbox::RequestBatch;
 use crate::budget::Bounds;
 use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
@@ -33,7 +33,7 @@ pub(super) struct Admission {
     pub(super) has_deferred: bool,
     /// By how many bytes the cores are ahead of the learners, while writes of both wait.
     cores_lead: isize,
-    /// The number of cores beside `core-0`. They share one queue.
+    /// The number of cores beside `core-0`.
     other_cores: usize,
     /// How many more of their batches go before the next one of `core-0`.
     until_own_turn: usize,
@@ -102,7 +102,7 @@ impl Admission {
 
 #[cfg(test)]
 mod tests {
-    use super::super::exchange::ReplicaRequest;
+    use super::super::inbox::ReplicaRequest;
     use super::*;
 
     /// Regression: each small write of a learner waited for one large write of the leader's own clients.

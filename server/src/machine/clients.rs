@@ -1,35 +1,23 @@
-//! The clients of one core. This module decides when the worker gets its deliveries and when it may read the
-//! tree.
+//! The clients of one core: its worker, and the requests that wait for the hand-over to `core-0`.
 //!
-//! **Invariant** (R3 of the design): a worker reads the tree only under its lock, and only after it got every
-//! delivery that led to that state of the tree. It does not read it after the member's lease has ended, even if
-//! `core-0` hangs.
+//! **Invariant**: no request is served after the member's lease has ended, even if `core-0` hangs.
 //!
-//! **Not here**: what a worker does ([`crate::clients::worker`]), sockets.
+//! **Not here**: what a worker does ([`crate::clients::worker`]), when it may read the tree ([`super::run`]), sockets.
 
-use super::exchange::{CoreExchange, ReplicaRequest, RequestBatch};
+use super::exchange::CoreExchange;
+use super::inbox::{ReplicaRequest, RequestBatch};
 use super::port::{DirectPort, ReplicaPort, Route};
+use super::relay::LATER_FAN_OUT;
+use super::run::{Run, WatchInterest};
 use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::FilterEntries;
 use crate::clients::worker::{Worker, WorkerOptions};
-use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use crate::stages::Stages;
-use corral_engine::Tree;
 use corral_proto::SessionId;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// Which changes of the tree a worker needs.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct WatchInterest {
-    /// It needs changes.
-    watching: bool,
-    /// It needs them regardless of the watch filter.
-    unfiltered: bool,
-}
 
 /// The clients of one core, with the way to the replica.
 pub struct Clients {
@@ -42,7 +30,7 @@ pub struct Clients {
     owes_activity: bool,
     /// The end of the last lease that has run out here.
     ended_lease: Duration,
-    /// What [`Clients::publish_watching`] has published last.
+    /// The interest that the last run has published.
     published: WatchInterest,
     /// The worker that handles the clients' connections.
     pub worker: Worker,
@@ -78,51 +66,30 @@ impl Clients {
         }
     }
 
-    /// Runs `work` on the replica's own core. The tree does not change while `work` runs. The worker already
-    /// has all deliveries, because it gets them as soon as they are applied ([`Clients::deliver`]).
-    pub(super) fn with_replica<R>(
-        &mut self,
-        direct: DirectPort<'_>,
-        work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
-    ) -> R {
-        self.check_lease(direct.now.uptime);
-        let tree = self.exchange.tree.read();
-        let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, Route::Direct(direct));
-        work(&mut self.worker, &tree, &mut port)
-    }
-
-    /// Runs `work` on a core without the replica. The worker first gets all queued deliveries. The tree does
-    /// not change while `work` runs.
-    pub(super) fn with_queue<R>(
+    /// Does `work` as one [`Run`]. Only the replica's own core has a `direct` way to it.
+    pub(super) fn run<R>(
         &mut self,
         now: Now,
-        work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
+        direct: Option<DirectPort<'_>>,
+        work: impl FnOnce(&mut Run<'_>) -> R,
     ) -> R {
         self.check_lease(now.uptime);
         self.hand_over();
 
-        let tree = self.exchange.tree.read();
-        let route = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
-        let mut port = ReplicaPort::new(&self.exchange, &mut self.stages, route);
-        let catch_up = |worker: &mut Worker, port: &mut ReplicaPort<'_>| {
-            while let Some(delivery) = self.exchange.queues[self.core].deliveries.pop() {
-                worker.deliver(now.uptime, &delivery);
-            }
-            worker.retry(&tree, port, now.uptime);
-            self.exchange.notify_capacity();
+        let queue = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
+        let mut run = Run {
+            core: self.core,
+            exchange: &self.exchange,
+            worker: &mut self.worker,
+            port: ReplicaPort::new(&self.exchange, &mut self.stages, direct.map_or(queue, Route::Direct)),
+            published: &mut self.published,
+            now: now.uptime,
+            tree: None,
         };
+        let result = work(&mut run);
+        run.release();
+        drop(run);
 
-        let is_notified_first = !mutation::is_on(Mutation::CoresReadBeforeTheyAreTold);
-        if is_notified_first {
-            catch_up(&mut self.worker, &mut port);
-        }
-        let result = work(&mut self.worker, &tree, &mut port);
-        if !is_notified_first {
-            catch_up(&mut self.worker, &mut port);
-        }
-
-        self.published = self.publish_watching();
-        drop(tree);
         self.hand_over();
         result
     }
@@ -137,36 +104,31 @@ impl Clients {
         }
     }
 
+    /// Wakes some of the cores that `core-0` has left to the others.
+    pub(super) fn pass_wake_ups_on(&self) {
+        self.exchange.relay.pass_on(&*self.exchange.host, LATER_FAN_OUT);
+    }
+
     /// Sends the collected requests to the replica on another core, if its queue has capacity.
     pub(super) fn hand_over(&mut self) {
-        self.exchange.push(&self.exchange.inbox, &mut self.request_batch);
-        self.exchange.push(&self.exchange.session_inbox, &mut self.session_batch);
+        self.exchange.inbox.push(&*self.exchange.host, self.core, &mut self.request_batch);
+        self.exchange.session_inbox.push(&*self.exchange.host, self.core, &mut self.session_batch);
     }
 
     /// On the replica's core, gives the worker the results that were just applied, and continues with
     /// requests that waited for them.
     pub(super) fn deliver(&mut self, direct: DirectPort<'_>, deliveries: &[Delivery], now: Now) {
-        if !deliveries.is_empty() {
-            self.with_replica(direct, |worker, tree, port| {
-                for delivery in deliveries {
-                    worker.deliver(now.uptime, delivery);
-                }
-                worker.retry(tree, port, now.uptime);
-            });
+        if deliveries.is_empty() {
+            return;
         }
-    }
 
-    /// Tells `core-0` whether the worker wants changes, and whether it wants all of them. Returns these two flags.
-    fn publish_watching(&self) -> WatchInterest {
-        let interest =
-            WatchInterest { watching: self.worker.wants_changes(), unfiltered: self.worker.wants_all_changes() };
-        // A store in every run would take the cache line away from `core-0`.
-        if interest != self.published {
-            let queues = &self.exchange.queues[self.core];
-            queues.watching.store(interest.watching, Ordering::Relaxed);
-            queues.unfiltered.store(interest.unfiltered, Ordering::Relaxed);
+        self.check_lease(now.uptime);
+        for delivery in deliveries {
+            self.worker.deliver(now.uptime, delivery);
         }
-        interest
+        if self.worker.is_stalled() {
+            self.run(now, Some(direct), |run| run.catch_up());
+        }
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if
@@ -178,8 +140,8 @@ impl Clients {
             || worker.waits_to_write() && !local_writes.unwrap_or(request_batch).is_full()
             || worker.waits_to_renew() && !session_batch.is_full()
             || self.has_deliveries()
-            || exchange.can_push(&exchange.inbox, request_batch)
-            || exchange.can_push(&exchange.session_inbox, session_batch)
+            || exchange.inbox.can_push(self.core, request_batch)
+            || exchange.session_inbox.can_push(self.core, session_batch)
     }
 
     /// Memory held for this core's clients, each with its upper bound.
@@ -223,8 +185,16 @@ mod tests {
     use crate::clients::worker::Port;
     use crate::machine::Host;
     use crate::requests::acl::AccessOptions;
-    use corral_proto::{ConnectRequest, Jute, OpCode, RequestHeader, Xid, Zxid};
+    use corral_engine::Tree;
+    use corral_proto::request::SetDataRequest;
+    use corral_proto::{ConnectRequest, Jute, OpCode, ReplyHeader, Request, RequestHeader, Xid, Zxid};
     use std::net::Ipv4Addr;
+
+    impl Clients {
+        fn with_queue<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
+            self.run(now, None, |run| run.with_tree(work))
+        }
+    }
 
     struct Nowhere;
 
@@ -267,14 +237,12 @@ mod tests {
     fn a_busy_core_tells_which_sessions_were_active_as_soon_as_there_is_room() {
         let (exchange, mut clients) = second_core(Bounds { request_batch: 1, ..Bounds::PRODUCTION });
         let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
-        while !exchange.session_inbox.is_full() {
-            fill(&mut clients);
-            clients.hand_over();
-        }
+        fill(&mut clients);
+        clients.hand_over();
         fill(&mut clients);
         clients.hand_over_activity(true);
         assert!(clients.owes_activity, "the replica takes nothing");
-        exchange.session_inbox.pop();
+        exchange.session_inbox.pop(&Nowhere);
         clients.hand_over_activity(false);
         assert!(!clients.owes_activity);
     }
@@ -285,16 +253,55 @@ mod tests {
         let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
         std::thread::scope(|scope| {
             clients.with_queue(now, |_, _, port| {
-                assert!(!port.should_yield());
+                assert!(!port.blocks_writer());
                 scope.spawn(|| drop(exchange.tree.write()));
                 // This fails as soon as the writer has queued for the lock.
                 while exchange.tree.try_read().is_some() {
                     std::thread::yield_now();
                 }
-                assert!(port.should_yield());
+                assert!(port.blocks_writer());
             });
         });
-        assert!(!clients.with_queue(now, |_, _, port| port.should_yield()));
+        assert!(!clients.with_queue(now, |_, _, port| port.blocks_writer()));
+    }
+
+    #[test]
+    fn pings_writes_and_replies_do_not_take_the_lock() {
+        let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
+        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
+        let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
+        let _ = clients.run(now, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
+        let items = vec![Item::Session { conn, opened: Some((SessionId(7), 4000)) }];
+        let delivery = Delivery { items, ..Delivery::default() };
+        exchange.deliver_upto(Zxid(5), || exchange.queues[1].deliveries.push(delivery).unwrap());
+
+        let ping = RequestHeader { xid: Xid::PING, op: OpCode::Ping.code() }.to_vec();
+        let mut set = RequestHeader { xid: Xid(1), op: OpCode::SetData.code() }.to_vec();
+        Request::SetData(SetDataRequest { path: "/a", data: None, version: -1 }).encode(&mut set);
+        clients.run(now, None, |run| {
+            run.catch_up();
+            for frame in [&ping, &set, &set] {
+                assert!(run.frame(conn.slot, frame, |_, _| ()).is_continue());
+            }
+            assert!(!exchange.tree.is_locked());
+        });
+
+        let reply = ReplyHeader { xid: Xid::PING, zxid: Zxid(5), error: 0 }.to_vec();
+        assert!(clients.worker.output(conn.slot).unwrap().0.rest().ends_with(&reply));
+        assert_eq!(exchange.inbox.pop(&Nowhere).unwrap().writes().count(), 2);
+    }
+
+    /// Without this backpressure, a core with many watchers never empties its queue, and its sessions expire.
+    #[test]
+    fn watches_fire_under_the_lock() {
+        let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
+        let delivery = Delivery { changes: Some(Arc::new([])), ..Delivery::default() };
+        exchange.queues[1].deliveries.push(delivery).unwrap();
+
+        clients.run(Now { uptime: Duration::ZERO, wall_ms: 0 }, None, |run| {
+            run.catch_up();
+            assert!(exchange.tree.try_write().is_none());
+        });
     }
 
     /// Regression: while `core-0` hung in a write, the other cores served the old tree without a limit.
@@ -324,7 +331,7 @@ mod tests {
             let items = opened.map(|_| Item::Session { conn, opened }).into_iter().collect();
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
             clients.hand_over_activity(false);
-            let batches = std::iter::from_fn(|| exchange.session_inbox.pop());
+            let batches = std::iter::from_fn(|| exchange.session_inbox.pop(&Nowhere));
             let active = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
                 ReplicaRequest::ActiveSessions(sessions) => Some(sessions),
                 _ => None,

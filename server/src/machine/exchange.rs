@@ -1,12 +1,11 @@
 //! State shared by the cores of one server: the tree, and the queues between `core-0`, which runs the
 //! replica, and the other cores.
 //!
-//! A core that queues something wakes the core that takes it. A core that finds a queue full keeps what it has.
-//! Before it sleeps, it sets a flag ([`CoreExchange::inbox_waits`], [`CoreExchange::apply_waits`]) and looks at the
-//! queue once more. The core that frees a slot later sees the flag and sends a wake-up.
+//! A core that queues something wakes the core that takes it. If `core-0` finds a queue of deliveries full, it sets a
+//! flag ([`CoreExchange::apply_waits`]) and looks at the queue once more. The core that frees a slot later sees the
+//! flag and sends a wake-up.
 //!
-//! Requests travel in batches. With a message for each write, the threads meet in the memory allocator. Session
-//! activity and reconnects have a queue of their own, because they must get through while writes wait
+//! Session activity and reconnects have an [`Inbox`] of their own, because they must get through while writes wait
 //! ([`super::admission`]).
 //!
 //! **Invariants**: only `core-0` writes the tree, and it queues the results for every core before it releases
@@ -15,24 +14,22 @@
 //!
 //! **Not here**: threads, wake-ups and clocks ([`Host`] provides them).
 
-use crate::budget::{Budget, BudgetState};
+use super::inbox::Inbox;
+use super::reader_gate::ReaderGate;
+use super::relay::Relay;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::{self, WatchFilter};
 use crate::clients::worker::ReadBudgets;
 use crate::mutation::{self, Mutation};
-use crate::requests::WriteRequest;
-use crate::requests::identity::Identities;
-use crate::requests::session::ConnId;
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
-use corral_proto::{OpCode, SessionId, Xid, Zxid};
-use std::collections::VecDeque;
+use corral_proto::Zxid;
+use crossbeam::utils::CachePadded;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Request batches that may wait for the replica, per core. A batch that finds the queue full grows until
-/// there is capacity.
-const REQUEST_BATCHES: usize = 2;
+/// The value of [`CoreExchange::delivered`] while deliveries are being queued.
+const DELIVERING: i64 = -1;
 /// Deliveries that may wait for one core.
 const DELIVERIES: usize = 256;
 
@@ -42,6 +39,11 @@ pub trait Host: Send + Sync {
     fn uptime(&self) -> Duration;
     /// Wakes a core that sleeps or is about to sleep.
     fn wake(&self, core: usize);
+    /// Like [`Host::wake`]. Returns true if that has taken a system call, after which the core begins a new turn.
+    fn wake_from_sleep(&self, core: usize) -> bool {
+        self.wake(core);
+        true
+    }
     /// Returns true to make a reader yield although no write waits. A host that runs one core at a time has no lock
     /// contention, and injects it here.
     fn injects_contention(&self) -> bool {
@@ -53,20 +55,22 @@ pub trait Host: Send + Sync {
 pub struct CoreExchange {
     pub(super) host: Box<dyn Host>,
     /// Read by all cores, written by `core-0`.
-    pub tree: RwLock<Tree>,
+    pub tree: CachePadded<RwLock<Tree>>,
+    pub(super) reader_gate: CachePadded<ReaderGate>,
+    /// The tree's last zxid when the newest deliveries were queued.
+    delivered: CachePadded<AtomicI64>,
     /// The newest transaction in the on-disk log. The tree of a leader may be ahead of it.
-    pub(super) durable: AtomicI64,
+    pub(super) durable: CachePadded<AtomicI64>,
     /// The uptime in µs from which no core may serve, because `core-0` has not renewed the member's lease.
     lease_end: AtomicI64,
     /// Writes and new sessions.
-    pub(super) inbox: ArrayQueue<RequestBatch>,
+    pub(super) inbox: Inbox,
     /// Requests that write nothing: resumed sessions and session activity.
-    pub(super) session_inbox: ArrayQueue<RequestBatch>,
-    /// Set while some core waits for capacity in an inbox.
-    pub(super) inbox_waits: AtomicBool,
+    pub(super) session_inbox: Inbox,
     /// Set while the replica waits for some core to take its deliveries.
     pub(super) apply_waits: AtomicBool,
     pub(super) queues: Vec<CoreQueues>,
+    pub(super) relay: Relay,
     pub(super) read_budgets: ReadBudgets,
     /// The paths that the cores other than `core-0` watch. Without a filter, a core with watches gets all changes.
     pub(super) watch_filter: Option<Arc<WatchFilter>>,
@@ -75,9 +79,9 @@ pub struct CoreExchange {
 /// The way from `core-0` to one core.
 pub(super) struct CoreQueues {
     pub(super) deliveries: ArrayQueue<Delivery>,
-    /// Whether this core's worker wants the changes of the tree. Written while the tree's lock is held.
+    /// Whether this core's worker wants the changes of the tree. Set only while the tree's lock is held.
     pub(super) watching: AtomicBool,
-    /// Whether it wants them regardless of the watch filter. Written while the tree's lock is held.
+    /// Whether it wants them regardless of the watch filter. Set only while the tree's lock is held.
     pub(super) unfiltered: AtomicBool,
 }
 
@@ -91,14 +95,16 @@ impl CoreExchange {
         };
         CoreExchange {
             host,
-            durable: AtomicI64::new(tree.last_applied().0),
+            durable: AtomicI64::new(tree.last_applied().0).into(),
             lease_end: AtomicI64::new(i64::MAX),
-            tree: RwLock::new(tree),
+            tree: RwLock::new(tree).into(),
+            reader_gate: CachePadded::default(),
+            delivered: AtomicI64::new(DELIVERING).into(),
             read_budgets: ReadBudgets::default(),
-            inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
-            session_inbox: ArrayQueue::new(REQUEST_BATCHES * cores),
-            inbox_waits: AtomicBool::new(false),
+            inbox: Inbox::new(cores),
+            session_inbox: Inbox::new(cores),
             apply_waits: AtomicBool::new(false),
+            relay: Relay::new(cores),
             queues: (0..cores).map(|_| of_core()).collect(),
             watch_filter: (cores > 1).then(|| Arc::new(WatchFilter::new(cores, watch_filter::BUCKETS))),
         }
@@ -117,9 +123,7 @@ impl CoreExchange {
 
     /// Returns true if `core-0` waits for the tree's write lock. The caller holds the read lock.
     ///
-    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out. Readers
-    /// that it has blocked cannot starve, because the lock is handed over to them at least once in a millisecond
-    /// (eventual fairness).
+    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out.
     pub(super) fn has_waiting_writer(&self) -> bool {
         self.tree.is_locked_exclusive()
     }
@@ -151,36 +155,33 @@ impl CoreExchange {
         }
     }
 
-    /// Hands a batch of requests to the replica. If the queue is full, the requests stay in `request_batch`.
-    pub(super) fn push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &mut RequestBatch) {
-        if request_batch.is_empty() {
-            return;
-        }
-        let next = RequestBatch::new(request_batch.held.max());
-        match inbox.push(std::mem::replace(request_batch, next)) {
-            Ok(()) => self.host.wake(0),
-            Err(_) if mutation::is_on(Mutation::RefusedRequestsAreDropped) => {}
-            Err(refused) => *request_batch = refused,
-        }
+    /// Runs `queue`, which queues the deliveries for all transactions up to `applied`.
+    pub(super) fn deliver_upto<R>(&self, applied: Zxid, queue: impl FnOnce() -> R) -> R {
+        self.delivered.store(DELIVERING, Ordering::Release);
+        let result = queue();
+        self.delivered.store(applied.0, Ordering::Release);
+        result
     }
 
-    /// Returns true if `request_batch` has requests and `inbox` has capacity for it. If it has none, all cores are
-    /// woken when it has.
-    pub(super) fn can_push(&self, inbox: &ArrayQueue<RequestBatch>, request_batch: &RequestBatch) -> bool {
-        !request_batch.is_empty() && has_capacity(&self.inbox_waits, || !inbox.is_full())
-    }
-
-    /// Called after `core-0` has taken batches from an inbox. Wakes the cores that wait for that.
-    pub(super) fn took_batches(&self) {
-        if self.inbox_waits.swap(false, Ordering::SeqCst) {
-            self.wake_all();
-        }
+    /// The tree's last zxid, if `core` has taken all deliveries up to it. This needs no lock.
+    pub(super) fn delivered_to(&self, core: usize) -> Option<Zxid> {
+        let delivered = self.delivered.load(Ordering::Acquire);
+        (delivered != DELIVERING && self.queues[core].deliveries.is_empty()).then_some(Zxid(delivered))
     }
 
     /// Returns true if every core but `core-0` has capacity for a delivery. If not, `core-0` is woken when a core
     /// has taken its deliveries.
     pub(super) fn has_delivery_capacity(&self) -> bool {
-        has_capacity(&self.apply_waits, || self.queues[1..].iter().all(|core| !core.deliveries.is_full()))
+        let is_free = || self.queues[1..].iter().all(|core| !core.deliveries.is_full());
+        if is_free() {
+            return true;
+        }
+
+        if !mutation::is_on(Mutation::NobodyWaitsForCapacity) {
+            self.apply_waits.store(true, Ordering::SeqCst);
+        }
+        // A slot that was freed before the flag was set has caused no wake-up.
+        is_free()
     }
 
     /// Called after a core has taken its deliveries. Wakes `core-0` if it waits for that.
@@ -189,119 +190,4 @@ impl CoreExchange {
             self.host.wake(0);
         }
     }
-}
-
-/// Checks `is_free` for capacity. Returns false only after it has set the flag `waits`.
-fn has_capacity(waits: &AtomicBool, is_free: impl Fn() -> bool) -> bool {
-    if is_free() {
-        return true;
-    }
-    if !mutation::is_on(Mutation::NobodyWaitsForCapacity) {
-        waits.store(true, Ordering::SeqCst);
-    }
-    // A slot that was freed before the flag was set has caused no wake-up.
-    is_free()
-}
-
-/// A batch of requests from one core to the replica, in order. It passes through the queue as one item.
-pub(super) struct RequestBatch {
-    pub(super) messages: VecDeque<ReplicaRequest>,
-    /// For each write, its body and then the reads that go along with it.
-    pub(super) bytes: Vec<u8>,
-    /// How many of these belong to requests that the replica has taken.
-    pub(super) taken: usize,
-    held: Budget,
-}
-
-impl RequestBatch {
-    /// An empty batch that counts as full at `max` bytes.
-    pub(super) fn new(max: usize) -> RequestBatch {
-        RequestBatch { messages: VecDeque::new(), bytes: Vec::new(), taken: 0, held: Budget::new(max) }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.messages.is_empty()
-    }
-
-    /// Returns true if nothing more should be added.
-    pub(super) fn is_full(&self) -> bool {
-        self.held.is_full()
-    }
-
-    /// The bytes held by this batch, with their upper bound.
-    pub(super) fn held(&self) -> BudgetState {
-        self.held.of("request batch")
-    }
-
-    /// The operation and the body of each write that the replica has not taken yet.
-    pub(super) fn writes(&self) -> impl Iterator<Item = (OpCode, &[u8])> {
-        let mut at = self.taken;
-        self.messages.iter().filter_map(move |message| {
-            let ReplicaRequest::Write { op, body, reads, .. } = message else { return None };
-            let start = at;
-            at += body + reads;
-            Some((*op, &self.bytes[start..start + body]))
-        })
-    }
-
-    pub(super) fn put(&mut self, message: ReplicaRequest) {
-        self.held.hold(size_of::<ReplicaRequest>());
-        self.messages.push_back(message);
-    }
-
-    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
-        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads } = *request;
-        self.bytes.extend_from_slice(body);
-        self.bytes.extend_from_slice(reads);
-        self.held.hold(body.len() + reads.len());
-
-        self.put(ReplicaRequest::Write {
-            conn,
-            session,
-            identities: identities.clone(),
-            xid,
-            op,
-            received_at,
-            body: body.len(),
-            reads: reads.len(),
-            handed,
-        });
-    }
-}
-
-/// One request from a core to the replica.
-pub(super) enum ReplicaRequest {
-    Write {
-        conn: ConnId,
-        session: SessionId,
-        identities: Identities,
-        xid: Xid,
-        op: OpCode,
-        received_at: Duration,
-        /// Lengths in [`RequestBatch::bytes`] of the body and of the reads behind it, in bytes.
-        body: usize,
-        reads: usize,
-        handed: HandOverTiming,
-    },
-    Open {
-        conn: ConnId,
-        timeout_ms: i32,
-    },
-    Renew {
-        conn: ConnId,
-        /// `None` if the client's password is wrong.
-        id: Option<SessionId>,
-        timeout_ms: i32,
-    },
-    AwaitTxn(ConnId, Zxid),
-    ActiveSessions(Vec<SessionId>),
-}
-
-/// The timing of a write at a hand-over: the time of the hand-over, and before it the time to decode the write and
-/// the time that it waited.
-#[derive(Clone, Copy)]
-pub(super) struct HandOverTiming {
-    pub(super) at: Duration,
-    pub(super) decode: Duration,
-    pub(super) waited: Duration,
 }

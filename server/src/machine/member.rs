@@ -13,12 +13,13 @@ use super::admission::Admission;
 use super::alarm::Alarm;
 use super::deferred::bytes_of;
 use super::disk_space::DiskSpace;
-use super::exchange::ReplicaRequest;
-use super::exchange::{CoreExchange, RequestBatch};
+use super::exchange::CoreExchange;
+use super::inbox::{Inbox, ReplicaRequest};
 use super::links::Links;
 use super::maintenance::Maintenance;
 use super::peers::Peers;
 use super::port::DirectPort;
+use super::relay::FIRST_FAN_OUT;
 use super::retention::Retention;
 use super::scrubbing::{ScrubOptions, Scrubbing};
 use super::{CoreEnvironment, TurnEvent};
@@ -28,7 +29,6 @@ use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::{ApplyLimits, Now, Replica};
 use crate::stages::Timeline;
-use crate::sync::ArrayQueue;
 use corral_engine::disk::Disk;
 use corral_engine::histogram::Histogram;
 use corral_engine::history::epochs::Epochs;
@@ -49,8 +49,8 @@ use std::time::Duration;
 /// nodes.
 const APPLY_TXNS_MAX: usize = 256;
 const APPLY_BYTES_MAX: usize = 256 << 10;
-/// Batches of requests that are taken from other cores in one turn. Those that write nothing may take half of them.
-const INBOX_STEP: usize = 16;
+/// A turn takes no further batch from the other cores after this many requests of each inbox.
+const REQUESTS_PER_TURN: usize = 1024;
 
 /// Options of a member.
 #[derive(Clone, Debug)]
@@ -249,24 +249,25 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let tree = exchange.tree.read();
         let mut at = exchange.host.uptime();
 
-        let mut batches = 0;
-        let mut pop = |inbox: &ArrayQueue<RequestBatch>, limit: usize| {
-            if batches >= limit {
+        let pop = |inbox: &Inbox, taken: &mut usize| {
+            if *taken >= REQUESTS_PER_TURN {
                 return None;
             }
-            let batch = inbox.pop()?;
-            batches += 1;
+            let batch = inbox.pop(&*exchange.host)?;
+            *taken += batch.messages.len();
             Some(batch)
         };
 
-        while let Some(batch) = pop(&exchange.session_inbox, INBOX_STEP / 2) {
+        let mut session_requests = 0;
+        while let Some(batch) = pop(&exchange.session_inbox, &mut session_requests) {
             for request in batch.messages {
                 direct.deliver(exchange, &tree, request, &mut &[][..], at);
             }
         }
 
+        let mut writes = 0;
         loop {
-            direct.admission.refill(|| pop(&exchange.inbox, INBOX_STEP));
+            direct.admission.refill(|| pop(&exchange.inbox, &mut writes));
             let has_waiting_writes = !direct.admission.current.is_empty() || direct.admission.has_deferred;
             if !has_waiting_writes || !direct.is_open() {
                 break;
@@ -283,11 +284,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             } else {
                 direct.admission.has_deferred = false;
             }
-        }
-
-        drop(tree);
-        if batches > 0 {
-            exchange.took_batches();
         }
     }
 
@@ -395,17 +391,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             }
 
             let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
+            let upto = tree.last_applied();
             let mut tree = Some(tree);
             if mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold) {
                 drop(tree.take());
             }
-            let cores_to_wake = self.queue_deliveries(changes.as_ref(), own_watches, applied, &mut local_deliveries);
+            let cores_to_wake = exchange.deliver_upto(upto, || {
+                self.queue_deliveries(changes.as_ref(), own_watches, applied, &mut local_deliveries)
+            });
 
-            // A woken core reads the tree, so release the lock first.
+            // Wake-ups are system calls, for which readers must not wait.
             drop(tree);
-            for core in cores_to_wake {
-                exchange.host.wake(core);
-            }
+            exchange.relay.wake(&*exchange.host, &cores_to_wake, FIRST_FAN_OUT);
         }
     }
 

@@ -31,16 +31,20 @@ mod disk_space;
 mod durability;
 mod error;
 mod exchange;
+mod inbox;
 mod jobs;
 mod links;
 mod maintenance;
 mod member;
 mod peers;
 mod port;
+pub(crate) mod reader_gate;
+pub(crate) mod relay;
 // Truncates the log (`TRUNC`), or replaces the log and snapshots with the leader's snapshot (`SNAP`).
 mod replacement;
 mod report;
 mod retention;
+mod run;
 mod scrubbing;
 mod send_queue;
 mod shutdown;
@@ -56,6 +60,7 @@ pub use exchange::{CoreExchange, Host};
 pub use jobs::{Job, JobEvent, Jobs, LogProgress, RestoreObserver, ScrubEvent};
 pub use member::{MemberOptions, ReplicaDriver};
 pub use port::ReplicaPort;
+pub use run::Run;
 pub use scrubbing::ScrubOptions;
 pub use send_queue::StreamChunk;
 pub(crate) use votes::hello;
@@ -221,10 +226,13 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// runs. The worker first receives the queued replies and watch events of all transactions that have been applied
     /// to the tree.
     pub fn with_tree<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
-        match &mut self.driver {
-            Some(driver) => self.clients.with_replica(driver.direct_port(now), work),
-            None => self.clients.with_queue(now, work),
-        }
+        self.run(now, |run| run.with_tree(work))
+    }
+
+    /// Does `work` as one [`Run`], which locks the tree only if a request needs it.
+    pub fn run<R>(&mut self, now: Now, work: impl FnOnce(&mut Run<'_>) -> R) -> R {
+        let direct = self.driver.as_mut().map(|driver| driver.direct_port(now));
+        self.clients.run(now, direct, work)
     }
 
     /// A link is readable or writable. `half_closed` means that the other side will send no more.
@@ -253,7 +261,10 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
         match &mut self.driver {
             Some(driver) => Self::drive_replica(driver, &mut self.clients, is_activity_due, now, environment)?,
-            None => self.clients.hand_over_activity(is_activity_due),
+            None => {
+                self.clients.pass_wake_ups_on();
+                self.clients.hand_over_activity(is_activity_due);
+            }
         }
         self.serve_clients(now, environment);
         self.continue_shutdown(now, environment);
@@ -320,7 +331,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // Retry the requests that had to wait, for example under backpressure, and process the deliveries queued by
         // `core-0`.
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
-            self.with_tree(now, |worker, tree, port| worker.retry(tree, port, now.uptime));
+            self.run(now, |run| run.catch_up());
         }
         self.clients.worker.review_large_reads(now.uptime);
 

@@ -3,7 +3,8 @@
 //! that come together.
 
 use super::admission::Admission;
-use super::exchange::{CoreExchange, HandOverTiming, ReplicaRequest, RequestBatch};
+use super::exchange::CoreExchange;
+use super::inbox::{HandOverTiming, ReplicaRequest, RequestBatch};
 use crate::clients::worker::Port;
 use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
@@ -167,6 +168,53 @@ impl<'a> ReplicaPort<'a> {
     pub fn next_frame(&mut self) {
         self.frames += 1;
     }
+
+    pub(super) fn began(&self) -> Duration {
+        self.began
+    }
+
+    /// Returns true on the replica's own core.
+    pub(super) fn is_direct(&self) -> bool {
+        matches!(self.route, Route::Direct(_))
+    }
+
+    /// Queues a write for the replica. The caller has checked for capacity.
+    pub(super) fn enqueue(&mut self, request: &WriteRequest<'_>) {
+        let handed = self.time_hand_over(request);
+        self.append(request, handed);
+    }
+
+    fn append(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
+        match &mut self.route {
+            Route::Direct(direct) => {
+                Probe::WriteWaitsForAdmission.hit();
+                direct.admission.local_writes.write(request, handed);
+            }
+            Route::Queue { writes, .. } => writes.write(request, handed),
+        }
+        self.mark = self.exchange.host.uptime();
+    }
+
+    /// Ends the stage `decode` of a write.
+    fn time_hand_over(&mut self, request: &WriteRequest<'_>) -> HandOverTiming {
+        // The decode time is known only for the first frame after the mark. Before a later frame, reads were
+        // answered, which can take long, or they go along with this write.
+        let frames = std::mem::take(&mut self.frames);
+        let is_first = frames == 1;
+        let were_held = frames > 1 && !request.reads.is_empty();
+        self.writes += 1;
+        let is_timed = !(is_first || were_held) || self.writes <= DECODES_TIMED;
+
+        let at = if is_timed { self.exchange.host.uptime() } else { self.mark };
+        let decode = (is_first && is_timed).then(|| at.saturating_sub(self.mark));
+        let decoded = decode.unwrap_or_default();
+        let waited = at.saturating_sub(request.received_at).saturating_sub(decoded);
+
+        if let Some(decode) = decode {
+            self.stages.record(Stage::Decode, decode, 1);
+        }
+        HandOverTiming { at, decode: decoded, waited }
+    }
 }
 
 impl Port for ReplicaPort<'_> {
@@ -185,43 +233,21 @@ impl Port for ReplicaPort<'_> {
     }
 
     fn should_yield(&self) -> bool {
-        let delays_writes = match &self.route {
-            Route::Direct(_) => self.exchange.host.uptime().saturating_sub(self.began) >= READ_RUN_MAX,
-            Route::Queue { .. } => self.exchange.has_waiting_writer(),
-        };
-        delays_writes || self.exchange.host.injects_contention()
+        let is_long = self.is_direct() && self.exchange.host.uptime().saturating_sub(self.began) >= READ_RUN_MAX;
+        is_long || self.exchange.host.injects_contention()
+    }
+
+    fn blocks_writer(&self) -> bool {
+        !self.is_direct() && self.exchange.has_waiting_writer()
     }
 
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
-        // The decode time is known only for the first frame after the mark. Before a later frame, reads were
-        // answered, which can take long, or they go along with this write.
-        let frames = std::mem::take(&mut self.frames);
-        let is_first = frames == 1;
-        let were_held = frames > 1 && !request.reads.is_empty();
-        self.writes += 1;
-        let is_timed = !(is_first || were_held) || self.writes <= DECODES_TIMED;
-
-        let at = if is_timed { self.exchange.host.uptime() } else { self.mark };
-        let decode = (is_first && is_timed).then(|| at.saturating_sub(self.mark));
-        let decoded = decode.unwrap_or_default();
-        let waited = at.saturating_sub(request.received_at).saturating_sub(decoded);
-        let handed = HandOverTiming { at, decode: decoded, waited };
-
-        self.mark = match &mut self.route {
-            Route::Direct(direct) if direct.is_clear() => direct.write(self.exchange, tree, request, handed),
-            Route::Direct(direct) => {
-                Probe::WriteWaitsForAdmission.hit();
-                direct.admission.local_writes.write(request, handed);
-                self.exchange.host.uptime()
+        let handed = self.time_hand_over(request);
+        match &mut self.route {
+            Route::Direct(direct) if direct.is_clear() => {
+                self.mark = direct.write(self.exchange, tree, request, handed)
             }
-            Route::Queue { writes, .. } => {
-                writes.write(request, handed);
-                self.exchange.host.uptime()
-            }
-        };
-
-        if let Some(decode) = decode {
-            self.stages.record(Stage::Decode, decode, 1);
+            _ => self.append(request, handed),
         }
     }
 

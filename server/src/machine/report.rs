@@ -46,6 +46,21 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Statistics for operators. Nothing in them grows with the clients.
     pub fn report(&self) -> ReplicaReport {
+        let digests = self.exchange.tree.read().past_digests().collect();
+        ReplicaReport {
+            elections: self.replica.elections().clone(),
+            counters: self.replica.counters().clone(),
+            digests,
+            histograms: self.log().histograms().clone(),
+            waited: self.timeline.waited().clone(),
+            syncs: self.stats.syncs.clone(),
+            snapshots: self.maintenance.snapshots.clone(),
+            ..self.brief_report()
+        }
+    }
+
+    /// The same without the past digests and the parts that have histograms.
+    pub(crate) fn brief_report(&self) -> ReplicaReport {
         let tree = self.exchange.tree.read();
         let log = self.log();
         let stats = &self.stats;
@@ -55,12 +70,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             state: if self.replica.zab().is_stale() { None } else { self.replica.state() },
             leader: self.replica.zab().leader(),
             phase: self.replica.phase(),
-            elections: self.replica.elections().clone(),
             learners: self.learners(),
             is_standalone: self.peers.is_none(),
             is_read_only: self.replica.is_read_only(),
             takes_clients: self.replica.takes_clients(),
-            counters: self.replica.counters().clone(),
             zxid: tree.last_applied(),
             // Apache's servers count the root twice, because it has two names there.
             nodes: tree.len() + 1,
@@ -82,7 +95,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             name_cache_bytes: tree.name_cache_bytes(),
             handshakes_awaiting_commit: self.replica.handshakes_awaiting_commit(),
             digest_mismatches: tree.differences(),
-            digests: tree.past_digests().collect(),
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,
             log_bytes_free: log.free_bytes(),
@@ -92,15 +104,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             waiting_writes: self.waiting_bytes() as u64,
             learner_log: self.learner_log_bytes(),
             oldest_batch_wait_ms: log.waits_since().map_or(0, |since| now.saturating_sub(since).as_millis() as u64),
-            histograms: log.histograms().clone(),
-            waited: self.timeline.waited().clone(),
             slow_syncs: stats.slow_syncs,
-            syncs: stats.syncs.clone(),
-            snapshots: self.maintenance.snapshots.clone(),
             snapshot_failures: self.maintenance.failures,
             snapshot_active_ms: self.maintenance.active_time(now).as_millis() as u64,
             snapshot_written_bytes: self.maintenance.written_bytes,
             scrub: self.scrubbing.stats,
+            ..ReplicaReport::default()
         }
     }
 }

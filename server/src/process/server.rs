@@ -61,6 +61,10 @@ impl Host for WakeUps {
     fn wake(&self, core: usize) {
         self.wake_ups[core].wake();
     }
+
+    fn wake_from_sleep(&self, core: usize) -> bool {
+        self.wake_ups[core].wake_from_sleep()
+    }
 }
 
 /// A running server.

@@ -121,7 +121,9 @@ fn check(mut seen: Vec<Seen>) {
 
 #[test]
 fn a_later_request_never_sees_an_older_version() {
-    for settings in [&["coreThreads=3"][..], &["coreThreads=2", "replica.ownCore=true"], &["coreThreads=1"]] {
+    for settings in
+        [&["coreThreads=64"][..], &["coreThreads=3"], &["coreThreads=2", "replica.ownCore=true"], &["coreThreads=1"]]
+    {
         let dir = temp_dir();
         let server = Server::start(dir.path(), settings);
         let mut maker = server.client();

@@ -35,6 +35,7 @@ pub(crate) enum Operation {
     /// Reads all nodes in one multiRead.
     GetAll,
     Sync,
+    Ping,
 }
 
 /// A client. It sends its requests without waiting for the replies.
@@ -96,10 +97,11 @@ impl Client {
                 Request::MultiRead(MultiReadRequest::from_encoded(NODES.len(), &parts))
             }
             Operation::Sync => Request::Sync(Some("/")),
+            Operation::Ping => Request::Ping,
         };
 
         self.last_xid += 1;
-        let xid = Xid(self.last_xid);
+        let xid = if operation == Operation::Ping { Xid::PING } else { Xid(self.last_xid) };
         let op = request.op();
         self.sent.push_back((xid, op, operation));
         let mut frame = RequestHeader { xid, op: op.code() }.to_vec();
@@ -117,6 +119,12 @@ impl Client {
         let header = ReplyHeader::decode(&mut d).expect("every frame has a header");
         if header.xid == Xid::NOTIFICATION {
             let event = WatcherEvent::decode(&mut d).expect("the body of an event");
+            assert!(
+                header.zxid > self.last_zxid,
+                "R3: the event of {} after a reply as of {}",
+                header.zxid,
+                self.last_zxid
+            );
             let watches = self.watches.len();
             self.watches.retain(|path, _| *path != event.path);
             assert!(self.watches.len() < watches, "R3: an event for {}, which is not watched", event.path);

@@ -17,17 +17,18 @@ mod machine;
 mod wake_up;
 
 mod client;
+mod relay;
 mod server;
 mod sync;
 
-use client::Operation::{Get, GetAll, Set, SetAll, Sync, Watch};
+use client::Operation::{Get, GetAll, Ping, Set, SetAll, Sync, Watch};
 use corral_server::mutation::Mutation::{self, *};
 // `machine` uses these modules by their paths in the server.
 use corral_server::{admin, budget, clients, coverage, mutation, replica, requests, stages, transfer};
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;
-use server::{serve, serve_contended};
+use server::{serve, serve_contended, serve_with_backpressure};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -52,23 +53,30 @@ const fn finds(finds: &'static str, name: &'static str, scenario: fn(), bug: fn(
     Case { name, scenario, bug, finds: Some(finds) }
 }
 
-static CASES: [Case; 16] = [
-    holds("a_thread_with_a_message_does_not_sleep", messages),
+static CASES: [Case; 23] = [
+    holds("a_thread_with_a_message_does_not_sleep", messages::<false>),
+    holds("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
     holds("events_come_first_and_multis_are_whole", one_multi),
-    holds("requests_are_not_lost_when_the_replica_has_no_room", many_requests),
+    holds("requests_of_several_cores_are_not_lost", many_requests),
+    holds("requests_that_share_a_batch_keep_their_order", || explore(Some(2), || serve(PIPELINE))),
+    holds("requests_are_not_lost_when_the_replica_has_no_room", full_mailbox),
+    holds("events_come_before_the_zxid_in_a_ping", ping),
+    holds("a_piggybacked_watch_loses_no_event", piggybacked_watch),
+    holds("no_relayed_wake_up_is_lost", || explore(Some(2), relay::two_rounds)),
+    holds("no_reader_stays_at_the_gate", waiting_readers),
     holds("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
     holds("events_come_first_when_readers_yield", yielding_reads),
     holds("the_watch_filter_loses_no_event", filtered_watch),
     holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(2)),
     finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(3), || turn_on(SlicedReadsIgnoreChanges)),
-    finds("deadlock", "wake_ups_without_fences", messages, || FENCES_ARE_MISSING.set(true)),
+    finds("deadlock", "wake_ups_without_fences", messages::<false>, || FENCES_ARE_MISSING.set(true)),
     finds("R1: ", "reads_that_overtake_writes", many_requests, || turn_on(ReadsOvertakeWrites)),
     finds("R3: ", "reads_before_deliveries", one_multi, || turn_on(CoresReadBeforeTheyAreTold)),
     finds("R3: ", "deliveries_that_come_too_late", one_multi, || turn_on(TheTreeIsFreeBeforeCoresAreTold)),
     // The server cannot split a multi: one call applies it, and has the lock. So here the client splits it.
     finds("R4: ", "multis_in_two_parts", two_writes, || ()),
-    finds("deadlock", "refused_requests_that_are_dropped", many_requests, || turn_on(RefusedRequestsAreDropped)),
-    finds("deadlock", "requests_that_never_ask_for_room", many_requests, || turn_on(NobodyWaitsForCapacity)),
+    finds("deadlock", "refused_requests_that_are_dropped", full_mailbox, || turn_on(RefusedRequestsAreDropped)),
+    finds("deadlock", "requests_that_never_ask_for_room", full_mailbox, || turn_on(NobodyWaitsForCapacity)),
     finds("deadlock", "deliveries_that_never_ask_for_room", many_deliveries, || turn_on(NobodyWaitsForCapacity)),
 ];
 
@@ -124,9 +132,9 @@ fn explore(preemptions: Option<usize>, scenario: fn()) {
     model.check(move || _ = thread::Builder::new().stack_size(server::STACK).spawn(scenario));
 }
 
-/// A thread sends two messages to another one.
-fn messages() {
-    explore(None, || {
+/// A thread sends two messages to another one, which perhaps busy-polls before it sleeps.
+fn messages<const POLLS: bool>() {
+    explore(POLLS.then_some(3), || {
         let poll = Poll::default();
         let wake_up = Arc::new(WakeUp::new(&poll, Token).expect("it cannot fail"));
         let messages = Arc::new([AtomicBool::new(false), AtomicBool::new(false)]);
@@ -140,11 +148,16 @@ fn messages() {
         });
         let mut received = 0;
         loop {
-            wake_up.about_to_sleep();
+            if POLLS {
+                wake_up.about_to_poll();
+            } else {
+                wake_up.about_to_sleep();
+            }
             let sent = messages.iter().filter(|message| message.load(Ordering::Relaxed)).count();
+            let may_sleep = !POLLS || wake_up.stop_polling();
             match sent {
                 2 => return,
-                _ if sent == received => poll.sleep(),
+                _ if sent == received && may_sleep => poll.sleep(),
                 _ => received = sent,
             }
             wake_up.awake();
@@ -179,7 +192,42 @@ fn sliced_multi_read(preemptions: usize) {
     explore(Some(preemptions), || serve_contended(&[&[&[SetAll]], &[&[GetAll]]]));
 }
 
-/// Two cores have more requests than the replica has capacity for.
+/// The client of another core sends two writes and a read.
+const PIPELINE: server::Plan = &[&[&[]], &[&[Set("/left"), Set("/right"), Get("/right")]]];
+
+/// A core has more requests than its mailbox has capacity for.
+fn full_mailbox() {
+    explore(Some(2), || serve_with_backpressure(PIPELINE));
+}
+
+/// A ping is answered without the lock, while the watched node changes.
+fn ping() {
+    explore(Some(3), || serve(&[&[&[Set("/left")]], &[&[Watch("/left"), Ping]]]));
+}
+
+/// A watch arrives in a delivery, while its node changes.
+fn piggybacked_watch() {
+    explore(Some(2), || serve(&[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]));
+}
+
+/// Two readers meet a writer that takes the lock twice.
+fn waiting_readers() {
+    explore(Some(3), || {
+        let shared = Arc::new((machine::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
+        for shared in [shared.clone(), shared.clone()] {
+            thread::spawn(move || assert_eq!(*shared.0.read(&shared.1) % 2, 0, "a reader sees half of a write"));
+        }
+
+        for _ in 0..2 {
+            let mut value = shared.1.write();
+            *value += 1;
+            thread::yield_now();
+            *value += 1;
+        }
+    });
+}
+
+/// Two cores send requests to the replica.
 fn many_requests() {
     explore(Some(1), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
 }

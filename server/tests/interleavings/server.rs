@@ -90,15 +90,20 @@ struct Clients(Vec<Client>);
 
 /// Runs a server until all clients have what they wait for.
 pub(crate) fn serve(plan: Plan) {
-    run(plan, false);
+    run(plan, false, Bounds::PRODUCTION);
 }
 
 /// The same with readers that release the tree's lock after every node.
 pub(crate) fn serve_contended(plan: Plan) {
-    run(plan, true);
+    run(plan, true, Bounds::PRODUCTION);
 }
 
-fn run(plan: Plan, is_contended: bool) {
+/// The same with mailboxes for one request.
+pub(crate) fn serve_with_backpressure(plan: Plan) {
+    run(plan, false, Bounds { request_batch: 1, ..Bounds::PRODUCTION });
+}
+
+fn run(plan: Plan, is_contended: bool, bounds: Bounds) {
     let dir = corral_testkit::temp_dir();
     let sleeper = |_| {
         let poll = Poll::default();
@@ -112,7 +117,8 @@ fn run(plan: Plan, is_contended: bool) {
 
     let mut member = Some(member(&exchange, dir.path()));
     let core = |index: usize| {
-        let mut machine = CoreMachine::new(exchange.clone(), worker_options(index), member.take(), TICK);
+        let mut machine =
+            CoreMachine::new(exchange.clone(), WorkerOptions { bounds, ..worker_options(index) }, member.take(), TICK);
         if is_contended {
             machine.clients.worker.set_slice_limits(SliceLimits::MIN);
         }
@@ -166,7 +172,8 @@ impl Core {
             if shared.busy.load(Ordering::SeqCst) == 0 {
                 return;
             }
-            if !self.machine.has_work(&self.clients) && !self.has_unread() {
+            let is_due = self.machine.deadline() <= NOW.uptime;
+            if !is_due && !self.machine.has_work(&self.clients) && !self.has_unread() {
                 poll.sleep();
             }
             wake_up.awake();
@@ -179,9 +186,7 @@ impl Core {
             if self.machine.clients.worker.wants_more(slot)
                 && let Some(frame) = client.next_frame()
             {
-                let _ = self
-                    .machine
-                    .with_tree(NOW, |worker, tree, port| worker.frame(tree, port, NOW.uptime, slot, &frame));
+                let _ = self.machine.run(NOW, |run| run.frame(slot, &frame, |_, _| ()));
             }
         }
         self.machine.turn(NOW, &mut self.clients).expect("the disk works");

@@ -1,16 +1,25 @@
 //! The primitives of the model checker, in place of those in `server/src/sync.rs` and `net/src/sync.rs`.
 //!
-//! The checker cannot look into a queue of crossbeam. So a queue is one step here, with a lock around it. It has
-//! capacity for one item, whatever was requested, so that a few steps fill it.
+//! The checker cannot look into a queue of crossbeam. So a queue is one step here, with a lock around it. A
+//! bounded one has capacity for one item, whatever was requested, so that a few steps fill it.
 
+use loom::sync::RwLock as CheckedLock;
 use loom::sync::atomic::AtomicBool as CheckedBool;
-use loom::sync::{Condvar, Mutex, RwLock as CheckedLock};
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::io;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 pub(crate) use loom::sync::atomic::{AtomicI64, Ordering};
+pub(crate) use loom::sync::{Condvar, Mutex};
+
+pub(crate) const NO_PANIC: &str = "a panic ends the scenario";
+
+/// One attempt is enough, because the checker tries it at every point.
+pub(crate) fn spin<T>(mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    attempt()
+}
 
 /// A flag. The checker knows the order of two stores only if one happens before the other. But each swap comes after
 /// all earlier stores, as on real machines.
@@ -78,6 +87,30 @@ impl<T> ArrayQueue<T> {
     }
 }
 
+/// A queue without a bound.
+pub(crate) struct SegQueue<T>(Mutex<VecDeque<T>>);
+
+impl<T> SegQueue<T> {
+    pub(crate) fn new() -> SegQueue<T> {
+        SegQueue(Mutex::default())
+    }
+
+    pub(crate) fn push(&self, item: T) {
+        self.0.lock().unwrap().push_back(item);
+    }
+
+    pub(crate) fn pop(&self) -> Option<T> {
+        self.0.lock().unwrap().pop_front()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().unwrap().is_empty()
+    }
+}
+
+pub(crate) type RwLockReadGuard<'a, T> =
+    Guard<parking_lot::RwLockReadGuard<'a, T>, loom::sync::RwLockReadGuard<'a, ()>>;
+
 /// A lock of `parking_lot`, because the engine's functions take one. The checker decides who gets it first.
 pub(crate) struct RwLock<T> {
     order: CheckedLock<()>,
@@ -89,7 +122,12 @@ impl<T> RwLock<T> {
         RwLock { order: CheckedLock::new(()), lock: parking_lot::RwLock::new(value) }
     }
 
-    pub(crate) fn read(&self) -> impl Deref<Target = T> {
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
+        let turn = self.order.try_read().ok()?;
+        Some(Guard { value: self.lock.read(), _turn: turn })
+    }
+
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, T> {
         let turn = self.order.read().unwrap();
         Guard { value: self.lock.read(), _turn: turn }
     }
@@ -110,7 +148,7 @@ impl<T> Deref for RwLock<T> {
 }
 
 /// The fields are dropped in this order, so the checker's lock is held longer.
-struct Guard<V, T> {
+pub(crate) struct Guard<V, T> {
     value: V,
     _turn: T,
 }
@@ -152,6 +190,10 @@ pub(crate) struct Waker(Poll);
 impl Waker {
     pub(crate) fn new(poll: &Poll, _: Token) -> io::Result<Waker> {
         Ok(Waker(poll.clone()))
+    }
+
+    pub(crate) fn descriptor(&self) -> std::os::fd::RawFd {
+        unreachable!("there is no ring")
     }
 
     pub(crate) fn wake(&self) -> io::Result<()> {

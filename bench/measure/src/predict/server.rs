@@ -243,13 +243,11 @@ impl Server {
                 continue;
             }
 
-            let fed = machine.with_tree(started, |worker, tree, port| {
-                let read = port.mark();
+            let fed = machine.run(started, |run| {
                 conn.frames.feed(&scratch[..len], |frame| {
-                    port.next_frame();
                     clock.spend(costs.request);
                     outside.paid += 1;
-                    worker.frame(tree, port, read, conn.slot, frame)
+                    run.frame(conn.slot, frame, |_, _| ())
                 })
             });
             let _ = fed.map_err(|error| error.to_string())?;

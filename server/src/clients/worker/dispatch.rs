@@ -39,6 +39,12 @@ struct Outgoing<'a> {
     request: Option<Incoming<'a>>,
 }
 
+/// What can be done with a request without the tree.
+enum TreelessStep {
+    AnswerPing(Zxid),
+    Send(RequestKind),
+}
+
 impl Worker {
     /// Returns true if the socket should be read. It is not read while the session is being opened, nor while
     /// too many requests wait, nor during a shutdown.
@@ -80,11 +86,7 @@ impl Worker {
         slot: u32,
         frame: &[u8],
     ) -> ControlFlow<()> {
-        if self.conns.end_frame(slot) {
-            self.large_reads.received(slot);
-        }
-        self.conns.counters_mut().received_bytes += 4 + frame.len() as u64;
-
+        self.count_frame(slot, frame);
         match self.conns[slot].phase {
             Phase::New => {
                 self.conns.counters_mut().handshakes += 1;
@@ -94,26 +96,99 @@ impl Worker {
             Phase::Queued | Phase::Opening { .. } | Phase::Closing => {}
         }
 
+        self.after_frame(slot)?;
+        if self.slice.should_yield(port) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// Like [`Worker::frame`], for a ping or a write that does not have to wait. For any other frame, this changes
+    /// nothing and returns `None`. `applied` returns the tree's last zxid, if this worker has had all deliveries up to
+    /// it, and `submit` must have capacity for a write.
+    pub fn frame_without_tree(
+        &mut self,
+        now: Duration,
+        slot: u32,
+        frame: &[u8],
+        applied: impl FnOnce() -> Option<Zxid>,
+        submit: impl FnOnce(&WriteRequest<'_>),
+    ) -> Option<ControlFlow<()>> {
+        let request = Incoming::read(frame)?;
+        let step = self.step_without_tree(slot, request, applied)?;
+
+        self.count_frame(slot, frame);
+        if self.admit_request(slot, frame) {
+            self.activity.record(&mut self.conns[slot], now);
+            match step {
+                TreelessStep::AnswerPing(zxid) => {
+                    let header = ReplyHeader { xid: Xid::PING, zxid, error: 0 };
+                    self.conns.answer(now, now, slot, OpCode::Ping, header, &Response::Empty);
+                }
+                TreelessStep::Send(kind) => {
+                    let index = self.conns[slot].sent;
+                    self.submit(slot, Outgoing { index, kind, since: now, request: Some(request) }, submit);
+                }
+            }
+        }
+        Some(self.after_frame(slot))
+    }
+
+    fn step_without_tree(
+        &self,
+        slot: u32,
+        request: Incoming<'_>,
+        applied: impl FnOnce() -> Option<Zxid>,
+    ) -> Option<TreelessStep> {
+        let conn = &self.conns[slot];
+        let access = &self.options.access;
+        if !matches!(conn.phase, Phase::Open(_)) || !access.is_authenticated(&conn.identities) {
+            return None;
+        }
+
+        if request.op == Some(OpCode::Ping) && request.body().is_empty() && conn.waiting.is_empty() {
+            return applied().filter(|zxid| *zxid >= conn.counters.last_zxid).map(TreelessStep::AnswerPing);
+        }
+
+        let would_overtake = conn.sent < conn.waiting.len() || self.waits_to_write();
+        if would_overtake || access.checks_early || request.keeper_op().is_some() {
+            return None;
+        }
+        kind_for_replica(self.features, request).map(TreelessStep::Send)
+    }
+
+    #[inline]
+    fn count_frame(&mut self, slot: u32, frame: &[u8]) {
+        if self.conns.end_frame(slot) {
+            self.large_reads.received(slot);
+        }
+        self.conns.counters_mut().received_bytes += 4 + frame.len() as u64;
+    }
+
+    /// Counts a request. Closes its connection and returns false if there is no memory for it.
+    #[inline]
+    fn admit_request(&mut self, slot: u32, frame: &[u8]) -> bool {
+        let is_admitted = self.conns.admit(slot, frame.len());
+        if is_admitted {
+            self.conns.counters_mut().received += 1;
+            self.conns[slot].counters.received += 1;
+        }
+        is_admitted
+    }
+
+    /// Breaks if the worker wants no more frames of this connection for now.
+    #[inline]
+    fn after_frame(&mut self, slot: u32) -> ControlFlow<()> {
         if self.is_backpressured(&self.conns[slot]) {
             self.conns.stats_mut().waits += 1;
         }
-        if self.wants_more(slot) && !self.slice.should_yield(port) {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        if self.wants_more(slot) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
     /// Executes a new request, sends it to the replica behind the earlier ones, or holds it.
     fn on_request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
-        if !self.conns.admit(slot, frame.len()) {
+        if !self.admit_request(slot, frame) {
             return;
         }
 
-        self.conns.counters_mut().received += 1;
         let conn = &mut self.conns[slot];
-        conn.counters.received += 1;
-
         let request = match Incoming::read(frame) {
             Some(request) if request.keeper_op().is_some() && !keeper::is_offered(self.features, request) => {
                 Incoming { op: None, ..request }
@@ -288,6 +363,10 @@ impl Worker {
 
     /// Sends a request to the replica, together with the held reads before it. The caller has checked for capacity.
     fn send(&mut self, tree: &Tree, port: &mut impl Port, slot: u32, outgoing: Outgoing<'_>) {
+        self.submit(slot, outgoing, |write| port.write(tree, write));
+    }
+
+    fn submit(&mut self, slot: u32, outgoing: Outgoing<'_>, submit: impl FnOnce(&WriteRequest<'_>)) {
         let Outgoing { index, kind, since, request } = outgoing;
         let conn = &mut self.conns[slot];
         let Phase::Open(session) = conn.phase else { return };
@@ -311,10 +390,16 @@ impl Worker {
         }
 
         let id = conn.id(self.options.core, slot);
-        port.write(
-            tree,
-            &WriteRequest { conn: id, session, identities: &conn.identities, xid, op, body, received_at: since, reads },
-        );
+        submit(&WriteRequest {
+            conn: id,
+            session,
+            identities: &conn.identities,
+            xid,
+            op,
+            body,
+            received_at: since,
+            reads,
+        });
         if let Some(write) = extended {
             conn.extended_writes.push_back(write);
         }

@@ -123,6 +123,10 @@ pub trait Port {
     fn should_yield(&self) -> bool {
         false
     }
+    /// Returns true if a write waits for the tree's lock. This is cheap enough to ask after every read.
+    fn blocks_writer(&self) -> bool {
+        false
+    }
     /// Sends a write to the replica. The caller has checked for capacity.
     fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
     /// Requests a signal when the transaction that a new client has `seen` is applied. Returns false if this member has

@@ -2,8 +2,9 @@
 //! writes.
 //!
 //! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a
-//! pipeline of reads asks its [`Port`] after each quantum of work whether it should yield. A single read that exceeds a
-//! slice becomes long work ([`super::long_lists`], [`super::long_reads`]).
+//! pipeline of reads asks its [`Port`] after each read whether a writer waits, and after each quantum of work whether
+//! it should yield for another reason. A single read that exceeds a slice becomes long work ([`super::long_lists`],
+//! [`super::long_reads`]).
 //!
 //! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot
 //! starve it.
@@ -39,11 +40,13 @@ pub(super) struct ReadSlice {
     limits: SliceLimits,
     /// The work since the worker last asked whether it should yield.
     work: usize,
+    /// It has completed a quantum since it last yielded.
+    may_yield: bool,
 }
 
 impl ReadSlice {
     pub(super) fn new(limits: SliceLimits) -> ReadSlice {
-        ReadSlice { limits, work: 0 }
+        ReadSlice { limits, work: 0, may_yield: false }
     }
 
     pub(super) fn limits(&self) -> SliceLimits {
@@ -67,11 +70,17 @@ impl ReadSlice {
     /// Returns true if the caller must release the tree's lock before it answers another read.
     #[inline]
     pub(super) fn should_yield(&mut self, port: &impl Port) -> bool {
-        if self.work <= self.limits.bytes / QUANTA {
-            return false;
+        let ends_quantum = self.work > self.limits.bytes / QUANTA;
+        if ends_quantum {
+            self.work = 0;
+            self.may_yield = true;
         }
 
-        self.work = 0;
-        Probe::ReaderYields.hit_if(port.should_yield())
+        let yields = (self.may_yield && port.blocks_writer()) || (ends_quantum && port.should_yield());
+        if yields {
+            self.work = 0;
+            self.may_yield = false;
+        }
+        Probe::ReaderYields.hit_if(yields)
     }
 }

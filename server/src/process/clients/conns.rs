@@ -295,20 +295,19 @@ impl Conns {
 
         let sequences = machine.driver.as_ref().is_some_and(|driver| driver.replica.zab().leadership().is_some());
         let mut too_long = None;
-        let fed = machine.with_tree(now, |worker, tree, port| {
-            let read_at = port.mark();
+        let fed = machine.run(now, |run| {
             let mut nth = 0;
             socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {
                 if frame.len() > frame_max && !is_multi_read(frame) {
                     too_long = Some(FrameError { len: frame.len() as i32, limit: frame_max });
                     return ControlFlow::Break(());
                 }
-                if nth % BATCH == 0 && !following.is_empty() && worker.has_session(slot) {
-                    prefetch::frames(tree, frame, following, sequences);
-                }
-                nth += 1;
-                port.next_frame();
-                worker.frame(tree, port, read_at, slot, frame)
+                run.frame(slot, frame, |worker, tree| {
+                    if nth % BATCH == 0 && !following.is_empty() && worker.has_session(slot) {
+                        prefetch::frames(tree, frame, following, sequences);
+                    }
+                    nth += 1;
+                })
             })
         });
 
@@ -443,10 +442,14 @@ impl Conns {
         self.flush_all(worker, now);
     }
 
-    /// The number of connections, and the times of the `reply` stage.
-    pub(crate) fn report(&self) -> (usize, Stages) {
-        let open = self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count();
-        (open, self.stages.clone())
+    /// The number of connections.
+    pub(crate) fn open_count(&self) -> usize {
+        self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count()
+    }
+
+    /// The times of the `reply` stage.
+    pub(crate) fn stages(&self) -> &Stages {
+        &self.stages
     }
 
     /// The number of slots for connections, which may be free.

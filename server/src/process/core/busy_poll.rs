@@ -5,7 +5,7 @@
 //! yields the CPU between polls. If a yield takes long, the CPU is shared, and the core sleeps as it would without this
 //! setting.
 //!
-//! **Not here**: the polling itself ([`super::event_loop`]).
+//! **Not here**: the polling itself ([`super::poller`]).
 
 use std::time::Duration;
 

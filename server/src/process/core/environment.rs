@@ -5,6 +5,7 @@
 
 use super::heap_trimmer::HeapTrimmer;
 use super::peer_sockets::PeerSockets;
+use super::ring_watches::RingWatches;
 use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
@@ -50,6 +51,7 @@ use mio::{Interest, Registry, Token};
 use rand::{Rng, SeedableRng};
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -85,6 +87,7 @@ pub(crate) struct MemberStartup {
 pub(crate) struct ThreadEnvironment {
     pub(crate) shared: Arc<ServerState>,
     pub(crate) conns: Conns,
+    pub(crate) ring_watches: RingWatches,
     pub(crate) core_zero_io: Option<CoreZeroIo>,
 }
 
@@ -366,11 +369,11 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
     fn watch(&mut self, stream: &mut PeerSocket, link: LinkId) -> io::Result<()> {
         let token = Token(LINKS + link.0 as usize);
-        self.core_zero_io().peer_sockets().registry.register(
-            stream.socket_mut(),
-            token,
-            Interest::READABLE | Interest::WRITABLE,
-        )
+        let registry = &self.core_zero_io().peer_sockets().registry;
+        registry.register(stream.socket_mut(), token, Interest::READABLE | Interest::WRITABLE)?;
+
+        self.ring_watches.add(stream.socket().as_raw_fd(), token, stream.share_with_ring());
+        Ok(())
     }
 
     fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {

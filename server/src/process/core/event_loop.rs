@@ -1,19 +1,18 @@
 //! The event loop of one core. It waits for events, passes them to the core's I/O-free state machine ([`CoreMachine`]),
 //! and runs one iteration of that machine, which is called a *turn*.
 //!
-//! `core-0` blocks in io_uring (the *ring*), where both the disk and the sockets wake it. Without io_uring, and on all
-//! other cores, the thread blocks in epoll. Only `core-0` has a [`ReplicaDriver`], which drives the local replica and
-//! its log, and a [`CoreZeroIo`], which holds the I/O resources for that: the directory monitor, the peer sockets and
-//! the background jobs.
+//! Only `core-0` has a [`ReplicaDriver`], which drives the local replica and its log, and a [`CoreZeroIo`], which holds
+//! the I/O resources for that: the directory monitor, the peer sockets and the background jobs.
 //!
-//! **Invariant**: before it sleeps, a core announces that and then checks every queue once more
-//! ([`corral_net::WakeUp`]).
+//! **Invariant**: a core does not sleep while it has work that no event announces.
 //!
-//! **Not here**: the logic of a turn ([`crate::machine`]), the I/O that a turn needs ([`super::environment`]).
+//! **Not here**: the logic of a turn ([`crate::machine`]), the I/O that a turn needs ([`super::environment`]), waiting
+//! ([`super::poller`]).
 
-use super::busy_poll::BusyPoll;
 use super::environment::{CoreZeroIo, StartupState, ThreadEnvironment};
 use super::lists::ListingBuilder;
+use super::poller::Poller;
+use super::ring_watches::RingWatches;
 use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
@@ -28,8 +27,7 @@ use corral_engine::disk::ring::SocketEvent;
 use corral_engine::yielding::Yielder;
 use corral_net::listener::Listener;
 use corral_zab::LinkId;
-use mio::{Events, Interest, Poll, Token};
-use rustix::event::{PollFd, PollFlags, Timespec};
+use mio::{Events, Interest, Poll, Registry, Token};
 use rustix::time::{ClockId, clock_gettime};
 use std::io::ErrorKind;
 use std::os::fd::AsRawFd;
@@ -37,15 +35,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// [`Poll`] rounds the time that it sleeps up to a multiple of this.
-const POLL_STEP: Duration = Duration::from_millis(1);
 /// While the server stops, a core checks at this interval whether it has finished.
 const STOP_STEP: Duration = Duration::from_millis(5);
 
 pub(crate) struct Core {
     index: usize,
     shared: Arc<ServerState>,
-    poll: Poll,
+    poller: Poller,
     listener: Option<Listener>,
     machine: ProductionMachine,
     environment: ThreadEnvironment,
@@ -61,23 +57,15 @@ pub(crate) struct Core {
     utilization: UtilizationMeter,
     /// This core is counted in [`ServerState::finished`].
     is_finished: bool,
-    busy_poll: BusyPoll,
     yielder: Yielder,
     /// Connections refused because the server had too many.
     refused: u64,
 }
 
-fn register(poll: &Poll, listener: &mut Option<Listener>) -> Result<(), String> {
+fn register(registry: &Registry, listener: &mut Option<Listener>) -> Result<(), String> {
     let Some(listener) = listener else { return Ok(()) };
-    let registered = poll.registry().register(listener, LISTENER, Interest::READABLE);
+    let registered = registry.register(listener, LISTENER, Interest::READABLE);
     registered.map_err(|error| format!("cannot poll the client listener: {error}"))
-}
-
-/// Returns true if `poll` has events, or gets one within `timeout`. The events are not consumed.
-fn has_events(poll: &Poll, timeout: Duration) -> bool {
-    let timeout = Timespec::try_from(timeout).unwrap_or_default();
-    let mut epoll = [PollFd::new(poll.registry(), PollFlags::IN)];
-    rustix::event::poll(&mut epoll, Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
 impl Core {
@@ -90,7 +78,7 @@ impl Core {
         startup: Option<StartupState>,
         seed: u64,
     ) -> Result<Core, String> {
-        register(&poll, &mut listener)?;
+        register(poll.registry(), &mut listener)?;
 
         let config = &shared.config;
         let options = WorkerOptions {
@@ -123,14 +111,17 @@ impl Core {
         machine.clients.worker.set_session_passwords(shared.session_passwords.clone());
         machine.clients.worker.set_multi_read_limits(config.multi_read_limits());
 
+        let wake_up = &shared.cores[index].wake_up;
+        let mut ring_watches = RingWatches::default();
+        ring_watches.add(wake_up.as_raw_fd(), WAKE_UP, Arc::downgrade(wake_up) as _);
+
         Ok(Core {
             index,
             machine,
-            environment: ThreadEnvironment { shared: shared.clone(), conns, core_zero_io },
+            environment: ThreadEnvironment { shared: shared.clone(), conns, ring_watches, core_zero_io },
             housekeeping: half_tick(tick),
-            busy_poll: BusyPoll::new(shared.config.host.busy_poll),
+            poller: Poller::new(shared.clone(), index, poll),
             shared,
-            poll,
             listener,
             reported: None,
             lists: ListingBuilder::default(),
@@ -152,7 +143,7 @@ impl Core {
         let mut ring_events = Vec::new();
 
         loop {
-            self.wait(&mut events)?;
+            self.wait(&mut events).map_err(|error| format!("cannot poll for events: {error}"))?;
             let now = self.shared.now();
             let is_stopping = self.shared.stopping();
 
@@ -190,7 +181,7 @@ impl Core {
     /// Takes over the client listener that a reconfiguration has opened for this core, if there is one.
     fn replace_listener(&mut self, now: Now) -> Result<(), String> {
         while let Some(mut listener) = self.shared.cores[self.index].new_listener.pop() {
-            register(&self.poll, &mut listener)?;
+            register(self.poller.registry(), &mut listener)?;
             // Clients that wait at the old port would be reset.
             self.accept(now);
             self.listener = listener;
@@ -204,28 +195,30 @@ impl Core {
             ring.take_events(ring_events);
         }
         for event in ring_events.drain(..) {
-            self.environment.conns.event(&mut self.machine, event, now);
+            let token = self.environment.ring_watches.on_event(event);
+            self.dispatch(token, event, now);
         }
 
         for event in events {
-            match event.token() {
-                WAKE_UP => {}
-                LISTENER => self.accept(now),
-                Token(LINKS) => self.machine.learner_waiting(),
-                Token(token) if token > LINKS => {
-                    let closed = event.is_read_closed() || event.is_error();
-                    self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable(), closed);
-                }
-                Token(slot) => {
-                    let event = SocketEvent {
-                        number: slot as u32,
-                        is_readable: event.is_readable(),
-                        is_writable: event.is_writable(),
-                        is_closed: event.is_read_closed() || event.is_error(),
-                    };
-                    self.environment.conns.event(&mut self.machine, event, now);
-                }
+            let readiness = SocketEvent {
+                number: event.token().0 as u32,
+                is_readable: event.is_readable(),
+                is_writable: event.is_writable(),
+                is_closed: event.is_read_closed() || event.is_error(),
+            };
+            self.dispatch(event.token(), readiness, now);
+        }
+    }
+
+    fn dispatch(&mut self, token: Token, event: SocketEvent, now: Now) {
+        match token {
+            WAKE_UP => {}
+            LISTENER => self.accept(now),
+            Token(LINKS) => self.machine.learner_waiting(),
+            Token(token) if token > LINKS => {
+                self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable, event.is_closed);
             }
+            Token(_) => self.environment.conns.event(&mut self.machine, event, now),
         }
     }
 
@@ -265,35 +258,7 @@ impl Core {
         }
     }
 
-    /// Busy-polls for events, for at most `cpu.busyPollUs`. The events are not consumed.
-    fn poll_busily(&mut self, deadline: Duration) {
-        if self.shared.config.host.busy_poll.is_zero() || !self.busy_poll.begin(self.shared.uptime(), deadline) {
-            return;
-        }
-
-        let mut ring = ring_of(&mut self.machine);
-        if let Some(ring) = &mut ring {
-            ring.begin_polling(self.poll.as_raw_fd());
-        }
-
-        loop {
-            let has_events = match &mut ring {
-                Some(ring) => ring.has_events(),
-                None => has_events(&self.poll, Duration::ZERO),
-            };
-            if has_events {
-                return;
-            }
-
-            let yielded = self.shared.uptime();
-            std::thread::yield_now();
-            if !self.busy_poll.should_continue(yielded, self.shared.uptime()) {
-                return;
-            }
-        }
-    }
-
-    fn wait(&mut self, events: &mut Events) -> Result<(), String> {
+    fn wait(&mut self, events: &mut Events) -> std::io::Result<()> {
         if self.machine.clients.worker.has_long_work()
             || self.lists.is_begun()
             || self.environment.conns.has_long_replies()
@@ -302,51 +267,23 @@ impl Core {
             self.yielder.yield_if_due();
         }
         self.environment.conns.register_sockets(&mut self.machine);
+        self.environment.ring_watches.update(ring_of(&mut self.machine), self.poller.registry())?;
 
-        self.shared.cores[self.index].wake_up.about_to_sleep();
-        let until = self.machine.deadline().min(self.next_housekeeping);
-        let until = self.environment.conns.deadline().map_or(until, |at| at.min(until));
-        let has_work = self.has_work();
-        if !has_work {
-            self.poll_busily(until);
-        }
+        self.poller.announce_wait();
+        let deadline = (!self.has_work()).then(|| self.deadline());
+        self.poller.wait(ring_of(&mut self.machine), events, deadline)
+    }
 
-        let mut timeout = until.saturating_sub(self.shared.uptime());
-        if has_work {
-            timeout = Duration::ZERO;
-        } else if self.shared.stopping() {
-            timeout = timeout.min(STOP_STEP);
+    /// The uptime of the next turn if no event comes first.
+    fn deadline(&self) -> Duration {
+        let mut deadline = self.machine.deadline().min(self.next_housekeeping);
+        if let Some(shedding) = self.environment.conns.deadline() {
+            deadline = deadline.min(shedding);
         }
-
-        let wake_up = &self.shared.cores[self.index].wake_up;
-        let failed = |error: std::io::Error| format!("cannot poll for events: {error}");
-        if let Some(ring) = ring_of(&mut self.machine) {
-            match ring.wait(self.poll.as_raw_fd(), timeout) {
-                Ok(true) => timeout = Duration::ZERO,
-                Ok(false) => {
-                    wake_up.awake();
-                    events.clear();
-                    return Ok(());
-                }
-                Err(error) => {
-                    wake_up.awake();
-                    return Err(failed(error));
-                }
-            }
-        } else if !timeout.is_zero() && timeout < POLL_STEP {
-            // The deadline, for example that of a delayed group commit, is less than 1 ms away. epoll would round the
-            // timeout up to a whole millisecond, so wait in poll(2) with a precise timeout instead.
-            has_events(&self.poll, timeout);
-            timeout = Duration::ZERO;
+        if self.shared.stopping() {
+            deadline = deadline.min(self.shared.uptime() + STOP_STEP);
         }
-
-        let polled = self.poll.poll(events, Some(timeout));
-        // Only after the poll: a wake-up must reach this thread while it sleeps there.
-        wake_up.awake();
-        match polled {
-            Err(error) if error.kind() != ErrorKind::Interrupted => Err(failed(error)),
-            _ => Ok(()),
-        }
+        deadline
     }
 
     /// Offloads SASL steps that block on file I/O (Kerberos) to the login threads, and collects their results.
@@ -417,10 +354,12 @@ impl Core {
             return wanted;
         }
 
-        let before = self.reported.replace(wanted).unwrap_or_default();
-        self.run_report_commands(before);
-        let report = self.collect_report();
-        self.shared.publish_report(self.index, wanted, report);
+        let before = self.reported.replace(wanted);
+        self.run_report_commands(before.unwrap_or_default());
+
+        let wants_full = before.is_none_or(|before| self.shared.reports.is_full_wanted(before));
+        let full = wants_full.then(|| self.collect_report());
+        self.shared.publish_report(self.index, wanted, self.collect_brief_report(), full);
         wanted
     }
 
@@ -444,12 +383,24 @@ impl Core {
         }
     }
 
+    /// What health checks such as `srvr` show.
+    fn collect_brief_report(&self) -> CoreReport {
+        let worker = &self.machine.clients.worker;
+        CoreReport {
+            workers: worker.counters(),
+            outstanding: worker.outstanding(),
+            conn_count: self.environment.conns.open_count(),
+            replica: self.machine.driver.as_ref().map(ReplicaDriver::brief_report),
+            ..CoreReport::default()
+        }
+    }
+
     fn collect_report(&mut self) -> CoreReport {
         let slowest_writes = self.environment.conns.slowest_writes();
         let clients = &self.machine.clients;
         let driver = self.machine.driver.as_ref();
 
-        let (conn_count, mut stages) = self.environment.conns.report();
+        let mut stages = self.environment.conns.stages().clone();
         stages.add(&clients.stages);
         // The timeline records how long writes spend in each stage from the log to the tree.
         if let Some(driver) = driver {
@@ -465,7 +416,7 @@ impl Core {
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
             lists: CoreLists::default(),
-            conn_count,
+            conn_count: self.environment.conns.open_count(),
             // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest
             // user.
             held: largest(self.machine.held()).collect(),

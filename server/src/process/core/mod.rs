@@ -6,3 +6,5 @@ pub(super) mod event_loop;
 mod heap_trimmer;
 mod lists;
 mod peer_sockets;
+mod poller;
+mod ring_watches;

@@ -12,7 +12,7 @@ use corral_net::tls::Stream;
 use mio::net::TcpStream;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// A connection to another member.
 pub(crate) struct PeerSocket {
@@ -23,12 +23,20 @@ pub(crate) struct PeerSocket {
     is_hello_sent: bool,
     /// Where an error of an encrypted stream is reported, and whose it is.
     warnings: Option<(Arc<PeerWarnings>, SocketAddr)>,
+    /// Set if a ring may watch the socket.
+    ring_owner: Option<Arc<()>>,
 }
 
 impl PeerSocket {
     /// A connection on which nothing was sent yet.
     pub(crate) fn plain(socket: TcpStream) -> PeerSocket {
-        PeerSocket { stream: Stream::Plain(socket), unread: Vec::new(), is_hello_sent: false, warnings: None }
+        PeerSocket {
+            stream: Stream::Plain(socket),
+            unread: Vec::new(),
+            is_hello_sent: false,
+            warnings: None,
+            ring_owner: None,
+        }
     }
 
     /// Wraps a connection whose TLS and SASL handshake is complete: `unread` are the bytes that came too early, and
@@ -40,7 +48,7 @@ impl PeerSocket {
         warnings: Arc<PeerWarnings>,
         remote: SocketAddr,
     ) -> PeerSocket {
-        PeerSocket { stream, unread, is_hello_sent, warnings: Some((warnings, remote)) }
+        PeerSocket { stream, unread, is_hello_sent, warnings: Some((warnings, remote)), ring_owner: None }
     }
 
     /// The socket, to set its options.
@@ -51,6 +59,11 @@ impl PeerSocket {
     /// The socket, to register it with a poll.
     pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
         self.stream.socket_mut()
+    }
+
+    /// Allows a ring to watch the socket. The result is alive until the socket is closed.
+    pub(crate) fn share_with_ring(&mut self) -> Weak<()> {
+        Arc::downgrade(self.ring_owner.get_or_insert_default())
     }
 
     fn read_on(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -130,6 +143,10 @@ impl PeerStream for PeerSocket {
 impl Drop for PeerSocket {
     fn drop(&mut self) {
         self.stream.say_goodbye();
+        // A ring keeps the socket open until the core's next wait, which may come only after a reload of the tree.
+        if self.ring_owner.is_some() {
+            let _ = self.stream.socket().shutdown(Shutdown::Both);
+        }
     }
 }
 
@@ -158,6 +175,19 @@ mod tests {
         assert_eq!((ours.read(&mut buffer[..3]).unwrap(), &buffer[..3]), (3, &b"abc"[..]));
         assert_eq!((ours.read(&mut buffer).unwrap(), &buffer[..5]), (5, &b"defgh"[..]));
         assert_eq!(ours.read(&mut buffer).unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+
+    #[test]
+    fn a_link_ends_although_a_ring_still_refers_to_its_socket() {
+        let (mut theirs, ours) = pair();
+        let _reference = rustix::io::dup(&ours).unwrap();
+        let mut ours = PeerSocket::plain(ours);
+        let owner = ours.share_with_ring();
+
+        drop(ours);
+        assert_eq!(owner.strong_count(), 0);
+        theirs.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        assert_eq!(theirs.read(&mut [0]).unwrap(), 0);
     }
 
     /// The last bytes of an encrypted stream come with its end, and nothing else follows. `PeerSocket::read_on` counts

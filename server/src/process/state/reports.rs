@@ -1,5 +1,6 @@
 //! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two
-//! turns. Listings take several turns and are published later.
+//! turns. Listings take several turns and are published later. A core that answers a health check needs only a *brief*
+//! report, which has no histograms.
 //!
 //! **Invariants**: one report answers all earlier requests. Listings belong to the request that included them, and are
 //! kept only until it has read them. Only the core that answers a request last wakes the requesters.
@@ -32,13 +33,17 @@ pub(crate) struct Reports {
 struct Published {
     /// The number of the last request that it answers.
     upto: u64,
-    report: CoreReport,
+    brief: CoreReport,
+    /// From the last request that needed more.
+    full: CoreReport,
 }
 
 #[derive(Default)]
 struct Requests {
     /// For each [`Extra`], the number of the last request that included it.
     extras: [u64; Extra::COUNT],
+    /// The number of the last request for full reports.
+    last_full: u64,
     with_lists: Vec<(u64, Weak<Lists>)>,
     /// For each core, the number of the last request that it has answered.
     answered: Vec<u64>,
@@ -65,6 +70,7 @@ type Lists = Mutex<Vec<Option<CoreLists>>>;
 /// A request for reports.
 pub(crate) struct Wanted {
     number: u64,
+    is_brief: bool,
     lists: Option<Arc<Lists>>,
 }
 
@@ -85,6 +91,11 @@ impl Reports {
         self.requests.lock().extras[extra as usize] > before
     }
 
+    /// Returns true if a request after number `before` needs a full report.
+    pub(crate) fn is_full_wanted(&self, before: u64) -> bool {
+        self.requests.lock().last_full > before
+    }
+
     /// Lets the threads in [`ServerState::wait_for_report`] look again.
     pub(crate) fn wake(&self) {
         let _requests = self.requests.lock();
@@ -96,6 +107,8 @@ impl Reports {
         let number = self.wanted() + 1;
         if let Some(core) = by_core {
             requests.waiting_cores.insert(core, number);
+        } else {
+            requests.last_full = number;
         }
         for extra in extras {
             requests.extras[*extra as usize] = number;
@@ -109,12 +122,19 @@ impl Reports {
         }
 
         self.wanted.store(number, Ordering::SeqCst);
-        Wanted { number, lists }
+        Wanted { number, is_brief: by_core.is_some(), lists }
     }
 
     /// Answers the requests up to number `upto`, except for their lists. See [`Requests::answer`] for the result.
-    fn publish(&self, core: usize, upto: u64, report: CoreReport) -> Option<Vec<usize>> {
-        *self.newest[core].lock() = Published { upto, report };
+    fn publish(&self, core: usize, upto: u64, brief: CoreReport, full: Option<CoreReport>) -> Option<Vec<usize>> {
+        let mut newest = self.newest[core].lock();
+        newest.upto = upto;
+        newest.brief = brief;
+        if let Some(full) = full {
+            newest.full = full;
+        }
+        drop(newest);
+
         self.requests.lock().answer(core, upto)
     }
 
@@ -138,7 +158,8 @@ impl Reports {
     }
 
     fn read(&self, wanted: &Wanted) -> Vec<CoreReport> {
-        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| newest.lock().report.clone()).collect();
+        let copy = |newest: &Published| if wanted.is_brief { newest.brief.clone() } else { newest.full.clone() };
+        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| copy(&newest.lock())).collect();
         if let Some(lists) = &wanted.lists {
             let lists = lists.lock().clone();
             for (core, lists) in cores.iter_mut().zip(lists) {
@@ -157,7 +178,7 @@ impl ServerState {
         wanted
     }
 
-    /// The same for a core, which is woken when all have answered. It must not request lists.
+    /// Requests brief reports for a core, which is woken when all have answered. It must not request lists.
     pub(crate) fn want_reports_on(&self, core: usize, extras: &[Extra]) -> Wanted {
         let wanted = self.reports.want(extras, Some(core));
         self.exchange.wake_all();
@@ -165,8 +186,8 @@ impl ServerState {
     }
 
     /// Publishes a core's report for the requests up to number `upto`.
-    pub(crate) fn publish_report(&self, core: usize, upto: u64, report: CoreReport) {
-        if let Some(waiting_cores) = self.reports.publish(core, upto, report) {
+    pub(crate) fn publish_report(&self, core: usize, upto: u64, brief: CoreReport, full: Option<CoreReport>) {
+        if let Some(waiting_cores) = self.reports.publish(core, upto, brief, full) {
             for core in waiting_cores {
                 self.cores[core].wake_up.wake();
             }
@@ -197,9 +218,10 @@ impl ServerState {
     /// Repeats the last report of `core-0` while it waits for slow work, so that monitoring does not wait, too.
     pub(crate) fn repeat_report(&self) {
         let mut newest = self.reports.newest[0].lock();
-        if let Some(replica) = &mut newest.report.replica {
+        let Published { upto, brief, full } = &mut *newest;
+        for replica in brief.replica.iter_mut().chain(&mut full.replica) {
             replica.waits();
-            newest.upto = self.reports.wanted();
+            *upto = self.reports.wanted();
         }
         let upto = newest.upto;
         drop(newest);
@@ -235,7 +257,7 @@ mod tests {
     #[test]
     fn only_the_last_answer_to_a_request_wakes_the_requesters() {
         let reports = Reports::new(3);
-        let publish = |core, wanted: &Wanted| reports.publish(core, wanted.number, CoreReport::default());
+        let publish = |core, wanted: &Wanted| reports.publish(core, wanted.number, CoreReport::default(), None);
         let first = reports.want(&[], Some(2));
         assert_eq!([publish(2, &first), publish(0, &first)], [None, None]);
         let second = reports.want(&[], Some(0));
@@ -243,6 +265,20 @@ mod tests {
         assert!(reports.are_complete(&first));
         assert!(!reports.are_complete(&second));
         assert_eq!([publish(0, &second), publish(2, &second)], [None, Some(vec![0])]);
+    }
+
+    #[test]
+    fn a_health_check_neither_needs_nor_replaces_the_full_report() {
+        let reports = Reports::new(1);
+        let report = |conn_count| CoreReport { conn_count, ..CoreReport::default() };
+        let scrape = reports.want(&[], None);
+        assert!(reports.is_full_wanted(0));
+        reports.publish(0, scrape.number, report(1), Some(report(1)));
+
+        let health_check = reports.want(&[], Some(0));
+        assert!(!reports.is_full_wanted(scrape.number));
+        reports.publish(0, health_check.number, report(2), None);
+        assert_eq!([scrape, health_check].map(|wanted| reports.read(&wanted)[0].conn_count), [1, 2]);
     }
 
     /// Regression: while one core made a long list, health checks replaced the list of the other one.
@@ -256,7 +292,7 @@ mod tests {
         for _ in 1..100 {
             let health_check = reports.want(&[], None);
             for core in 0..2 {
-                _ = reports.publish(core, health_check.number, CoreReport::default());
+                _ = reports.publish(core, health_check.number, CoreReport::default(), None);
             }
             assert!(reports.are_complete(&health_check), "it does not wait for a list");
         }

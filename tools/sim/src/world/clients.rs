@@ -169,16 +169,19 @@ impl World {
             }
 
             if !conn.unread.is_empty() && machine.clients.worker.wants_more(slot) {
+                let applied = process.exchange.tree.read().last_applied();
                 let mut read_at_zxid = None;
                 let scope = process.account.enter();
-                machine.with_tree(now, |worker, tree, port| {
+                machine.run(now, |run| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
-                        // A core whose lease has ended has just closed the connection.
-                        if worker.wants_more(slot) {
-                            read_at_zxid.get_or_insert(tree.last_applied());
+                        // A core whose lease has ended has just closed the connection. Only the frames of an open one can
+                        // do without the tree.
+                        let mut was_open = true;
+                        let flow = run.frame(slot, &frame, |worker, _| was_open = worker.wants_more(slot));
+                        if was_open {
+                            read_at_zxid = Some(applied);
                         }
-                        port.next_frame();
-                        if worker.frame(tree, port, now.uptime, slot, &frame).is_break() {
+                        if flow.is_break() {
                             break;
                         }
                     }

@@ -1,0 +1,246 @@
+//! The way of requests from the other cores to `core-0`.
+//!
+//! Each core has a mailbox with one batch, to which it appends until `core-0` takes it. The busier `core-0` is, the
+//! larger the batches become, so its cost for a write does not grow with the number of cores.
+//!
+//! **Invariants**: the requests of a core keep their order; a core is queued as a sender at most once, and only while
+//! its mailbox has a batch; a mailbox is bounded in bytes, and only the core that waits for its capacity is woken.
+//!
+//! **Not here**: when requests are taken ([`super::admission`]).
+
+use super::exchange::Host;
+use crate::budget::{Budget, BudgetState};
+use crate::mutation::{self, Mutation};
+use crate::requests::WriteRequest;
+use crate::requests::identity::Identities;
+use crate::requests::session::ConnId;
+use crate::sync::{Mutex, NO_PANIC, SegQueue};
+use corral_proto::{OpCode, SessionId, Xid, Zxid};
+use crossbeam::utils::CachePadded;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The mailboxes of all cores.
+pub(super) struct Inbox {
+    mailboxes: Vec<CachePadded<Mutex<Mailbox>>>,
+    /// The cores whose mailbox has a batch, the oldest batch first.
+    senders: SegQueue<usize>,
+}
+
+#[derive(Default)]
+struct Mailbox {
+    batch: Option<RequestBatch>,
+    /// Its core has requests that do not fit.
+    sender_waits: bool,
+}
+
+impl Inbox {
+    pub(super) fn new(cores: usize) -> Inbox {
+        Inbox { mailboxes: (0..cores).map(|_| CachePadded::default()).collect(), senders: SegQueue::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.senders.is_empty()
+    }
+
+    /// Moves `requests` into the mailbox of `core`. If they do not fit, they stay where they are.
+    pub(super) fn push(&self, host: &dyn Host, core: usize, requests: &mut RequestBatch) {
+        if requests.is_empty() {
+            return;
+        }
+
+        let empty = RequestBatch::new(requests.held.max());
+        let mut mailbox = self.mailboxes[core].lock().expect(NO_PANIC);
+        match &mut mailbox.batch {
+            Some(batch) if batch.has_capacity_for(requests) => batch.append(requests),
+            Some(_) if mutation::is_on(Mutation::RefusedRequestsAreDropped) => *requests = empty,
+            Some(_) => {}
+            None => {
+                mailbox.batch = Some(std::mem::replace(requests, empty));
+                drop(mailbox);
+                self.senders.push(core);
+                host.wake(0);
+            }
+        }
+    }
+
+    /// Returns true if there are `requests`, and they fit into the mailbox of `core`. If they do not fit, that core is
+    /// woken when they do.
+    pub(super) fn can_push(&self, core: usize, requests: &RequestBatch) -> bool {
+        if requests.is_empty() {
+            return false;
+        }
+
+        let mut mailbox = self.mailboxes[core].lock().expect(NO_PANIC);
+        let fits = mailbox.batch.as_ref().is_none_or(|batch| batch.has_capacity_for(requests));
+        mailbox.sender_waits = !fits && !mutation::is_on(Mutation::NobodyWaitsForCapacity);
+        fits
+    }
+
+    /// Takes the oldest batch.
+    pub(super) fn pop(&self, host: &dyn Host) -> Option<RequestBatch> {
+        let core = self.senders.pop()?;
+        let Mailbox { batch, sender_waits } = std::mem::take(&mut *self.mailboxes[core].lock().expect(NO_PANIC));
+        if sender_waits {
+            host.wake(core);
+        }
+        Some(batch.expect("a queued sender has a batch"))
+    }
+}
+
+/// A batch of requests from one core to the replica, in order.
+pub(super) struct RequestBatch {
+    pub(super) messages: VecDeque<ReplicaRequest>,
+    /// For each write, its body and then the reads that go along with it.
+    pub(super) bytes: Vec<u8>,
+    /// How many of these belong to requests that the replica has taken.
+    pub(super) taken: usize,
+    held: Budget,
+}
+
+impl RequestBatch {
+    /// An empty batch that counts as full at `max` bytes.
+    pub(super) fn new(max: usize) -> RequestBatch {
+        RequestBatch { messages: VecDeque::new(), bytes: Vec::new(), taken: 0, held: Budget::new(max) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Returns true if nothing more should be added.
+    pub(super) fn is_full(&self) -> bool {
+        self.held.is_full()
+    }
+
+    /// The bytes held by this batch, with their upper bound.
+    pub(super) fn held(&self) -> BudgetState {
+        self.held.of("request batch")
+    }
+
+    /// The operation and the body of each write that the replica has not taken yet.
+    pub(super) fn writes(&self) -> impl Iterator<Item = (OpCode, &[u8])> {
+        let mut at = self.taken;
+        self.messages.iter().filter_map(move |message| {
+            let ReplicaRequest::Write { op, body, reads, .. } = message else { return None };
+            let start = at;
+            at += body + reads;
+            Some((*op, &self.bytes[start..start + body]))
+        })
+    }
+
+    /// Returns true if the requests of both batches fit into one.
+    fn has_capacity_for(&self, later: &RequestBatch) -> bool {
+        self.held().bytes + later.held().bytes <= self.held.max()
+    }
+
+    /// Moves the requests of `later` to the end of this batch.
+    fn append(&mut self, later: &mut RequestBatch) {
+        self.messages.append(&mut later.messages);
+        self.bytes.append(&mut later.bytes);
+
+        let bytes = later.held().bytes;
+        later.held.release(bytes);
+        self.held.hold(bytes);
+    }
+
+    pub(super) fn put(&mut self, message: ReplicaRequest) {
+        self.held.hold(size_of::<ReplicaRequest>());
+        self.messages.push_back(message);
+    }
+
+    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
+        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads } = *request;
+        self.bytes.extend_from_slice(body);
+        self.bytes.extend_from_slice(reads);
+        self.held.hold(body.len() + reads.len());
+
+        self.put(ReplicaRequest::Write {
+            conn,
+            session,
+            identities: identities.clone(),
+            xid,
+            op,
+            received_at,
+            body: body.len(),
+            reads: reads.len(),
+            handed,
+        });
+    }
+}
+
+/// One request from a core to the replica.
+pub(super) enum ReplicaRequest {
+    Write {
+        conn: ConnId,
+        session: SessionId,
+        identities: Identities,
+        xid: Xid,
+        op: OpCode,
+        received_at: Duration,
+        /// Lengths in [`RequestBatch::bytes`] of the body and of the reads behind it, in bytes.
+        body: usize,
+        reads: usize,
+        handed: HandOverTiming,
+    },
+    Open {
+        conn: ConnId,
+        timeout_ms: i32,
+    },
+    Renew {
+        conn: ConnId,
+        /// `None` if the client's password is wrong.
+        id: Option<SessionId>,
+        timeout_ms: i32,
+    },
+    AwaitTxn(ConnId, Zxid),
+    ActiveSessions(Vec<SessionId>),
+}
+
+/// The timing of a write at a hand-over: the time of the hand-over, and before it the time to decode the write and
+/// the time that it waited.
+#[derive(Clone, Copy)]
+pub(super) struct HandOverTiming {
+    pub(super) at: Duration,
+    pub(super) decode: Duration,
+    pub(super) waited: Duration,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Records the cores that are woken.
+    #[derive(Default)]
+    struct Woken(parking_lot::Mutex<Vec<usize>>);
+
+    impl Host for Woken {
+        fn uptime(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn wake(&self, core: usize) {
+            self.0.lock().push(core);
+        }
+    }
+
+    /// Regression: each write of a synchronous client took a slot, and a full inbox then woke all cores.
+    #[test]
+    fn requests_share_a_batch_and_only_a_waiting_sender_is_woken() {
+        let host = Woken::default();
+        let inbox = Inbox::new(64);
+        for (core, count) in [(7, 100), (3, 101)] {
+            let mut requests = RequestBatch::new(100 * size_of::<ReplicaRequest>());
+            for _ in 0..count {
+                requests.put(ReplicaRequest::ActiveSessions(Vec::new()));
+                inbox.push(&host, core, &mut requests);
+            }
+            assert_eq!(requests.messages.len(), count - 100);
+            assert!(!inbox.can_push(core, &requests));
+        }
+
+        let sizes: Vec<usize> = std::iter::from_fn(|| inbox.pop(&host)).map(|batch| batch.messages.len()).collect();
+        assert_eq!(sizes, [100, 100]);
+        assert_eq!(*host.0.lock(), [0, 0, 3]);
+    }
+}
