@@ -24,6 +24,7 @@ impl Waker {
     }
 
     /// Each write is an edge-triggered event. The counter has 64 bits, so nobody has to reset it.
+    #[expect(clippy::host_endian_bytes, reason = "an eventfd takes a number in the byte order of the host")]
     pub(crate) fn wake(&self) -> io::Result<()> {
         rustix::io::write(&self.0, &1u64.to_ne_bytes())?;
         Ok(())
