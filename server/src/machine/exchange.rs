@@ -14,6 +14,7 @@
 //!
 //! **Not here**: threads, wake-ups and clocks ([`Host`] provides them).
 
+use super::host::Host;
 use super::inbox::Inbox;
 use super::reader_gate::ReaderGate;
 use super::relay::Relay;
@@ -32,24 +33,6 @@ use std::time::Duration;
 const DELIVERING: i64 = -1;
 /// Deliveries that may wait for one core.
 const DELIVERIES: usize = 256;
-
-/// What the cores need from the process or simulation that runs them.
-pub trait Host: Send + Sync {
-    /// Time since the server's start, for measurements.
-    fn uptime(&self) -> Duration;
-    /// Wakes a core that sleeps or is about to sleep.
-    fn wake(&self, core: usize);
-    /// Like [`Host::wake`]. Returns true if that has taken a system call, after which the core begins a new turn.
-    fn wake_from_sleep(&self, core: usize) -> bool {
-        self.wake(core);
-        true
-    }
-    /// Returns true to make a reader yield although no write waits. A host that runs one core at a time has no lock
-    /// contention, and injects it here.
-    fn injects_contention(&self) -> bool {
-        false
-    }
-}
 
 /// The tree and the queues between the cores.
 pub struct CoreExchange {

@@ -6,7 +6,7 @@
 //!
 //! **Not here**: how a core is woken ([`Host`]).
 
-use super::exchange::Host;
+use super::host::Host;
 use crate::sync::{AtomicBool, Ordering, SegQueue};
 
 /// The sleeping cores that `core-0` wakes at a time.

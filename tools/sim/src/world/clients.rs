@@ -174,8 +174,8 @@ impl World {
                 let scope = process.account.enter();
                 machine.run(now, |run| {
                     while let Some(Some(frame)) = conn.unread.pop_front_if(|next| next.is_some()) {
-                        // A core whose lease has ended has just closed the connection. Only the frames of an open one can
-                        // do without the tree.
+                        // A core whose lease has ended has just closed the connection. Only the frames of an open one
+                        // can do without the tree.
                         let mut was_open = true;
                         let flow = run.frame(slot, &frame, |worker, _| was_open = worker.wants_more(slot));
                         if was_open {
