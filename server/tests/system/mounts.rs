@@ -135,9 +135,9 @@ fn a_disk_mounted_over_the_snapshots_does_not_stop_writes() {
     let mut client = server.client();
     fill(&mut client, "a");
     data.mount();
-    eventually("the server says what is wrong", || {
-        server.log_text().contains("was a disk mounted over it?").then_some(())
-    });
+    // A snapshot that is still running names the same cause, before the periodic check does.
+    let is_from_check = |line: &str| line.contains("was a disk mounted over it?") && line.contains("Writes continue");
+    eventually("the server says what is wrong", || server.log_text().lines().any(is_from_check).then_some(()));
     fill(&mut client, "b");
     eventually("no snapshot is taken", || (server.metric("zk_snapshot_failures") > 0.0).then_some(()));
     let names: Vec<_> = fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
