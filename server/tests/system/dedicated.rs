@@ -27,7 +27,12 @@ fn conf(server: &Server) -> Vec<String> {
 #[test]
 fn by_default_the_host_decides_the_number_of_core_threads() {
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &[]);
+    let mut plain = external(command(dir.path(), &[]).get_program().to_str().unwrap());
+    plain.arg("-o").arg(format!("dataDir={}", dir.path().display()));
+    plain.args(["-o", "clientPort=0", "-o", "admin.enableServer=false", "-o", "log.measure=false"]);
+    plain.stdin(Stdio::null()).stdout(Stdio::piped());
+    let server = Server::run(plain);
+
     eventually("all core threads run", || {
         let tasks = fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
         let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());

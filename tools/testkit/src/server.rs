@@ -10,7 +10,7 @@ use std::process::{Command, ExitStatus, Stdio};
 /// Most tests do not wait until a server has tried the disk of its new log.
 pub const NO_TRIAL: &str = "log.measure=false";
 
-/// By default a server has a thread for each CPU, and its memory and descriptors grow with their number.
+/// The default number of threads depends on the host, and a server's memory and descriptors grow with it.
 pub const TWO_THREADS: &str = "coreThreads=2";
 
 /// The server's binary with settings that suit tests: a free port, small segments, two threads, all four-letter words.
