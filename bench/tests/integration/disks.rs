@@ -79,7 +79,8 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
 
     let durable = is_durable(logs.path());
     assert_eq!(cell(row)["why_not_durable"].is_null(), durable, "{table}");
-    assert_eq!(single["winner"].as_u64(), row["cell"].as_u64().filter(|_| durable), "{table}");
+    let winner = if durable { row["cell"].as_u64() } else { None };
+    assert_eq!(single["winner"].as_u64(), winner, "{table}");
     for (part, expected) in
         [("\n  pwrite/fdatasync", durable), ("\nresult     4x8: ", durable), ("! pwrite/none", true), ("failed ", true)]
     {

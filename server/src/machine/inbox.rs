@@ -1,8 +1,8 @@
-//! The way of requests from the other cores to `core-0`.
+//! The queues for requests from the other cores to `core-0`.
 //!
 //! Each core has a mailbox with one batch, to which it appends until `core-0` takes it. The busier `core-0` is, the
 //! larger the batches become, so its cost for a write does not grow with the number of cores. With a message for each
-//! write, the threads would also meet in the memory allocator.
+//! write, the threads would also contend in the memory allocator.
 //!
 //! **Invariants**: the requests of a core keep their order; a core is queued as a sender at most once, and only while
 //! its mailbox has a batch; a mailbox is bounded in bytes, and only the core that waits for its capacity is woken.

@@ -3,7 +3,7 @@
 //! A writer that releases the lock makes a system call for each reader that is parked in it. So only the first core
 //! parks there. The others wait at this gate, which that core opens with one call when it has the lock.
 //!
-//! **Invariants**: at most one core is parked in the lock; a core waits at the gate only while another one is.
+//! **Invariants**: at most one core is parked in the lock; a core waits at the gate only while another one is parked.
 //!
 //! **Not here**: exclusion, which the lock provides alone.
 

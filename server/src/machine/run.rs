@@ -1,5 +1,5 @@
 //! A run of requests on one core, such as those of one socket read. It takes the tree's lock when a request first needs
-//! it, so that pings and writes of the other cores never contend with `core-0`.
+//! it, so that pings and writes on the other cores usually do not contend with `core-0`.
 //!
 //! **Invariants** (R3 of the design): a worker reads the tree only under its lock, and only after it got every delivery
 //! that led to that state of the tree; a new interest in changes is published before the lock is released.

@@ -46,7 +46,7 @@ impl Poller {
         }
     }
 
-    /// Collects events. With a `deadline`, it waits for one or for a wake-up until that uptime.
+    /// Collects events. It waits for one or for a wake-up until `deadline`, and does not wait at all without one.
     pub(super) fn wait(
         &mut self,
         mut ring: Option<&mut Ring>,
